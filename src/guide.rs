@@ -13,24 +13,23 @@
 //! | How do I run it in production? | [`operate`] |
 //! | I have a table of my own. How do I change over? | [`migrate`] |
 
-#[doc = include_str!("guide/alerts.md")]
+#[doc = include_str!("../docs/guides/alerts.md")]
 pub mod alerts {}
-#[doc = include_str!("guide/charge.md")]
+#[doc = include_str!("../docs/guides/charge.md")]
 pub mod charge {}
-#[doc = include_str!("guide/client.md")]
+#[doc = include_str!("../docs/guides/client.md")]
 pub mod client {}
-#[doc = include_str!("guide/delivery.md")]
+#[doc = include_str!("../docs/guides/delivery.md")]
 pub mod delivery {}
-#[doc = include_str!("guide/in_doubt.md")]
+#[doc = include_str!("../docs/guides/in_doubt.md")]
 pub mod in_doubt {}
-#[doc = include_str!("guide/keys.md")]
+#[doc = include_str!("../docs/guides/keys.md")]
 pub mod keys {}
-#[doc = include_str!("guide/migrate.md")]
+#[doc = include_str!("../docs/guides/migrate.md")]
 pub mod migrate {}
-#[doc = include_str!("guide/operate.md")]
-#[doc = include_str!("guide/speed.svg")]
+#[doc = include_str!("../docs/guides/operate.md")]
 pub mod operate {}
-#[doc = include_str!("guide/queue.md")]
+#[doc = include_str!("../docs/guides/queue.md")]
 pub mod queue {}
-#[doc = include_str!("guide/rows.md")]
+#[doc = include_str!("../docs/guides/rows.md")]
 pub mod rows {}

@@ -47,7 +47,7 @@
 //! | `conformance` | [`conformance`]: the test suite for every store |
 //! | `full` | all of them |
 //!
-//! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the database has lost. TWICE.md
+//! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the database has lost. docs/reference/twice.md
 //! lists every point at which a process can die, and what runs again.
 
 // The package `idem-tests` runs the examples, since they need sqlx.

@@ -5,18 +5,18 @@
 mod snippets {
     #[doc = include_str!("../README.md")]
     struct Readme;
-    #[doc = include_str!("../src/guide/charge.md")]
+    #[doc = include_str!("../docs/guides/charge.md")]
     struct Charge;
-    #[doc = include_str!("../src/guide/delivery.md")]
+    #[doc = include_str!("../docs/guides/delivery.md")]
     struct Delivery;
-    #[doc = include_str!("../src/guide/in_doubt.md")]
+    #[doc = include_str!("../docs/guides/in_doubt.md")]
     struct InDoubt;
-    #[doc = include_str!("../src/guide/keys.md")]
+    #[doc = include_str!("../docs/guides/keys.md")]
     struct Keys;
-    #[doc = include_str!("../src/guide/migrate.md")]
+    #[doc = include_str!("../docs/guides/migrate.md")]
     struct Migrate;
-    #[doc = include_str!("../src/guide/operate.md")]
+    #[doc = include_str!("../docs/guides/operate.md")]
     struct Operate;
-    #[doc = include_str!("../src/guide/rows.md")]
+    #[doc = include_str!("../docs/guides/rows.md")]
     struct Rows;
 }

@@ -2,7 +2,7 @@
 
 use std::{env, fs, ops::RangeInclusive};
 
-const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../src/guide/speed.svg");
+const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/images/speed.svg");
 /// They can be told apart on a light and on a dark page.
 const COLOURS: [&str; 3] = ["#d9534f", "#5b8def", "#8a8a8a"];
 const WIDE: f64 = 300.0;

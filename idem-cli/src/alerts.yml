@@ -1,4 +1,5 @@
 # Prometheus alert rules. `idem alerts` prints them. Each process exports the same gauges, so the rules take the maximum, not the sum.
+# Each `runbook_url` is a path in the source of idem. Put the address of your copy in front of it.
 groups:
   - name: idem
     rules:
@@ -9,14 +10,14 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} operations are in doubt, and their retries get 409"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemindoubt
+          runbook_url: docs/guides/alerts.md#idemindoubt
       - alert: IdemStoreDown
         expr: sum by (job) (rate(idem_claims_total{outcome=~"unavailable|unknown"}[5m])) / sum by (job) (rate(idem_claims_total[5m])) > 0.05
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the claims get no answer from the store"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemstoredown
+          runbook_url: docs/guides/alerts.md#idemstoredown
       # The first one makes the counter appear, so `increase` alone would miss it.
       - alert: IdemCorrupt
         expr: sum by (job) ((idem_corrupt_total unless idem_corrupt_total offset 15m) or increase(idem_corrupt_total[15m])) > 0
@@ -24,39 +25,39 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a record cannot be trusted, and its requests fail"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemcorrupt
+          runbook_url: docs/guides/alerts.md#idemcorrupt
       - alert: IdemRecordLost
         expr: sum by (job) ((idem_unseen_total unless idem_unseen_total offset 15m) or increase(idem_unseen_total[15m])) > 0
         for: 0m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a client retries an operation of which the store has no record"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemrecordlost
+          runbook_url: docs/guides/alerts.md#idemrecordlost
       - alert: IdemOutboxLate
         expr: max by (job) (idem_outbox_oldest_seconds) > 300
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: the oldest message waits for {{ $value | humanizeDuration }}"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemoutboxlate
+          runbook_url: docs/guides/alerts.md#idemoutboxlate
       - alert: IdemDeadLetters
         expr: max by (job) (idem_outbox_dead) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} messages are dead letters"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemdeadletters
+          runbook_url: docs/guides/alerts.md#idemdeadletters
       - alert: IdemAbandoned
         expr: max by (job) (idem_stuck - idem_in_doubt) > 0
         for: 1h
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} operations are half done, and their clients do not come back"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemabandoned
+          runbook_url: docs/guides/alerts.md#idemabandoned
       - alert: IdemSilent
         expr: sum by (job) (increase(idem_worker_passes_total[10m])) == 0 or count by (job) (idem_claims_total unless on (job) idem_worker_passes_total)
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: no worker runs, so the other alerts see old values"
-          runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemsilent
+          runbook_url: docs/guides/alerts.md#idemsilent

@@ -2,7 +2,7 @@
 
 const RULES: &str = include_str!("../src/alerts.yml");
 const DASHBOARD: &str = include_str!("../src/dashboard.json");
-const RUNBOOKS: &str = include_str!("../../src/guide/alerts.md");
+const RUNBOOKS: &str = include_str!("../../docs/guides/alerts.md");
 /// The tables of metrics.
 const METRICS: [&str; 3] = [
     include_str!("../../idem-core/src/engine.rs"),
@@ -27,7 +27,7 @@ fn every_alert_has_a_runbook() {
     assert!(alerts.len() >= 8, "{alerts:?}");
     for alert in alerts {
         assert!(RUNBOOKS.contains(&format!("# `{alert}`\n")), "{alert} has no section");
-        let link = format!("/guide/alerts/index.html#{}\n", alert.to_lowercase());
+        let link = format!("docs/guides/alerts.md#{}\n", alert.to_lowercase());
         assert!(RULES.contains(&link), "{alert} has no link");
     }
 }

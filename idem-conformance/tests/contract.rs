@@ -1,10 +1,10 @@
-//! Generates `CONTRACT.md` from the list of cases and checks that the file is current.
+//! Generates `docs/reference/contract.md` from the list of cases and checks that the file is current.
 
 use std::{env, fs};
 
 use idem_conformance::cases;
 
-const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../CONTRACT.md");
+const PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/contract.md");
 const COMMAND: &str = "IDEM_WRITE_CONTRACT=1 cargo test -p idem-conformance --test contract";
 
 /// The groups in the order of the file, with their headings. The test fails if a group is missing here.
@@ -44,8 +44,8 @@ fn contract() -> String {
 fn contract_is_current() {
     let expected = contract();
     if env::var_os("IDEM_WRITE_CONTRACT").is_some() {
-        fs::write(PATH, &expected).expect("CONTRACT.md can be written");
+        fs::write(PATH, &expected).expect("contract.md can be written");
     }
     let found = fs::read_to_string(PATH).unwrap_or_default();
-    assert!(found == expected, "CONTRACT.md is out of date. Write it again with\n\n    {COMMAND}\n");
+    assert!(found == expected, "contract.md is out of date. Write it again with\n\n    {COMMAND}\n");
 }

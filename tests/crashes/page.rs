@@ -1,4 +1,4 @@
-//! Generates the first table of TWICE.md from the results of the test, and checks that the page is current.
+//! Generates the first table of twice.md from the results of the test, and checks that the page is current.
 
 use std::{collections::BTreeSet, env, fs, path::Path};
 
@@ -7,7 +7,7 @@ use crate::{
     shop::Kind,
 };
 
-const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference");
 const COMMAND: &str = "IDEM_WRITE_TWICE=1 cargo test -p idem-tests --test crashes";
 const HEAD: &str = "| the process dies | repeatable | keyed | at most once |\n|---|---|---|---|\n";
 
@@ -16,16 +16,16 @@ pub(crate) type Outcomes = [Vec<(Point, &'static str)>; 3];
 
 /// Compares the table on the page with the results, or writes the table if the environment variable asks for it.
 pub(crate) fn check_table(outcomes: &Outcomes) {
-    let path = Path::new(ROOT).join("TWICE.md");
+    let path = Path::new(DOCS).join("twice.md");
     let page = fs::read_to_string(&path).unwrap();
-    let (before, rest) = page.split_once(HEAD).expect("TWICE.md has the table's head");
+    let (before, rest) = page.split_once(HEAD).expect("twice.md has the table's head");
     let end = rest.find("\n\n").map_or(rest.len(), |end| end + 1);
     let (found, after) = rest.split_at(end);
     let expected = table(outcomes);
     if env::var_os("IDEM_WRITE_TWICE").is_some() {
         fs::write(path, [before, HEAD, &expected, after].concat()).unwrap();
     } else {
-        assert!(found == expected, "write TWICE.md again with `{COMMAND}`; the table is\n{HEAD}{expected}");
+        assert!(found == expected, "write twice.md again with `{COMMAND}`; the table is\n{HEAD}{expected}");
     }
 }
 
@@ -58,7 +58,7 @@ fn table(outcomes: &Outcomes) -> String {
 /// Checks that every test on the page, given as `[name](path)`, exists in that file.
 #[test]
 fn every_test_that_the_page_names_is_there() {
-    let page = fs::read_to_string(Path::new(ROOT).join("TWICE.md")).unwrap();
+    let page = fs::read_to_string(Path::new(DOCS).join("twice.md")).unwrap();
     let links: BTreeSet<(&str, &str)> = page
         .split("[`")
         .skip(1)
@@ -69,8 +69,8 @@ fn every_test_that_the_page_names_is_there() {
     assert!(links.len() > 20, "{links:?}");
     for (name, path) in links {
         let text =
-            fs::read_to_string(Path::new(ROOT).join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
-        // Either a Rust function, or a case in CONTRACT.md.
+            fs::read_to_string(Path::new(DOCS).join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
+        // Either a Rust function, or a case in contract.md.
         let is_there = text.contains(&format!("fn {name}(")) || text.contains(&format!("| `{name}` |"));
         assert!(is_there, "{path} has no {name}");
     }

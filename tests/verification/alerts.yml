@@ -16,7 +16,7 @@ tests:
           - exp_labels: { severity: page, job: shop }
             exp_annotations:
               summary: "shop: 1 operations are in doubt, and their retries get 409"
-              runbook_url: https://docs.rs/idem-keys/latest/idem/guide/alerts/index.html#idemindoubt
+              runbook_url: docs/guides/alerts.md#idemindoubt
   - name: the first corrupt record fires, although its counter was not there before
     interval: 1m
     input_series:
