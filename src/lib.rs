@@ -43,12 +43,14 @@
 //! | `redis-cache` | [`redis_cache`]: a Redis in front of any store, for many duplicates at once |
 //! | `http` | [`http`]: the tower layer |
 //! | `axum` | wrappers for the handlers of axum 0.8 |
-//! | `client` | [`client`]: keys on disk before they are sent, and the right retries |
+//! | `client-sqlite`, `client` | [`client`]: keys on disk before they are sent, and the right retries |
+//! | `client-postgres` | the same with its journal in Postgres; links no SQLite |
 //! | `conformance` | [`conformance`]: the test suite for every store |
 //! | `full` | all of them |
 //!
-//! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the database has lost. docs/reference/twice.md
-//! lists every point at which a process can die, and what runs again.
+//! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the
+//! database has lost. `docs/reference/twice.md` lists every point at which a process can die, and what runs
+//! again.
 
 // The package `idem-tests` runs the examples, since they need sqlx.
 #[cfg(not(doctest))]
@@ -56,7 +58,7 @@ pub mod guide;
 
 pub use idem_core::*;
 
-#[cfg(feature = "client")]
+#[cfg(any(feature = "client-sqlite", feature = "client-postgres"))]
 pub use idem_client as client;
 #[cfg(feature = "conformance")]
 pub use idem_conformance as conformance;

@@ -7,6 +7,8 @@ mod snippets {
     struct Readme;
     #[doc = include_str!("../docs/guides/charge.md")]
     struct Charge;
+    #[doc = include_str!("../docs/guides/client.md")]
+    struct Client;
     #[doc = include_str!("../docs/guides/delivery.md")]
     struct Delivery;
     #[doc = include_str!("../docs/guides/in_doubt.md")]
@@ -17,6 +19,8 @@ mod snippets {
     struct Migrate;
     #[doc = include_str!("../docs/guides/operate.md")]
     struct Operate;
+    #[doc = include_str!("../docs/guides/queue.md")]
+    struct Queue;
     #[doc = include_str!("../docs/guides/rows.md")]
     struct Rows;
 }
