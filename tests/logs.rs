@@ -188,3 +188,13 @@ async fn ask_for_everything() -> Result<(), BoxError> {
     assert!(!printed.concat().contains("secret"), "{printed:?}");
     Ok(())
 }
+
+#[test]
+fn a_search_does_not_show_what_it_looks_for() {
+    use idem::postgres::Wanted;
+
+    let key = "deadbeef".to_owned();
+    let any = Wanted::Any { names: vec![key.clone()], operations: Vec::new(), keys: vec![key] };
+    assert_eq!(format!("{any:?}"), "Any { names: 1, operations: 0, keys: 1 }");
+    assert_eq!(format!("{:?}", Wanted::Content("ch_3QK9")), "Content(..)");
+}

@@ -235,7 +235,7 @@ pub enum ClaimOutcome {
         /// The rest of the lease, by the clock of the store. Always above zero.
         retry_after: Duration,
     },
-    /// An effect may have happened and must not be repeated. An operator or a reconciler has to decide.
+    /// An effect may have happened and must not be repeated. An operator or a look-up has to decide.
     InDoubt {
         /// The start of the doubt, by the clock of the store.
         since: SystemTime,

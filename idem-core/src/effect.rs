@@ -58,7 +58,7 @@ impl Effect {
 /// const CHARGE: EffectName<String> = EffectName::new("charge");
 ///
 /// async fn charge(op: &mut Operation) -> Result<String, Error> {
-///     op.effect(CHARGE, Effect::keyed(Duration::from_hours(24)), async |_key| Ok("ch_1".to_owned())).await
+///     op.effect(CHARGE, Effect::keyed(Duration::from_hours(6)), async |_key| Ok("ch_1".to_owned())).await
 /// }
 ///
 /// fn start(store: impl Admin + Clone) {

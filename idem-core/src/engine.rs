@@ -176,7 +176,7 @@ pub enum Answer {
         /// One second while the owner renews its lease. Otherwise the time that is left of the lease.
         retry_after: Duration,
     },
-    /// An effect may have happened and must not be repeated. An operator or a reconciler has to decide.
+    /// An effect may have happened and must not be repeated. An operator or a look-up has to decide.
     InDoubt {
         /// The start of the doubt, by the clock of the store.
         since: SystemTime,

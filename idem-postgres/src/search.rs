@@ -1,6 +1,6 @@
 //! What a person on call asks of the tables. These reads may take long, and no request needs them.
 
-use std::time::SystemTime;
+use std::{fmt, time::SystemTime};
 
 use idem_core::{
     KeyId,
@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// The records that a person looks for. At most 100 are returned, the newest first.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub enum Wanted<'a> {
     /// Records with one of these [names](KeyId::name), operations or keys. This reads the whole index of the primary key.
     Any {
@@ -42,6 +42,25 @@ pub enum Wanted<'a> {
         /// A record of the route.
         like: &'a Record,
     },
+}
+
+/// Shows no searched text. A person's key may look like a name or an operation, so those are only counted too.
+impl fmt::Debug for Wanted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Any { names, operations, keys } => f
+                .debug_struct("Any")
+                .field("names", &names.len())
+                .field("operations", &operations.len())
+                .field("keys", &keys.len())
+                .finish(),
+            Self::SameRequest(record) => f.debug_tuple("SameRequest").field(&record.id).finish(),
+            Self::Content(_) => f.debug_tuple("Content").finish_non_exhaustive(),
+            Self::With { effect, like } => {
+                f.debug_struct("With").field("effect", effect).field("like", &like.id).finish()
+            }
+        }
+    }
 }
 
 impl PostgresStore {

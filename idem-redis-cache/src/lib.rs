@@ -37,8 +37,8 @@
 //! no owner. This ends with the first claim that comes a second after the record was last asked, or after Redis is back. A Redis
 //! that evicts hints, is empty or is unavailable costs the store more questions, and has no other effect.
 //!
-//! Hints are written with `SET … NX PX`. Scripts of one key each compare the fencing token before they change a hint. Redis 6.2
-//! to 8 and Valkey 8 are supported: one server, Sentinels or a cluster. Redis sees no keys, and no value that could confirm a
+//! Hints are written with `SET … NX PX`. Scripts of one key each compare the fencing token before they change a hint. The cache
+//! is tested with Redis 7.0: one server, Sentinels or a cluster. Redis sees no keys, and no value that could confirm a
 //! guessed body. For TLS, add `redis` 1.8 with one of its `tokio-*-tls-comp` features to your own `Cargo.toml`.
 //!
 //! # Metrics

@@ -35,7 +35,8 @@ pub struct Case {
 pub enum Finding<T> {
     /// It happened. The next run gets this result, or the client this answer.
     Happened(T),
-    /// It did not happen, and the next run may call the effect or the handler.
+    /// It did not happen, and the next run may call the effect or the handler. Only a consistent read at the
+    /// provider shows this. After an empty result of a search that may lag, return `StillUnknown`.
     DidNotHappen,
     /// The provider cannot tell yet. The worker asks again later.
     StillUnknown,

@@ -1,7 +1,7 @@
 //! Checks the state machine exhaustively, and checks the check itself.
 //!
 //! `idem-model` explores every interleaving of a few attempts on one key, with the shipped decisions ([`idem_core::store::state`]). Then
-//! it breaks every rule once, and a promise must detect each broken rule. ARCHITECTURE.md explains this from the start.
+//! it breaks every rule once, and a promise must detect each broken rule. See docs/design/verification.md.
 //!
 //! | command (`cargo run --release -p idem-model -- …`) | does |
 //! |---|---|
