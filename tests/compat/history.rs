@@ -1,0 +1,148 @@
+//! Writes records, messages, inbox markers and decisions in every state.
+
+use std::{env, fs, future::pending, path::PathBuf, process::Command, sync::Arc, time::Duration};
+
+use async_trait::async_trait;
+use idem::{
+    BoxError, Policy, StoredResponse,
+    admin::{Admin as _, Decided, Decision, Doubt},
+    client::{PostgresJournal, SqliteJournal},
+    error::Invalid,
+    postgres::{Message, Outgoing, Publisher, Relay},
+};
+use idem_test_support::{Database, elapse, postgres};
+use tokio::sync::Notify;
+
+use crate::{
+    client,
+    release::{Release, Snapshot},
+    shop::{Shop, Trouble, id},
+};
+
+const REQUESTS: [(&str, Trouble); 17] = [
+    ("order-completed", Trouble::None),
+    ("order-failed", Trouble::Refusal("start")),
+    ("order-claimed", Trouble::Crash("start")),
+    ("order-after-step", Trouble::Crash("quote")),
+    ("order-in-charge", Trouble::Crash("charge")),
+    ("order-charge-timed-out", Trouble::Timeout("charge")),
+    ("order-charge-refused", Trouble::Refusal("charge")),
+    ("order-in-doubt", Trouble::Crash("mail")),
+    ("order-settled", Trouble::Crash("mail")),
+    ("order-settled-not-done", Trouble::Crash("mail")),
+    ("order-before-commit", Trouble::Crash("end")),
+    ("refund-completed", Trouble::None),
+    ("refund-declined", Trouble::Refusal("refund")),
+    ("refund-in-doubt", Trouble::Crash("refund")),
+    ("refund-answered", Trouble::Crash("refund")),
+    ("refund-not-done", Trouble::Crash("refund")),
+    ("order-running", Trouble::Crash("charge")),
+];
+
+/// In a rolling deploy and after a rollback, the release reads what the checkout wrote.
+#[tokio::test]
+async fn the_same_requests_write_the_same_bytes() {
+    let database = postgres().database().await;
+    let shop = Shop::start(&database).await;
+    let mut seen = write(&shop).await;
+    let columns = "SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
+        ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
+        ('status', status),
+        ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
+        ('journal', convert_from(recovery_data, 'UTF8')),
+        ('request', request_route || ' ' || encode(request_data, 'hex')),
+        ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
+        UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox";
+    let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
+    for (name, value) in rows {
+        seen.add(name, value);
+    }
+    for release in Release::all() {
+        release.compare("written.txt", &seen);
+        if release.is_new && !release.folder.join("postgres.sql").exists() {
+            save(&release, &database).await;
+        }
+    }
+}
+
+async fn write(shop: &Shop) -> Snapshot {
+    let (store, mut seen) = (&shop.store, Snapshot::default());
+    messages(shop).await;
+    shop.ask("order-window-over", Trouble::Crash("charge")).await;
+    seen.add("order-window-over calls", shop.calls());
+    elapse(store.pool(), "idempotency_key", Duration::from_hours(25)).await;
+    for (key, trouble) in REQUESTS {
+        elapse(store.pool(), "idempotency_key", Duration::from_mins(20)).await;
+        seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
+        seen.add(format!("{key} calls"), shop.calls());
+    }
+    // However slow a test is, this one is still running.
+    shop.texts("UPDATE idempotency_key SET lease_until = now() + '1 hour' WHERE key = 'order-running'").await;
+    let decided = Decided::new("operator", "compared with the provider's list").unwrap();
+    for key in ["order-settled", "order-settled-not-done", "refund-answered", "refund-not-done"] {
+        let record = store.find(&id(key)).await.unwrap().unwrap();
+        let doubt = || Doubt::of(&record).unwrap();
+        let decision = match key {
+            "order-settled" => doubt().happened("mail", "found").unwrap().resume().unwrap(),
+            "order-settled-not-done" => doubt().did_not_happen("mail").unwrap().resume().unwrap(),
+            "refund-answered" => Decision::Complete(StoredResponse::json(200, "found").unwrap()),
+            _ => Decision::NotDone,
+        };
+        store.resolve(&record, &decision, &decided, Policy::RETENTION).await.unwrap();
+    }
+    store.sweep(100).await.unwrap();
+    seen
+}
+
+/// Treats a message as its topic says.
+#[derive(Debug)]
+struct Broker(Arc<Notify>);
+
+#[async_trait]
+impl Publisher for Broker {
+    async fn publish(&self, message: &Outgoing) -> Result<(), BoxError> {
+        match message.topic() {
+            "dead" => Err(Invalid::new("topic", "one with a stream").into()),
+            "failed" => Err("the broker is down".into()),
+            "claimed" => {
+                self.0.notify_one();
+                pending().await
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+async fn messages(Shop { store, .. }: &Shop) {
+    for topic in ["published", "dead", "failed", "claimed"] {
+        let mut tx = store.pool().begin().await.unwrap();
+        assert!(store.inbox().once(&mut tx, "shipping", topic).await.unwrap());
+        let message = Message::new(topic, "application/octet-stream", &b"\x00\xff"[..]).unwrap();
+        store.outbox().add(&mut tx, message.header("trace", "t-0").unwrap()).await.unwrap();
+        tx.commit().await.unwrap();
+        let crashed = Arc::new(Notify::new());
+        let relay = Relay::new(store.clone(), Broker(Arc::clone(&crashed)));
+        tokio::select! {
+            report = relay.pass() => assert!(report.unwrap().claimed > 0),
+            () = crashed.notified() => {}
+        }
+    }
+}
+
+async fn save(release: &Release, database: &Database) {
+    let pool = database.pool(2).await;
+    client::write(SqliteJournal::open(release.folder.join("intents.db")).await.unwrap()).await;
+    client::write(PostgresJournal::open(pool.clone()).await.unwrap()).await;
+    sqlx::query("CREATE TABLE dumped AS SELECT now() AS at").execute(&pool).await.unwrap();
+    let mut pg_dump =
+        Command::new(PathBuf::from(env::var("IDEM_PG_BIN").unwrap_or_default()).join("pg_dump"));
+    let dump =
+        pg_dump.args(["--inserts", "--no-owner", "--no-privileges", &database.url()]).output().unwrap();
+    assert!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
+    // Without settings and commands for psql, any driver loads it into any version of Postgres.
+    let is_kept = |line: &&str| {
+        !["\n", "--", "\\", "SET ", "SELECT pg_catalog.set_config"].iter().any(|it| line.starts_with(it))
+    };
+    let sql: String = str::from_utf8(&dump.stdout).unwrap().split_inclusive('\n').filter(is_kept).collect();
+    fs::write(release.folder.join("postgres.sql"), sql).unwrap();
+}

@@ -1,0 +1,20 @@
+//! The checkout keeps what each release in `releases/` stored and offered. See
+//! docs/reference/compatibility.md. `idem-cli/tests/compat.rs` does the same for the command.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::disallowed_methods,
+    reason = "a test's helpers fail like the test, and it owns its tasks"
+)]
+
+#[rustfmt::skip]
+#[path = "releases/api.rs"]
+mod api;
+mod client;
+mod history;
+mod names;
+mod release;
+mod shop;
+mod stored;
+mod vectors;

@@ -1,0 +1,86 @@
+//! The folder of a release: the data that it wrote, and snapshots of what it did with them.
+
+use std::{
+    collections::BTreeSet,
+    env,
+    fmt::Display,
+    fs,
+    path::{Path, PathBuf},
+};
+
+use idem_test_support::{Database, postgres};
+use sqlx::AssertSqlSafe;
+
+/// Moves every time, so that the dump is as old as when it was taken.
+const REJUVENATE: &str = "DO $$ DECLARE age interval; t record; BEGIN
+    SELECT extract(epoch FROM now() - at) * interval '1 second' INTO STRICT age FROM dumped;
+    FOR t IN SELECT table_name AS name, string_agg(format('%1$I = %1$I + $1', column_name), ', ') AS moves
+        FROM information_schema.columns
+        WHERE table_schema = 'public' AND data_type = 'timestamp with time zone' GROUP BY 1
+    LOOP EXECUTE format('UPDATE %I SET %s', t.name, t.moves) USING age; END LOOP;
+END $$";
+
+pub(crate) fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join("test.sh").exists()).unwrap()
+}
+
+/// Observations, each a line `name => value`.
+#[derive(Default)]
+pub(crate) struct Snapshot(BTreeSet<String>);
+
+impl Snapshot {
+    pub(crate) fn add(&mut self, name: impl Display, value: impl Display) {
+        self.0.insert(format!("{name} => {value}"));
+    }
+}
+
+pub(crate) struct Release {
+    pub(crate) folder: PathBuf,
+    /// `tests/compat/add` is recording this release.
+    pub(crate) is_new: bool,
+}
+
+impl Release {
+    /// Every release, or only the one that is being recorded.
+    pub(crate) fn all() -> Vec<Self> {
+        let releases = repository().join("tests/compat/releases");
+        if let Ok(name) = env::var("IDEM_ADD_RELEASE") {
+            return vec![Self { folder: releases.join(name), is_new: true }];
+        }
+        let paths = fs::read_dir(releases).unwrap().map(|entry| entry.unwrap().path());
+        let all: Vec<_> =
+            paths.filter(|path| path.is_dir()).map(|folder| Self { folder, is_new: false }).collect();
+        assert!(!all.is_empty());
+        all
+    }
+
+    /// A new database with the tables and rows of this release, not migrated.
+    pub(crate) async fn restore(&self) -> Database {
+        let database = postgres().database().await;
+        let dump = fs::read_to_string(self.folder.join("postgres.sql")).unwrap();
+        sqlx::raw_sql(AssertSqlSafe(dump + REJUVENATE)).execute(&database.pool(1).await).await.unwrap();
+        database
+    }
+
+    /// Every line that the release recorded is still observed. New lines are additions, and pass.
+    pub(crate) fn compare(&self, file: &str, Snapshot(now): &Snapshot) {
+        let path = self.folder.join(file);
+        if self.is_new && !path.exists() {
+            fs::write(&path, now.iter().flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
+        }
+        let released = fs::read_to_string(&path).unwrap();
+        assert!(!released.is_empty(), "{} is empty", path.display());
+        let describe = |line: &str| {
+            let name = line.split_inclusive(" => ").next().unwrap();
+            let other = now.iter().find(|line| line.starts_with(name));
+            format!("released: {line}\n     now: {}", other.map_or("missing", String::as_str))
+        };
+        let broken: Vec<_> = released.lines().filter(|line| !now.contains(*line)).map(describe).collect();
+        assert!(
+            broken.is_empty(),
+            "this breaks a release; see docs/reference/compatibility.md\n{}\n{}",
+            path.display(),
+            broken.join("\n")
+        );
+    }
+}

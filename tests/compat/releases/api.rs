@@ -1,0 +1,1 @@
+//! The frozen programs, one for each release. `tests/compat/add` appends to this list.

@@ -1,0 +1,147 @@
+//! Hashes and encodings of fixed inputs. Those that only a whole operation shows are in `history.rs`.
+
+use std::{
+    fs,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use axum::{Router, body::Body, routing::any};
+use http::{HeaderName, Request};
+use idem::{
+    Engine, Fingerprint, Idempotency, KeyId, KeyStore as _, MemoryStore, Scope, StoredResponse,
+    admin::Admin as _,
+    client::{Host, journal::Entry},
+    redis_cache::{Hints, NegativeCache},
+    store::{ClaimRequest, Key},
+};
+use idem_test_support::Redis;
+use redis::AsyncTypedCommands as _;
+use sha2::{Digest as _, Sha256};
+use tower::ServiceExt as _;
+use uuid::Uuid;
+
+use crate::{
+    client::draft,
+    release::{Release, Snapshot, repository},
+    shop::id,
+};
+
+const MULTIPART: &str = "--xyz\r\nContent-Disposition: form-data; name=\"a\"\r\n\r\n1\r\n--xyz--\r\n";
+const JSON: &str =
+    r#"{ "b": [1.0, 1e2, -0, null, true], "a": {"é": "\u00e9\n", "A": 12345678901234567890} }"#;
+const BODIES: [(&str, &str, &str); 7] = [
+    ("json", "application/json", JSON),
+    ("json suffix", "application/vnd.api+json; charset=utf-8", JSON),
+    ("malformed json", "application/json", "{ a"),
+    ("form", "application/x-www-form-urlencoded", "b=2&a=x+y&a=%41"),
+    ("multipart", "multipart/form-data; boundary=xyz", MULTIPART),
+    ("text", "text/plain", "a book"),
+    ("empty", "", ""),
+];
+
+#[tokio::test]
+async fn hashes_encodings_and_released_migrations_are_unchanged() {
+    let mut seen = Snapshot::default();
+    keys(&mut seen);
+    fingerprints(&mut seen).await;
+    client_entry(&mut seen);
+    hint(&mut seen).await;
+    for file in fs::read_dir(repository().join("idem-postgres/migrations")).unwrap().map(Result::unwrap) {
+        if file.path().is_file() {
+            let digest = Sha256::digest(fs::read(file.path()).unwrap());
+            seen.add(format!("migration {}", file.file_name().display()), hex(&digest));
+        }
+    }
+    for release in Release::all() {
+        release.compare("vectors.txt", &seen);
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+fn keys(seen: &mut Snapshot) {
+    seen.add("key digest", Key::digest("order 7").as_str());
+    for (name, scope) in
+        [("text", Scope::new("a")), ("number", Scope::new(42)), ("pair", Scope::new(("é/\"", 7)))]
+    {
+        let id = KeyId::new(scope.unwrap(), "b".parse().unwrap());
+        seen.add(format!("scope and record name, {name}"), format!("{} {}", id.scope().as_str(), id.name()));
+    }
+}
+
+async fn fingerprints(seen: &mut Snapshot) {
+    type Rule = fn(Idempotency) -> Idempotency;
+    let rules: [(&str, Rule); 4] = [
+        ("default", |idem| idem),
+        ("pepper", |idem| idem.pepper("0123456789abcdef0123456789abcdef")),
+        ("ignored query", |idem| idem.ignore_query(["trace"])),
+        ("header", |idem| idem.fingerprint_header(HeaderName::from_static("account"))),
+    ];
+    for (name, content_type, body) in BODIES {
+        let built = Fingerprint::of("job").field("a", "1").query("b=2&a=1");
+        let built = built.content(Some(content_type), body.as_bytes()).finish();
+        seen.add(format!("fingerprint, {name}"), hex(&built.current().to_bytes()));
+        for (rule, apply) in rules {
+            let store = MemoryStore::new();
+            let idem = apply(Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()));
+            let routes = Router::new().route("/orders/{id}", any(idem.at_most_once(async || "done")));
+            let mut request = Request::patch("/v1/orders/a%20b?b=2&trace=9&a=%41")
+                .header("idempotency-key", "\"k\"")
+                .header("account", "one")
+                .header("account", "two");
+            if !content_type.is_empty() {
+                request = request.header("content-type", content_type);
+            }
+            Router::new().nest("/v1", routes).oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
+            let record = store.find(&id("k")).await.unwrap().unwrap();
+            seen.add(format!("http fingerprint, {rule}, {name}"), hex(&record.fingerprint.to_bytes()));
+        }
+    }
+}
+
+fn client_entry(seen: &mut Snapshot) {
+    let at = |millis| UNIX_EPOCH + Duration::from_millis(millis);
+    let new = Entry::new("order 7", "k".parse().unwrap(), draft("order"), &Host::idem(), at(1001));
+    let mut full = new.answered(at(3003), StoredResponse::json(201, "done").unwrap());
+    full.progress.attempts = 5;
+    full.progress.first_sent_at = Some(at(2002));
+    full.progress.first_sent_up = Some((Uuid::from_bytes([6; 16]), 7));
+    full.progress.busy_until = at(4004);
+    full.progress.attempt_id = Uuid::from_bytes([8; 16]);
+    full.progress.is_unmarked = true;
+    for (name, entry) in [("new", new), ("every field", full)] {
+        seen.add(format!("client entry, {name}"), hex(&entry.encode()));
+        assert_eq!(Entry::decode(&entry.encode()).unwrap(), entry);
+    }
+}
+
+async fn hint(seen: &mut Snapshot) {
+    let (server, store, lease) = (Redis::own().await, MemoryStore::new(), Duration::from_mins(1));
+    let hints = Hints::open(&server.url()).unwrap().call_timeout(Duration::from_secs(1)).unwrap();
+    hints.connect().await.unwrap();
+    let cache = NegativeCache::new(store.clone(), hints);
+    let request = ClaimRequest::new(id("k"), Fingerprint::of("job").finish(), lease, lease).unwrap();
+    let _running = cache.claim(&request).await.unwrap();
+    let client = redis::Client::open(server.url()).unwrap();
+    let patient = redis::AsyncConnectionConfig::new().set_response_timeout(None).set_connection_timeout(None);
+    let mut redis = client.get_multiplexed_async_connection_with_config(&patient).await.unwrap();
+    let written = async {
+        loop {
+            match redis.keys("*").await.unwrap().pop() {
+                Some(name) => break name,
+                None => tokio::time::sleep(Duration::from_millis(10)).await,
+            }
+        }
+    };
+    let name = tokio::time::timeout(lease, written).await.unwrap();
+    let value = redis.get(&name).await.unwrap().unwrap();
+    let operation = store.find(&id("k")).await.unwrap().unwrap().operation;
+    let (value, time) = value.split_at(value.len() - 13);
+    time.parse::<u64>().unwrap();
+    let value = value
+        .replace(&hex(&operation.to_bytes()), "<operation>")
+        .replace(&hex(&request.attempt.to_bytes()), "<attempt>");
+    seen.add("redis hint", format!("{name} {value}<time>"));
+}
