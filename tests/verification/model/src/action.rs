@@ -150,6 +150,7 @@ impl Model {
             }
             At::Claim
             | At::Take(_)
+            | At::Doubt(_)
             | At::Withdraw { .. }
             | At::Release
             | At::Free

@@ -8,7 +8,7 @@ use std::sync::{
 use crate::{
     machine::Print,
     model::{
-        Bounds,
+        Bounds, Handler,
         Kind::{self, AtMostOnce, Keyed, Repeatable, WholeHandler},
         Model, Request,
     },
@@ -39,6 +39,21 @@ pub(crate) fn base() -> Vec<Model> {
             .ticks(3)
             .failures(1),
         model("two faults, repeatable", &two, &[Repeatable]).faults(2),
+        model("a batch, keyed", &two, &[Keyed, Keyed]).handler(Handler::Batch),
+        model("a batch, at most once: reconciler", &two, &[AtMostOnce, AtMostOnce])
+            .handler(Handler::Batch)
+            .ticks(3)
+            .reconciler(),
+        model("another input: failures", &two, &[AtMostOnce, AtMostOnce])
+            .handler(Handler::OtherInput)
+            .ticks(3)
+            .failures(1),
+        model("a result that cannot be stored: reconciler", &two, &[Keyed])
+            .handler(Handler::UnstorableResult)
+            .reconciler(),
+        model("a finding that does not decode: reconciler", &two, &[Keyed])
+            .handler(Handler::UnreadableFinding)
+            .reconciler(),
     ]
 }
 
@@ -93,6 +108,7 @@ pub(crate) fn model(name: &str, attempts: &[Request], effects: &[Kind]) -> Model
             heartbeat: false,
             reconciler: false,
             reversed: false,
+            handler: Handler::Plain,
             lease: 1,
             retention: 2,
             window: 3,
@@ -106,6 +122,11 @@ pub(crate) fn model(name: &str, attempts: &[Request], effects: &[Kind]) -> Model
 }
 
 impl Model {
+    pub(crate) fn handler(mut self, handler: Handler) -> Self {
+        self.bounds.handler = handler;
+        self
+    }
+
     /// This many faults.
     pub(crate) fn faults(mut self, faults: u8) -> Self {
         self.bounds.faults = faults;

@@ -43,6 +43,7 @@ pub(crate) struct Bounds {
     pub(crate) reconciler: bool,
     /// The second attempt runs the effects in the other order.
     pub(crate) reversed: bool,
+    pub(crate) handler: Handler,
     pub(crate) lease: u8,
     pub(crate) retention: u8,
     /// How long a provider remembers a key.
@@ -50,6 +51,20 @@ pub(crate) struct Bounds {
     pub(crate) call_within: u8,
     /// A call arrives at most this long after it was sent.
     pub(crate) delay: u8,
+}
+
+/// How the handler uses its effects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Handler {
+    Plain,
+    /// The second effect begins while the first one has no result yet.
+    Batch,
+    /// The second attempt gives each name to the other effect, like a numbered loop over a hash map.
+    OtherInput,
+    /// The results of the first attempt cannot be stored.
+    UnstorableResult,
+    /// The findings of the reconciler do not decode.
+    UnreadableFinding,
 }
 
 /// A client's request: its content, and the fingerprint versions that its server knows.

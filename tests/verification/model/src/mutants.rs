@@ -10,7 +10,7 @@ mod writes;
 
 use crate::{
     configuration::{SAME, model},
-    model::{Kind, Model, Request},
+    model::{Handler, Kind, Model, Request},
     rule::Rule,
 };
 
@@ -22,6 +22,7 @@ pub(crate) struct Mutant {
     pub(crate) broken: &'static [Rule],
     requests: &'static [Request],
     effects: &'static [Kind],
+    handler: Handler,
     heartbeat: bool,
     reconciler: bool,
     failures: u8,
@@ -45,6 +46,7 @@ const fn mutant(text: &'static str, broken: &'static [Rule]) -> Mutant {
         broken,
         requests: &[SAME, SAME],
         effects: &[Kind::Repeatable],
+        handler: Handler::Plain,
         heartbeat: false,
         reconciler: false,
         failures: 0,
@@ -58,7 +60,8 @@ const fn mutant(text: &'static str, broken: &'static [Rule]) -> Mutant {
 impl Mutant {
     /// The configuration in which a promise detects it.
     pub(crate) fn model(&self) -> Model {
-        let mut model = model(self.text, self.requests, self.effects).failures(self.failures);
+        let mut model =
+            model(self.text, self.requests, self.effects).failures(self.failures).handler(self.handler);
         (model.bounds.faults, model.bounds.clock) = (self.faults, self.ticks);
         model.bounds.heartbeat = self.heartbeat;
         model.bounds.reconciler = self.reconciler;
@@ -73,6 +76,11 @@ impl Mutant {
 
     const fn on(mut self, effects: &'static [Kind]) -> Self {
         self.effects = effects;
+        self
+    }
+
+    const fn handler(mut self, handler: Handler) -> Self {
+        self.handler = handler;
         self
     }
 

@@ -2,10 +2,11 @@
 
 use crate::{
     machine::{Journal, Mark, Repeats},
-    model::{Kind, Model},
+    model::{Handler, Kind, Model},
     promise::Promise,
     rule::Rule,
     sometimes::Sometimes,
+    store::RECONCILER,
     world::{At, Attempt, Fence, Reply, Said, Statement, World},
 };
 
@@ -31,7 +32,7 @@ impl Model {
         };
         let repeat_without = |effect: u8| {
             let other = attempt.journal.with(effect, Mark::Blank).open().next().is_some();
-            if other { Repeats::Keep } else { Repeats::Always }
+            if other && !self.breaks(Rule::ResultKeepsMarks) { Repeats::Keep } else { Repeats::Always }
         };
         Some(match attempt.at {
             At::Claim => Statement::Claim { by },
@@ -43,12 +44,21 @@ impl Model {
             At::Note(effect) => {
                 checkpoint(0, attempt.journal.with(effect, Mark::Result(by)), repeat_without(effect))
             }
+            At::Doubt(effect) if self.breaks(Rule::FindingReopens) => {
+                checkpoint(0, attempt.journal.with(effect, Mark::Blank), repeat_without(effect))
+            }
+            At::Doubt(effect) => {
+                let repeat = if self.breaks(Rule::UnstoredIsDoubt) { Repeats::Keep } else { Repeats::Never };
+                checkpoint(0, attempt.journal.with(effect, Mark::Open), repeat)
+            }
             At::Withdraw { effect, skip } => {
                 checkpoint(skip, attempt.journal.with(effect, Mark::Blank), repeat_without(effect))
             }
             At::Call(effect) => {
                 let key = self.provider_key(number, attempt);
                 let due = world.clock + self.bounds.delay;
+                let swapped = self.bounds.handler == Handler::OtherInput && number == 1;
+                let effect = if swapped { 1 - effect } else { effect };
                 Statement::Call { by, effect, key, life: fence.life, due }
             }
             At::Complete => Statement::Complete { by, fence },
@@ -116,6 +126,10 @@ impl Model {
 
     /// Handles the reply to the statement that was sent at the tick `sent`.
     pub(crate) fn take_reply(&self, world: &mut World, number: Number, reply: Reply, sent: u8) {
+        if let (At::Doubt(effect), Reply::Done) = (world.attempts[number].at, reply) {
+            // From now on only the reconciler may give this effect a result.
+            world.life().results[usize::from(effect)] = RECONCILER;
+        }
         let clock = world.clock;
         let attempt = &mut world.attempts[number];
         let by = id(number);
@@ -133,7 +147,13 @@ impl Model {
                 if clock >= attempt.lease {
                     self.reached(Sometimes::ClaimAnsweredLate);
                 }
-                self.next(number, attempt)
+                // Of two attempts, the other one has recorded whatever the claim hands over.
+                let differs = self.bounds.handler == Handler::OtherInput && journal != Journal::default();
+                if differs && !self.breaks(Rule::InputCompared) {
+                    At::ReleaseLease
+                } else {
+                    self.next(number, attempt)
+                }
             }
             (_, Reply::Write(seen)) => At::Take(seen),
             (_, Reply::StartAgain) => At::Claim,
@@ -172,6 +192,14 @@ impl Model {
                 attempt.journal = attempt.journal.with(effect, Mark::Result(by));
                 self.next(usize::from(by) - 1, attempt)
             }
+            At::Call(0) if self.bounds.handler == Handler::Batch => {
+                attempt.calling = true;
+                self.next(usize::from(by) - 1, attempt)
+            }
+            At::Call(effect) if self.bounds.handler == Handler::UnstorableResult && by == 1 => {
+                At::Doubt(effect)
+            }
+            At::Doubt(_) => At::ReleaseLease,
             At::Call(effect) => At::Note(effect),
             At::Note(effect) => {
                 attempt.checkpoint += 1;
@@ -220,8 +248,11 @@ impl Model {
             let at = if self.bounds.reversed && number % 2 == 1 { count - 1 - turn } else { turn };
             let effect = u8::try_from(at).expect("two effects");
             match attempt.journal.0[at] {
+                Mark::Result(RECONCILER) if self.bounds.handler == Handler::UnreadableFinding => {
+                    return At::Doubt(effect);
+                }
                 Mark::Result(_) => continue,
-                _ if attempt.passed[at] => continue,
+                _ if attempt.passed[at] || at == 0 && attempt.calling => continue,
                 Mark::Open if self.breaks(Rule::MarkIsNoResult) => continue,
                 Mark::Open => {
                     let kind = self.effects[at];
@@ -234,6 +265,9 @@ impl Model {
             }
             let unmarked = self.effects[at].is_repeatable() || self.breaks(Rule::MarkFirst);
             return if unmarked { At::Call(effect) } else { At::Mark(effect) };
+        }
+        if std::mem::take(&mut attempt.calling) {
+            return At::Note(0);
         }
         let passed = attempt.passed.contains(&true);
         if passed { At::ReleaseLease } else { At::Complete }

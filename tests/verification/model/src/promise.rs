@@ -6,9 +6,10 @@
 use stateright::Property;
 
 use crate::{
-    machine::{Mark, RowState},
+    machine::{Mark, NEVER, RowState},
     model::Model,
     solo,
+    store::RECONCILER,
     world::{At, EFFECTS, Said, World},
 };
 
@@ -163,7 +164,13 @@ fn results_stay(_: &Model, world: &World) -> bool {
     let Some(row) = world.row else { return true };
     let results = world.known.of[usize::from(world.known.lives) - 1].results;
     let journal = row.journal();
-    let kept = |effect: usize| results[effect] == 0 || journal.0[effect] == Mark::Result(results[effect]);
+    // A finding may be asked for again, but only by a record that no claim can take.
+    let reopened = |effect: usize| {
+        results[effect] == RECONCILER && journal.0[effect] == Mark::Open && row.repeat == NEVER
+    };
+    let kept = |effect: usize| {
+        results[effect] == 0 || reopened(effect) || journal.0[effect] == Mark::Result(results[effect])
+    };
     let all_kept = matches!(row.state, RowState::Completed(_)) || (0..EFFECTS).all(kept);
     all_kept && (!row.is_doubtful(world.clock) || world.is_open())
 }

@@ -136,4 +136,8 @@ rules! {
     FreeNothingCalled,
     WithdrawBeforeFree,
     DoubtAtOnce,
+    ResultKeepsMarks,
+    InputCompared,
+    UnstoredIsDoubt,
+    FindingReopens,
 }

@@ -10,7 +10,7 @@ use ahash::HashMap;
 
 use crate::{
     machine::Row,
-    model::Model,
+    model::{Handler, Model},
     world::{At, Attempt, Said, World},
 };
 
@@ -36,6 +36,8 @@ pub(crate) fn ends(model: &Model, world: &World) -> bool {
 fn run(model: &Model, row: Row, clock: u8) -> bool {
     let mut model = model.clone();
     model.bounds.lives = 2;
+    // A wrong handler has been corrected by then.
+    model.bounds.handler = Handler::Plain;
     // The states of this imagined retry do not count as reached.
     model.reached = Arc::default();
     // The same request as the row's, from a process that knows both versions of the fingerprint.

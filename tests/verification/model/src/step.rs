@@ -67,7 +67,7 @@ impl Model {
 
     fn send(&self, world: &mut World, number: Number) -> Option<Statement> {
         let statement = self.statement(world, number)?;
-        if let Statement::Call { effect, .. } = statement {
+        if let At::Call(effect) = world.attempts[number].at {
             self.judge_call(world, number, effect);
         }
         Some(statement)

@@ -173,7 +173,9 @@ impl World {
                 }
                 At::Mark(_) => {}
                 At::Call(_) => attempt.unknown = false,
-                At::Note(_) | At::Complete | At::ReleaseLease => (attempt.marked, attempt.again) = (0, false),
+                At::Note(_) | At::Doubt(_) | At::Complete | At::ReleaseLease => {
+                    (attempt.marked, attempt.again) = (0, false);
+                }
                 At::Withdraw { .. } => {
                     let Attempt { fence, checkpoint, journal, .. } = *attempt;
                     *attempt = Attempt { fence, checkpoint, journal, ..Self::over(attempt) };

@@ -3,7 +3,10 @@
 use super::{Mutant, mutant};
 use crate::{
     configuration::{NEWER, SAME},
-    model::Kind::{AtMostOnce, Keyed, WholeHandler},
+    model::{
+        Handler,
+        Kind::{AtMostOnce, Keyed, WholeHandler},
+    },
     rule::Rule,
 };
 
@@ -64,4 +67,17 @@ pub(super) const ALL: &[Mutant] = &[
         .on(&[WholeHandler])
         .failures(1),
     mutant("an at-most-once handler that fails keeps its lease", &[Rule::DoubtAtOnce]).on(&[WholeHandler]),
+    mutant("a result of a batch allows a repeat of the other calls", &[Rule::ResultKeepsMarks])
+        .on(&[Keyed, Keyed])
+        .handler(Handler::Batch),
+    mutant("a resumed run goes on with another input", &[Rule::InputCompared])
+        .on(&[AtMostOnce, AtMostOnce])
+        .handler(Handler::OtherInput),
+    mutant("a call whose result cannot be stored may be repeated", &[Rule::UnstoredIsDoubt])
+        .on(&[Keyed])
+        .handler(Handler::UnstorableResult),
+    mutant("a finding that does not decode is removed", &[Rule::FindingReopens])
+        .on(&[Keyed])
+        .handler(Handler::UnreadableFinding)
+        .reconciler(),
 ];

@@ -5,6 +5,7 @@ use crate::machine::{Journal, Print};
 
 /// One request of the client: an engine and its handler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(crate) struct Attempt {
     pub(crate) at: At,
     /// The outcome of the last statement is unknown to the attempt.
@@ -24,6 +25,8 @@ pub(crate) struct Attempt {
     pub(crate) again: bool,
     /// Effects with an unknown outcome after which the handler continued.
     pub(crate) passed: [bool; EFFECTS],
+    /// The first call of a batch is made, and its result is not recorded yet.
+    pub(crate) calling: bool,
     /// Its one renewal has been sent. The model allows no more.
     pub(crate) renewed: bool,
     /// The life in which it made a call.
@@ -40,6 +43,8 @@ pub(crate) enum At {
     Mark(u8),
     Call(u8),
     Note(u8),
+    /// Puts an effect in doubt that happened and has no usable result.
+    Doubt(u8),
     /// Withdraws a mark, because its effect did not happen. `skip` numbers were used meanwhile.
     Withdraw {
         effect: u8,
@@ -101,6 +106,7 @@ impl Attempt {
             marked: 0,
             again: false,
             passed: [false; EFFECTS],
+            calling: false,
             renewed: false,
             ran,
         }
