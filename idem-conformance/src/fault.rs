@@ -254,6 +254,10 @@ impl KeyStore for Faulty {
         self.meet(Call::Release, self.store.release(claim, retention), later).await
     }
 
+    fn max_recovery_data(&self) -> usize {
+        self.store.max_recovery_data()
+    }
+
     async fn ended(&self, claim: &Claim) {
         let now = async {
             self.store.ended(claim).await;

@@ -12,11 +12,13 @@ use async_trait::async_trait;
 use crate::{
     KeyId, KeyStore,
     error::StoreError,
+    journal::BLOCKED,
     store::{OperationId, Record},
 };
 pub use crate::{
     decision::{Decided, Decision, LoggedDecision},
     doubt::{Doubt, Recorded},
+    notes::Notes,
 };
 
 /// The methods of a store for operators and maintenance.
@@ -85,7 +87,7 @@ pub struct Stuck {
     /// The time since the end of the lease.
     pub stuck_for: Duration,
     /// The name of the recovery point: the first effect whose outcome is unknown, `handler` for work that runs at most once, or the
-    /// last effect or step.
+    /// last effect or step. `idem:blocked ` precedes it once the operation was [blocked](Self::is_blocked).
     pub point: Option<String>,
     /// The route of the stored request.
     pub route: Option<String>,
@@ -103,6 +105,13 @@ impl Stuck {
             point: record.point.as_ref().map(|point| point.name().to_owned()),
             route: record.request.as_ref().map(|request| request.route().to_owned()),
         }
+    }
+
+    /// Returns whether retries cannot finish the operation, although it is not in doubt: its handler made a
+    /// mistake that it would make again, or failed in its own code in the third or a later run, without a new
+    /// result. [`Notes::failure`] says why. The next request still runs the handler, so a deploy can help.
+    pub fn is_blocked(&self) -> bool {
+        !self.in_doubt && self.point.as_ref().is_some_and(|point| point.starts_with(BLOCKED))
     }
 
     /// Sorts a list, and keeps at most `limit` operations of each kind. For stores: a kind is `in_doubt`, `point` and `route`.

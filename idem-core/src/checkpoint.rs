@@ -1,6 +1,11 @@
 //! Checkpoints: how far an operation has come, and until when a new owner may repeat it.
 
-use std::{fmt, time::Duration};
+use std::{
+    fmt,
+    ops::Range,
+    sync::{Arc, OnceLock, PoisonError, RwLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
 
@@ -12,11 +17,41 @@ use crate::error::Invalid;
 /// higher than the last one. So a late statement does not undo a later one.
 ///
 /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (recovery points).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone)]
 pub struct RecoveryPoint {
     checkpoint: u64,
     name: String,
+    /// The data after the prefix.
     data: Bytes,
+    /// The start of long data, and the whole data once it was asked for.
+    prefix: Option<Arc<(Prefix, OnceLock<Bytes>)>>,
+}
+
+/// The start that all later checkpoints of a claim share, so that none of them has to copy it.
+#[derive(Clone, Default)]
+pub(crate) struct Prefix {
+    bytes: Arc<RwLock<Vec<u8>>>,
+    /// See [`RecoveryPoint::stable`].
+    stable: Range<usize>,
+}
+
+impl Prefix {
+    pub(crate) fn len(&self) -> usize {
+        self.stable.end
+    }
+
+    /// Earlier clones keep their length, and so their content.
+    pub(crate) fn extend(&mut self, more: &[u8]) {
+        let mut bytes = self.bytes.write().unwrap_or_else(PoisonError::into_inner);
+        debug_assert_eq!(bytes.len(), self.stable.end, "only the longest clone grows");
+        bytes.extend_from_slice(more);
+        self.stable.end = bytes.len();
+    }
+
+    /// Notes that a checkpoint with this prefix is committed.
+    pub(crate) fn confirm(&mut self) {
+        self.stable.start = self.stable.end;
+    }
 }
 
 impl RecoveryPoint {
@@ -24,6 +59,8 @@ impl RecoveryPoint {
     pub const MAX_NAME: usize = 255;
     /// The maximum size of the data, in bytes. Store only what a resumed run needs.
     pub const MAX_DATA: usize = 1 << 20;
+    /// The maximum size of the data of a [`long`](Self::long) point, in bytes.
+    pub const MAX_LONG_DATA: usize = 64 << 20;
 
     /// Creates a checkpoint with its number, its name and the data that a resumed run needs.
     ///
@@ -31,6 +68,19 @@ impl RecoveryPoint {
     /// [`Invalid`] if the number is 0 or above `i64::MAX`; if the name is empty, has a NUL or is longer than [`Self::MAX_NAME`]
     /// bytes; or if the data is larger than [`Self::MAX_DATA`] bytes.
     pub fn new(checkpoint: u64, name: impl Into<String>, data: impl Into<Bytes>) -> Result<Self, Invalid> {
+        let data = data.into();
+        if data.len() > Self::MAX_DATA {
+            return Err(Invalid::new("recovery point data", "at most 1048576 bytes").seen(data.len()));
+        }
+        Self::long(checkpoint, name, data)
+    }
+
+    /// Like [`new`](Self::new), for a store that raises
+    /// [`KeyStore::max_recovery_data`](crate::KeyStore::max_recovery_data) and reads a point back.
+    ///
+    /// # Errors
+    /// As for [`new`](Self::new), but the data may have [`Self::MAX_LONG_DATA`] bytes.
+    pub fn long(checkpoint: u64, name: impl Into<String>, data: impl Into<Bytes>) -> Result<Self, Invalid> {
         let (name, data) = (name.into(), data.into());
         if checkpoint == 0 || i64::try_from(checkpoint).is_err() {
             return Err(Invalid::new("checkpoint", "a number from 1 to i64::MAX").seen(checkpoint));
@@ -40,10 +90,14 @@ impl RecoveryPoint {
                 Invalid::new("recovery point name", "1 to 255 bytes of text without NUL").seen(name.len())
             );
         }
-        if data.len() > Self::MAX_DATA {
-            return Err(Invalid::new("recovery point data", "at most 1048576 bytes").seen(data.len()));
+        if data.len() > Self::MAX_LONG_DATA {
+            return Err(Invalid::new("recovery point data", "at most 67108864 bytes").seen(data.len()));
         }
-        Ok(Self { checkpoint, name, data })
+        Ok(Self { checkpoint, name, data, prefix: None })
+    }
+
+    pub(crate) fn after(self, prefix: Option<&Prefix>) -> Self {
+        Self { prefix: prefix.map(|prefix| Arc::new((prefix.clone(), OnceLock::new()))), ..self }
     }
 
     /// Returns the number of the checkpoint.
@@ -58,9 +112,34 @@ impl RecoveryPoint {
 
     /// Returns the data that a resumed run needs.
     pub fn data(&self) -> &Bytes {
-        &self.data
+        self.prefix.as_deref().map_or(&self.data, |(_, whole)| whole.get_or_init(|| self.data_from(0)))
+    }
+
+    /// Returns the bytes of the data that have become final with this checkpoint; `0..0` for short data.
+    ///
+    /// No later checkpoint of the same claim changes a byte before the end of the range. The bytes before
+    /// its start were final in the last checkpoint that the store confirmed. A store that appends the range
+    /// and replaces only the rest writes a long journal in linear time. Others may write the whole data.
+    pub fn stable(&self) -> Range<usize> {
+        self.prefix.as_deref().map_or(0..0, |(prefix, _)| prefix.stable.clone())
+    }
+
+    /// Returns the data from this byte on, without the cost of copying the bytes before it.
+    pub fn data_from(&self, offset: usize) -> Bytes {
+        let rest = self.data.slice(offset.saturating_sub(self.stable().end).min(self.data.len())..);
+        let Some((prefix, _)) = self.prefix.as_deref() else { return rest };
+        let bytes = prefix.bytes.read().unwrap_or_else(PoisonError::into_inner);
+        [bytes.get(offset..prefix.len()).unwrap_or_default(), &rest].concat().into()
     }
 }
+
+impl PartialEq for RecoveryPoint {
+    fn eq(&self, other: &Self) -> bool {
+        self.checkpoint == other.checkpoint && self.name == other.name && self.data() == other.data()
+    }
+}
+
+impl Eq for RecoveryPoint {}
 
 /// Shows the number and the name but not the data, which may be confidential.
 impl fmt::Debug for RecoveryPoint {
@@ -68,8 +147,8 @@ impl fmt::Debug for RecoveryPoint {
         f.debug_struct("RecoveryPoint")
             .field("checkpoint", &self.checkpoint)
             .field("name", &self.name)
-            .field("data_bytes", &self.data.len())
-            .finish()
+            .field("data_bytes", &self.data().len())
+            .finish_non_exhaustive()
     }
 }
 

@@ -5,10 +5,11 @@ use std::fmt;
 use serde::Serialize;
 
 use crate::{
+    Policy,
     admin::Decision,
     engine::ProviderKey,
     error::Invalid,
-    journal::{Journal, encode},
+    journal::{Entry, Journal, value::encode},
     store::Record,
 };
 
@@ -60,7 +61,7 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// Reads the effects and steps of a record, in the order of their start.
+    /// Reads the effects and steps of a record, in the order of their start. In a long journal, finished ones come first.
     ///
     /// # Errors
     /// [`Invalid`] if the recovery point does not decode.
@@ -104,7 +105,7 @@ impl<'a> Doubt<'a> {
         self.journal.open_names().map(ToOwned::to_owned).collect()
     }
 
-    /// Returns the idempotency key that the provider got for an effect.
+    /// Returns the idempotency key that the call of an effect was given. The provider has it only if the call sent it.
     pub fn provider_key(&self, effect: &str) -> ProviderKey {
         ProviderKey::new(&self.seen.id, self.seen.fingerprint, effect)
     }
@@ -113,19 +114,22 @@ impl<'a> Doubt<'a> {
     ///
     /// # Errors
     /// [`Invalid`] if no such effect is open, or if the result does not serialise or has more than
-    /// [`MAX_RESULT`](crate::engine::MAX_RESULT) bytes.
+    /// [`Policy::MAX_RESULT`] bytes.
     pub fn happened<T: Serialize + ?Sized>(mut self, effect: &str, result: &T) -> Result<Self, Invalid> {
         self.check(effect)?;
-        self.journal.settle(effect, Some(encode(result)?));
+        self.journal.settle(effect, Some(encode(result, Policy::MAX_RESULT)?));
         Ok(self)
     }
 
     /// Records that the effect did not happen, so that the next run may call it.
     ///
     /// # Errors
-    /// [`Invalid`] if no such effect is open.
+    /// [`Invalid`] if no such effect is open, or if its call is known to have succeeded.
     pub fn did_not_happen(mut self, effect: &str) -> Result<Self, Invalid> {
         self.check(effect)?;
+        if self.journal.entry(effect).is_some_and(Entry::was_done) {
+            return Err(Invalid::new("finding", "a result, because the call of this effect succeeded"));
+        }
         self.journal.settle(effect, None);
         Ok(self)
     }
@@ -140,7 +144,7 @@ impl<'a> Doubt<'a> {
             return Err(Invalid::new("effects in doubt", "all settled").seen(left));
         }
         let point = self.journal.point("settled");
-        point.map(Decision::Resume).map_err(|_| Invalid::new("results", "at most 1048576 bytes in total"))
+        point.map(Decision::Resume).map_err(|_| Invalid::new("results", "at most 67108864 bytes in total"))
     }
 
     fn check(&self, effect: &str) -> Result<(), Invalid> {

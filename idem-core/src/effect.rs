@@ -2,7 +2,14 @@
 
 use std::{borrow::Cow, error, fmt, marker::PhantomData, time::Duration};
 
-use crate::{BoxError, Policy, error::Invalid, store::Repeat};
+use serde::Serialize;
+
+use crate::{
+    BoxError, Policy,
+    error::Invalid,
+    journal::{Label, value::digest},
+    store::Repeat,
+};
 
 /// How often a system outside the database may be called for one effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,13 +82,39 @@ impl Effect {
 /// ```
 pub struct EffectName<T> {
     pub(crate) name: Cow<'static, str>,
+    input: Option<Result<String, Invalid>>,
+    reference: Option<String>,
     of: PhantomData<fn() -> T>,
 }
 
 impl<T> EffectName<T> {
     /// Creates a name. [`Operation::effect`](crate::Operation::effect) says which names are allowed.
     pub const fn new(name: &'static str) -> Self {
-        Self { name: Cow::Borrowed(name), of: PhantomData }
+        Self { name: Cow::Borrowed(name), input: None, reference: None, of: PhantomData }
+    }
+
+    /// Names what the call sends, such as payee and amount. A resumed run with another input calls nothing
+    /// and gets `Invalid`.
+    ///
+    /// Only a digest of the JSON is stored. The order of a map does not count, and the order of a list or a
+    /// set does. Leave out what may differ between two runs, such as the time or an access token.
+    #[must_use]
+    pub fn input(self, input: &(impl Serialize + ?Sized)) -> Self {
+        Self { input: Some(digest(input)), ..self }
+    }
+
+    /// Adds a text by which an operator or a look-up finds the call at its provider, such as
+    /// `order 7, 5.00 EUR`. It is stored with the mark, cut after 255 bytes, and never logged.
+    #[must_use]
+    pub fn reference(self, reference: impl Into<String>) -> Self {
+        let mut reference = reference.into();
+        reference.truncate(reference.floor_char_boundary(255));
+        Self { reference: Some(reference), ..self }
+    }
+
+    pub(crate) fn label(&self) -> Result<Label<'_>, Invalid> {
+        let input = self.input.as_ref().map(Result::as_deref).transpose().map_err(Invalid::clone)?;
+        Ok(Label { name: &self.name, input, reference: self.reference.as_deref() })
     }
 }
 
@@ -93,7 +126,7 @@ impl<T> From<&'static str> for EffectName<T> {
 
 impl<T> From<String> for EffectName<T> {
     fn from(name: String) -> Self {
-        Self { name: name.into(), of: PhantomData }
+        Self { name: name.into(), input: None, reference: None, of: PhantomData }
     }
 }
 
@@ -119,6 +152,12 @@ impl Fault {
     /// Creates a [`Fault::NotDone`], for a call that sent nothing.
     pub fn not_done(error: impl Into<BoxError>) -> Self {
         Self::NotDone(error.into())
+    }
+
+    /// Creates a [`Fault::Unknown`] from an error that `?` does not convert, such as a [`BoxError`] or an
+    /// `anyhow::Error`: `.map_err(Fault::unknown)?`.
+    pub fn unknown(error: impl Into<BoxError>) -> Self {
+        Self::Unknown(error.into())
     }
 }
 

@@ -23,10 +23,12 @@
 //! | `idem_run_seconds` | histogram | | time from a claim to its end |
 //! | `idem_run_lease_ratio` | histogram | | this time divided by the lease |
 //! | `idem_stuck` `idem_in_doubt` | gauge | | records in progress whose lease is over, at most 1000 of each kind; those of them that are in doubt |
+//! | `idem_blocked` | gauge | | those of them that no retry can finish |
 //! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
 
 mod admission;
 mod begin;
+mod failed;
 mod finish;
 mod prepared;
 mod waiting;
@@ -44,6 +46,7 @@ pub use crate::{
     journal::{MAX_EFFECTS, MAX_RESULT},
     operation::Completed,
     provider_key::ProviderKey,
+    run::failure::report_failure,
 };
 use admission::Admission;
 pub(crate) use admission::Place;

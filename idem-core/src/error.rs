@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, error, fmt};
 
+use crate::store::RecoveryPoint;
+
 /// Any error of the application, as a source.
 pub type BoxError = Box<dyn error::Error + Send + Sync>;
 
@@ -177,11 +179,24 @@ pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
     source: Option<BoxError>,
+    effect: Option<Box<str>>,
+    /// The engine logs this error, so no layer above it has to.
+    pub(crate) is_reported: bool,
 }
 
 impl Error {
     pub(crate) fn new(kind: ErrorKind, message: impl Into<Cow<'static, str>>) -> Self {
-        Self { kind, message: message.into(), source: None }
+        Self { kind, message: message.into(), source: None, effect: None, is_reported: false }
+    }
+
+    /// Names the effect, unless the error is about another one.
+    pub(crate) fn in_effect(mut self, name: &str) -> Self {
+        self.effect.get_or_insert_with(|| name[..name.floor_char_boundary(RecoveryPoint::MAX_NAME)].into());
+        self
+    }
+
+    pub(crate) fn reported(self) -> Self {
+        Self { is_reported: true, ..self }
     }
 
     pub(crate) fn with_source(mut self, source: impl Into<BoxError>) -> Self {
@@ -192,6 +207,22 @@ impl Error {
     /// Returns the kind, which says what to do next.
     pub const fn kind(&self) -> ErrorKind {
         self.kind
+    }
+
+    /// Returns the name of the effect, step or recorded value that the error is about.
+    pub fn effect(&self) -> Option<&str> {
+        self.effect.as_deref()
+    }
+
+    /// Returns your own error, with which a step or the call of an effect failed.
+    ///
+    /// Read [`kind`](Self::kind) first if you need it: after `EffectUnknown`, the effect may have been done.
+    ///
+    /// # Errors
+    /// This error, unchanged, if it has no cause of the type `E`.
+    pub fn downcast<E: error::Error + 'static>(mut self) -> Result<E, Self> {
+        let Some(source) = self.source.take() else { return Err(self) };
+        source.downcast().map(|own| *own).map_err(|source| self.with_source(source))
     }
 }
 

@@ -13,6 +13,7 @@ use crate::{
     BoxError, KeyId,
     admin::Stuck,
     error::{StoreError, StoreErrorKind},
+    run::failure::{Failure, causes},
     store::{Claim, ClaimOutcome, Origin},
 };
 
@@ -64,7 +65,7 @@ pub(crate) fn claimed(id: &KeyId, outcome: Result<&ClaimOutcome, &StoreError>) {
 /// Reports a call that failed.
 pub(crate) fn failure(id: &KeyId, failed: &StoreError) {
     match failed.kind() {
-        StoreErrorKind::Corrupt => corrupt(id, failed.operation()),
+        StoreErrorKind::Corrupt => corrupt(id, failed.operation(), failed),
         StoreErrorKind::Unknown => {
             counter!("idem_unsettled_total", "operation" => failed.operation()).increment(1);
             warn!(key = ?id, error = %failed, "the outcome of the call could not be confirmed in time");
@@ -76,9 +77,9 @@ pub(crate) fn failure(id: &KeyId, failed: &StoreError) {
     }
 }
 
-pub(crate) fn corrupt(id: &KeyId, operation: &'static str) {
+pub(crate) fn corrupt(id: &KeyId, operation: &'static str, why: &dyn Error) {
     counter!("idem_corrupt_total", "operation" => operation).increment(1);
-    error!(key = ?id, operation, "the record is corrupt and nothing ran; an operator has to examine it");
+    error!(key = ?id, operation, error = %why, "the record is corrupt and nothing ran; an operator has to examine it");
 }
 
 pub(crate) fn unseen(id: &KeyId) {
@@ -93,7 +94,8 @@ pub(crate) fn unknown(operation: &'static str) {
 
 pub(crate) fn claim_lost(claim: &Claim, at: &'static str) {
     counter!("idem_claims_lost_total", "at" => at).increment(1);
-    warn!(key = ?claim.id(), token = claim.fence().token, at, "the claim is lost; another owner may have the key");
+    let or = if at == "begin" { ", or the engine uses another store than the transaction" } else { "" };
+    warn!(key = ?claim.id(), token = claim.fence().token, at, "the claim is lost; another owner may have the key{or}");
 }
 
 pub(crate) fn lease_over(claim: &Claim, at_max_execution: bool) {
@@ -124,7 +126,7 @@ pub(crate) fn diverged(claim: &Claim) {
 
 /// Logs the error of the provider, because callers do not get it.
 pub(crate) fn effect_failed(claim: &Claim, effect: &str, why: &(dyn Error + Send + Sync)) {
-    warn!(key = ?claim.id(), effect, error = why.to_string(), "the call of an effect failed");
+    warn!(key = ?claim.id(), effect, error = causes(why), "the call of an effect failed");
 }
 
 /// The client may never retry, so the log has to report the doubt.
@@ -132,9 +134,24 @@ pub(crate) fn left_in_doubt(claim: &Claim) {
     warn!(key = ?claim.id(), "the operation is in doubt, because its work may have been done; an operator or a look-up has to decide");
 }
 
-/// The work returned a success although its transaction was dropped.
-pub(crate) fn transaction_forgotten(claim: &Claim) {
-    error!(key = ?claim.id(), "the work returned a success after it dropped its transaction; complete the transaction or roll it back first");
+/// The one line that says why a request got no final answer.
+pub(crate) fn failed(id: Option<&KeyId>, failure: &Failure, is_unexpected: bool) {
+    let (key, effect, error) =
+        (id.map(tracing::field::debug), failure.effect.as_deref(), failure.cause.as_str());
+    if is_unexpected || failure.is_permanent() {
+        error!(key, effect, error, "the request failed");
+    } else {
+        warn!(key, effect, error, "the request failed");
+    }
+}
+
+/// Often a `?` on a violated constraint, and not a decision: the client is refused although it has paid.
+pub(crate) fn refused_after_effect(claim: &Claim, status: u16) {
+    warn!(key = ?claim.id(), status, "the work dropped its transaction after an effect or a step, and its refusal is final");
+}
+
+pub(crate) fn undecodable() {
+    counter!("idem_corrupt_total", "operation" => "result").increment(1);
 }
 
 pub(crate) fn panicked(claim: &Claim) {
@@ -170,5 +187,6 @@ pub(crate) fn stuck(stuck: &[Stuck]) {
     counter!("idem_worker_passes_total").increment(1);
     gauge!("idem_stuck").set(stuck.len() as f64);
     gauge!("idem_in_doubt").set(in_doubt as f64);
+    gauge!("idem_blocked").set(stuck.iter().filter(|stuck| stuck.is_blocked()).count() as f64);
     gauge!("idem_stuck_oldest_seconds").set(oldest.as_secs_f64());
 }

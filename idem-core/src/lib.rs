@@ -41,6 +41,7 @@ mod event;
 pub mod fingerprint;
 mod journal;
 mod key;
+mod notes;
 mod operation;
 mod policy;
 mod provider_key;

@@ -1,6 +1,6 @@
 //! The handle that the work uses during a run.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, pin::Pin, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -14,7 +14,7 @@ use crate::{
     shield::shield,
     store::{
         Fence, Origin,
-        transaction::{InStep, InTransaction, Step, effect_skipped},
+        transaction::{InStep, InTransaction, Step},
     },
 };
 
@@ -31,18 +31,15 @@ use crate::{
 /// ```
 ///
 /// Do not move an operation into a task that outlives the work. The run ends when the work returns. Later calls return
-/// `ClaimLost`.
+/// `ClaimLost`, and a success that the work has returned is not stored.
 pub struct Operation {
     run: Arc<Run>,
+    _handle: Arc<()>,
 }
 
 impl Operation {
     pub(crate) fn of(run: Arc<Run>) -> Self {
-        Self { run }
-    }
-
-    pub(crate) fn into_run(self) -> Arc<Run> {
-        self.run
+        Self { _handle: Arc::clone(&run.handle), run }
     }
 
     /// Returns the scope and the key.
@@ -58,6 +55,23 @@ impl Operation {
     /// Returns how this run got its claim.
     pub fn origin(&self) -> Origin {
         self.run.claim.origin()
+    }
+
+    /// Returns whether an earlier run has recorded a result, or has begun an effect that may have happened.
+    /// Then a refusal of the request would wrongly tell the client that nothing was done.
+    pub fn has_effects(&self) -> bool {
+        self.run.has_effects
+    }
+
+    /// Says that this code cannot finish the operation. From now on the run begins nothing and stores no
+    /// answer. `cause` is logged, and operators see the operation as blocked, unless nothing was done and the
+    /// client is told so. A later request runs the work again.
+    ///
+    /// # Cancel safety
+    /// Dropping the future leaves the run free to go on.
+    pub async fn block(&self, cause: &str) {
+        self.run.lock().await.is_blocked = true;
+        self.run.noted(Error::new(ErrorKind::Invalid, cause.to_owned()));
     }
 
     /// Waits until another owner may take over the key. This happens if the lease was not renewed in time, if another owner was
@@ -81,8 +95,12 @@ impl Operation {
     /// [`Fault::not_done`] if nothing was sent. Return a definite refusal as a value.
     ///
     /// Use each name once in an operation. A resumed run has to ask for all recorded effects before it begins a new one or ends.
-    /// An operation has at most [`MAX_EFFECTS`](crate::engine::MAX_EFFECTS) effects. Each value has at most
-    /// [`MAX_RESULT`](crate::engine::MAX_RESULT) bytes of JSON.
+    /// So [`record`](Self::record) each decision that rests on live data, and name the
+    /// [`input`](EffectName::input) of the call. For a list, use [`effects`](Self::effects).
+    ///
+    /// The value is stored as JSON, without the fields that serde skips. If it is larger than
+    /// [`Policy::max_result`](crate::Policy::max_result), or would come back as another value, like
+    /// `Some(())`, the call is not repeated, and the operation is in doubt.
     ///
     /// ```
     /// use std::time::Duration;
@@ -111,7 +129,8 @@ impl Operation {
     /// one. `TooLate`: the window of the provider has no room for a repeat. `ClaimLost`: another owner has the key, the run has
     /// ended, or the lease may be over. `Unknown`: the value may not be committed. `Corrupt`: a recorded value does not decode.
     /// `Invalid`: the name or the window is not allowed, the value is too large or cannot be read back, the run
-    /// skipped a recorded effect, or [`at_most_once`](Self::at_most_once) was called.
+    /// skipped a recorded effect or has another input, the operation has
+    /// [too many effects](crate::Policy::max_effects), or [`at_most_once`](Self::at_most_once) was called.
     ///
     /// # Cancel safety
     /// If the future is dropped before the call, nothing is called. If it is dropped during the call, the effect may have
@@ -129,8 +148,91 @@ impl Operation {
         F: FnOnce(ProviderKey) -> Fut + Send,
         Fut: Future<Output = Result<T, Fault>> + Send,
     {
-        let name = name.into().name;
-        self.run.effect(&name, effect, call).await
+        let (run, name) = (&self.run, name.into());
+        let failed = |error: Error| run.noted(error.in_effect(&name.name));
+        let label = name.label().map_err(|invalid| failed(invalid.into()))?;
+        let calling = run.calling().await.map_err(failed)?;
+        run.effect(Some(calling), label, effect, call).await.map_err(failed)
+    }
+
+    /// Runs one [`effect`](Self::effect) for each name and item, with at most `concurrency` calls at a time
+    /// (1 to 256). Returns the values in the order of the list.
+    ///
+    /// The whole list is checked before the first call. Name each effect by its item: then the order of the
+    /// list may differ between two runs. After a failure no further effect begins, and the calls in flight
+    /// are awaited and recorded. The next run makes the missing calls.
+    ///
+    /// ```
+    /// use std::{collections::HashMap, time::Duration};
+    /// use idem_core::{Effect, Error, Operation, engine::EffectName};
+    /// # async fn pay(_: &str, _: u64, _: &str) -> std::io::Result<String> { Ok("po_1".into()) }
+    ///
+    /// async fn pay_all(op: &mut Operation, payouts: HashMap<String, u64>) -> Result<Vec<String>, Error> {
+    ///     let list = payouts.into_iter().map(|(payee, cents)| {
+    ///         (EffectName::from(format!("pay {payee}")).input(&cents), (payee, cents))
+    ///     });
+    ///     let keyed = Effect::keyed(Duration::from_hours(6));
+    ///     op.effects(list, keyed, 8, async |(payee, cents), key| Ok(pay(&payee, cents, &key.hex()).await?)).await
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// An error of [`effect`](Self::effect), for the item that [`Error::effect`] names. `Invalid`, before any
+    /// call, also if two items have the same name, if the list exceeds
+    /// [`Policy::max_effects`](crate::Policy::max_effects), or if `concurrency` is out of range. `Unknown`
+    /// also if the engine drains.
+    ///
+    /// # Cancel safety
+    /// As for [`effect`](Self::effect), for each call in flight.
+    pub fn effects<'a, T, I, F, Fut>(
+        &'a mut self,
+        list: impl IntoIterator<Item = (impl Into<EffectName<T>>, I)>,
+        effect: Effect,
+        concurrency: usize,
+        call: F,
+    ) -> Pin<Box<dyn Future<Output = Result<Vec<T>, Error>> + Send + 'a>>
+    where
+        T: Serialize + DeserializeOwned + Send + 'a,
+        I: Send + 'a,
+        F: Fn(I, ProviderKey) -> Fut + Send + Sync + 'a,
+        Fut: Future<Output = Result<T, Fault>> + Send + 'a,
+    {
+        // Boxed, because the compiler cannot prove `Send` for a future whose type has a closure over references.
+        let list = list.into_iter().map(|(name, item)| (name.into(), item)).unzip();
+        let run = &self.run;
+        Box::pin(
+            async move { run.batch(list, effect, concurrency, call).await.map_err(|error| run.noted(error)) },
+        )
+    }
+
+    /// Commits `value` and returns it. A later run gets the first run's value, and its own is dropped.
+    ///
+    /// Use it for everything that decides about an effect or a step and can change between two runs: a
+    /// balance check, a list from the database, the time, a random number. It shares names and limits with
+    /// [`effect`](Self::effect), and costs one commit.
+    ///
+    /// ```
+    /// # async fn work(mut op: idem_core::Operation, balance: u64) -> Result<(), idem_core::Error> {
+    /// if op.record("has funds", balance >= 100).await? {
+    ///     // A retry comes here too, although the first run has debited the account.
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// `Unavailable` or `Unknown`: the value may not be committed. `ClaimLost`, `Corrupt` and `Invalid` as for
+    /// [`effect`](Self::effect).
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the value may still be committed, and a repeat of this method returns it.
+    pub async fn record<T>(&mut self, name: impl Into<EffectName<T>> + Send, value: T) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+    {
+        let (run, name) = (&self.run, name.into());
+        let failed = |error: Error| run.noted(error.in_effect(&name.name));
+        let label = name.label().map_err(|invalid| failed(invalid.into()))?;
+        run.record(label, value).await.map_err(failed)
     }
 
     /// Marks the rest of the work as one effect that is never repeated.
@@ -146,7 +248,7 @@ impl Operation {
     /// # Cancel safety
     /// If the future is dropped, the mark is removed at the end of the run.
     pub async fn at_most_once(&mut self) -> Result<(), Error> {
-        self.run.at_most_once().await
+        self.run.at_most_once().await.map_err(|error| self.run.noted(error))
     }
 
     /// Ends the operation with an answer and commits it. The client gets this answer even if the work returns another one.
@@ -161,12 +263,12 @@ impl Operation {
     /// # Cancel safety
     /// If the future is dropped after its first poll, the operation still ends with this answer. The engine waits for the write.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let run = self.run;
+        let run = Arc::clone(&self.run);
         let ending = async move {
             let mut progress = run.lock_running().await?;
             let refused = match response.check_headers() {
                 Err(invalid) => Some(invalid.into()),
-                Ok(()) => progress.journal.has_unused().then(effect_skipped),
+                Ok(()) => progress.check_end().err(),
             };
             if let Some(error) = refused {
                 progress.refused = Some(ErrorKind::Invalid);
@@ -174,7 +276,7 @@ impl Operation {
             }
             run.end(&mut progress, End::Complete(run.kept(response))).await
         };
-        shield(ending).await?;
+        shield(ending).await.map_err(|error| self.run.noted(error))?;
         Ok(Completed::proof())
     }
 
@@ -189,7 +291,7 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_transaction(self) -> Result<InTransaction, Error> {
-        InTransaction::join(self).await
+        InTransaction::join(Arc::clone(&self.run)).await.map_err(|error| self.run.noted(error))
     }
 
     /// Begins a step, or returns the result that an earlier run committed. For store crates, like
@@ -203,7 +305,7 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_step<T: DeserializeOwned>(&mut self, name: &str) -> Result<Step<T>, Error> {
-        InStep::join(&self.run, name).await
+        InStep::join(&self.run, name).await.map_err(|error| self.run.noted(error.in_effect(name)))
     }
 }
 

@@ -26,6 +26,8 @@ pub struct Policy {
     call_within: Duration,
     provider_max_delay: Duration,
     max_response: usize,
+    pub(crate) max_effects: usize,
+    pub(crate) max_result: usize,
 }
 
 impl Default for Policy {
@@ -38,6 +40,8 @@ impl Default for Policy {
             call_within: Self::CALL_WITHIN,
             provider_max_delay: Self::PROVIDER_MAX_DELAY,
             max_response: Self::MAX_RESPONSE,
+            max_effects: Self::MAX_EFFECTS,
+            max_result: Self::MAX_RESULT,
         }
     }
 }
@@ -57,6 +61,10 @@ impl Policy {
     pub const PROVIDER_MAX_DELAY: Duration = Duration::from_mins(1);
     /// The default size limit of a stored answer, in bytes of body and headers.
     pub const MAX_RESPONSE: usize = 1 << 20;
+    /// The default limit for the effects, steps and recorded values of one operation.
+    pub const MAX_EFFECTS: usize = 10_000;
+    /// The default size limit of one result, in bytes of JSON.
+    pub const MAX_RESULT: usize = 256 << 10;
 
     /// Sets how long a claim holds without a renewal. The default is [`Self::LEASE`], the minimum 300 ms. A renewal follows after each
     /// third of the lease.
@@ -112,6 +120,23 @@ impl Policy {
         self
     }
 
+    /// Sets how many effects, steps and recorded values an operation may have, from 1 to 1,000,000. The
+    /// default is [`Self::MAX_EFFECTS`].
+    #[must_use]
+    pub const fn max_effects(mut self, effects: usize) -> Self {
+        self.max_effects = effects;
+        self
+    }
+
+    /// Sets the size limit of one result, from 16 bytes to 16 MiB of JSON. The default is
+    /// [`Self::MAX_RESULT`]. All results of an operation together have to fit into
+    /// [`KeyStore::max_recovery_data`](crate::KeyStore::max_recovery_data).
+    #[must_use]
+    pub const fn max_result(mut self, bytes: usize) -> Self {
+        self.max_result = bytes;
+        self
+    }
+
     /// Checks each setting and their relations. `Engine::run` and the HTTP layer do this for every run.
     ///
     /// # Errors
@@ -141,6 +166,12 @@ impl Policy {
         )?;
         if self.max_response > i32::MAX as usize {
             return Err(Invalid::new("max_response", "at most 2147483647 bytes").seen(self.max_response));
+        }
+        if !(1..=1_000_000).contains(&self.max_effects) {
+            return Err(Invalid::new("max_effects", "1 to 1000000").seen(self.max_effects));
+        }
+        if !(16..=16 << 20).contains(&self.max_result) {
+            return Err(Invalid::new("max_result", "16 to 16777216 bytes").seen(self.max_result));
         }
         Ok(())
     }
@@ -194,6 +225,8 @@ mod tests {
             (Policy::default().call_within(Duration::ZERO), "call_within"),
             (Policy::default().provider_max_delay(Duration::MAX), "provider_max_delay"),
             (Policy::default().max_response(usize::MAX), "max_response"),
+            (Policy::default().max_effects(0), "max_effects"),
+            (Policy::default().max_result(usize::MAX), "max_result"),
         ];
         for (policy, field) in refused {
             assert_eq!(policy.check().map_err(|error| error.field()), Err(field), "{policy:?}");

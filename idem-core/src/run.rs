@@ -1,10 +1,13 @@
 //! One run of an operation, which controls which task may write the record.
 
-pub(crate) mod effects;
+mod batch;
+mod effects;
+pub(crate) mod failure;
 pub(crate) mod lease;
+mod results;
 
 use std::{
-    sync::{Arc, Mutex as StdMutex, PoisonError},
+    sync::{Arc, Mutex as StdMutex, PoisonError, atomic::AtomicBool},
     time::Duration,
 };
 
@@ -24,6 +27,7 @@ use crate::{
     settle::settle,
     store::{Claim, ClaimRequest},
 };
+use failure::Failure;
 use lease::Lease;
 
 pub(crate) struct Run {
@@ -33,6 +37,13 @@ pub(crate) struct Run {
     pub(crate) request: ClaimRequest,
     pub(crate) policy: Policy,
     pub(crate) lease: Lease,
+    /// An earlier run has left a mark or a result.
+    pub(crate) has_effects: bool,
+    /// The `Operation` holds a clone.
+    pub(crate) handle: Arc<()>,
+    /// The engine drains, and waits for the calls in flight.
+    pub(crate) is_stopping: AtomicBool,
+    failure: StdMutex<Option<Failure>>,
     started: Instant,
     place: StdMutex<Option<Place>>,
     /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work has returned.
@@ -51,6 +62,10 @@ pub(crate) struct Progress {
     pub(crate) refused: Option<ErrorKind>,
     /// The transaction that was to end the operation was dropped.
     pub(crate) dropped_transaction: bool,
+    /// The run may neither begin anything nor end the operation.
+    pub(crate) is_blocked: bool,
+    /// An effect whose finding did not decode, and the type that was asked for.
+    pub(crate) reopen: Option<(String, &'static str)>,
 }
 
 /// The stage of a run.
@@ -67,7 +82,20 @@ pub(crate) enum Stage {
 
 impl Progress {
     pub(crate) fn is_refused(&self) -> bool {
-        self.refused.is_some() || self.journal.has_unused()
+        self.refused.is_some() || self.check_end().is_err()
+    }
+
+    pub(crate) fn check_blocked(&self) -> Result<(), Error> {
+        if self.is_blocked {
+            return Err(Error::new(ErrorKind::Invalid, "an earlier error has blocked this run; nothing ran"));
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// `Invalid` if no answer of this run may end the operation.
+    pub(crate) fn check_end(&self) -> Result<(), Error> {
+        self.check_blocked().and_then(|()| self.journal.check_used())
     }
 }
 
@@ -89,6 +117,10 @@ impl Run {
             request,
             lease: Lease::granted(policy.lease_span(), sent),
             policy,
+            has_effects: !journal.is_blank(),
+            handle: Arc::default(),
+            is_stopping: AtomicBool::new(false),
+            failure: StdMutex::new(None),
             started: sent,
             place: StdMutex::new(Some(place)),
             calls: Arc::new(Semaphore::new(1)),
@@ -97,6 +129,8 @@ impl Run {
                 stage: Stage::Running,
                 refused: None,
                 dropped_transaction: false,
+                is_blocked: false,
+                reopen: None,
             })),
         })
     }
@@ -132,6 +166,11 @@ impl Run {
         let is_idle = Arc::clone(&self.calls).try_acquire_owned().is_ok();
         self.calls.close();
         is_idle
+    }
+
+    /// Returns whether the `Operation` of this run exists.
+    pub(crate) fn is_held(&self) -> bool {
+        Arc::strong_count(&self.handle) > 1
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -208,6 +247,6 @@ impl Run {
         } else {
             progress.stage = Stage::Failed(error.kind());
         }
-        error.into()
+        Error::from(error).reported()
     }
 }

@@ -31,7 +31,7 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 /// * Return `Unavailable` only if the write certainly did not happen, else `Unknown`. A panic counts as `Unknown`.
 /// * The store creates a new operation id with each new or replaced record, and never uses an id again.
 ///
-/// No method has a default body, because a wrapper that forgets to forward a method would silently lose a guarantee.
+/// A method has a default body only if a wrapper that forgets to forward it loses no guarantee.
 ///
 /// # Cancel safety
 ///
@@ -103,6 +103,14 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     /// The engine calls this method after the commit (see [`transaction`]) and does not wait. The notice may
     /// get lost. A database store does nothing here, a cache deletes its entry, and a wrapper forwards the call.
     async fn ended(&self, claim: &Claim);
+
+    /// Returns how many bytes of data a recovery point may have, which limits the results of one operation.
+    ///
+    /// The default is [`RecoveryPoint::MAX_DATA`], and the engine uses at most
+    /// [`RecoveryPoint::MAX_LONG_DATA`]. A wrapper forwards the call.
+    fn max_recovery_data(&self) -> usize {
+        RecoveryPoint::MAX_DATA
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -138,5 +146,8 @@ impl<S: KeyStore + ?Sized> KeyStore for Arc<S> {
     }
     async fn ended(&self, claim: &Claim) {
         (**self).ended(claim).await;
+    }
+    fn max_recovery_data(&self) -> usize {
+        (**self).max_recovery_data()
     }
 }

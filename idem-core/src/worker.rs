@@ -32,7 +32,7 @@ use crate::{
 };
 pub use finish::Handler;
 use lane::{Job, Lane, WaitsFor};
-pub use look_up::{Case, Finding};
+pub use look_up::{Case, Finding, OpenEffect};
 
 /// The records that one statement deletes, so that no lock is held for long.
 const SWEPT_AT_ONCE: u32 = 1000;
@@ -150,7 +150,25 @@ impl Worker {
         F: Fn(Case) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
-        self.lane(WaitsFor::Effect(effect.name.into_owned()), Job::look_up(look))
+        self.lane(WaitsFor::Effect(effect.name.into_owned()), Job::look_up(move |open| look(open.case)))
+    }
+
+    /// Like [`look_up`](Self::look_up), but the look-up also gets the name and the reference of the effect.
+    ///
+    /// A `*` at the end of `pattern` stands for any text, so `pay *` covers the effects of a batch. An exact
+    /// name goes before a pattern, and a longer pattern before a shorter one.
+    #[must_use]
+    pub fn look_up_matching<T, F, Fut>(self, pattern: EffectName<T>, look: F) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        F: Fn(OpenEffect) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        let waits_for = match pattern.name.strip_suffix('*') {
+            Some(prefix) => WaitsFor::Prefix(prefix.to_owned()),
+            None => WaitsFor::Effect(pattern.name.into_owned()),
+        };
+        self.lane(waits_for, Job::look_up(look))
     }
 
     /// Settles the handlers of this route that run at most once and whose outcome is unknown. A look-up fails after 30 seconds.
@@ -294,9 +312,7 @@ impl Worker {
         event::stuck(&stuck);
         let mut by_lane: HashMap<WaitsFor, Vec<Stuck>> = HashMap::new();
         for stuck in stuck.into_iter().filter(|stuck| stuck.stuck_for >= self.grace) {
-            if let Some(waits_for) =
-                WaitsFor::of(&stuck).filter(|waits_for| self.lanes.contains_key(waits_for))
-            {
+            if let Some(waits_for) = WaitsFor::of(&stuck).and_then(|wanted| self.lane_for(&wanted).cloned()) {
                 by_lane.entry(waits_for).or_default().push(stuck);
             }
         }

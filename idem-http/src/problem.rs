@@ -4,7 +4,11 @@ use std::{borrow::Cow, error::Error as StdError, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
-use idem_core::{BoxError, engine::Ending, error::StoreError};
+use idem_core::{
+    BoxError,
+    engine::{Ending, report_failure},
+    error::{ErrorKind, StoreError},
+};
 use serde_json::json;
 
 use crate::{Rejection, slot::Proof};
@@ -53,6 +57,33 @@ impl Problem {
     /// It frees the key if this is the operation's first run and no effect or step has begun. Else the next request goes on.
     pub fn not_done() -> Self {
         Rejection::NotDone.problem()
+    }
+
+    /// Converts an error as `?` does, also one that is no `Error`, such as a [`BoxError`] or an
+    /// `anyhow::Error`: `.map_err(Problem::from_error)?`.
+    pub fn from_error(error: impl Into<BoxError>) -> Self {
+        let any: BoxError = match error.into().downcast::<StoreError>() {
+            Ok(error) => Box::new(idem_core::Error::from(*error)),
+            Err(any) => any,
+        };
+        let ours = any.downcast_ref::<idem_core::Error>();
+        // A refusal must not stand for an effect that may have been done.
+        let undone =
+            ours.filter(|error| matches!(error.kind(), ErrorKind::RolledBack | ErrorKind::EffectNotDone));
+        if let Some(Boxed(problem)) = undone.and_then(StdError::source).unwrap_or(&*any).downcast_ref() {
+            return problem.clone();
+        }
+        if let Some(rejection) = any.downcast_ref::<Rejection>() {
+            rejection.log();
+            return rejection.problem();
+        }
+        report_failure(&*any);
+        match ours {
+            Some(error) => Rejection::of(error).problem(),
+            None => Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error")
+                .kind("urn:idem:problem:internal-error")
+                .detail("The server has logged the reason."),
+        }
     }
 
     pub(crate) fn of(self, rejection: Rejection) -> Self {
@@ -137,25 +168,21 @@ impl Problem {
 
 impl<E: StdError + Send + Sync + 'static> From<E> for Problem {
     fn from(error: E) -> Self {
-        let any: BoxError = Box::new(error);
-        let rejection = any.downcast::<StoreError>().map(|error| Rejection::of(&(*error).into()));
-        let rejection =
-            rejection.or_else(|any| any.downcast::<idem_core::Error>().map(|error| Rejection::of(&error)));
-        match rejection.or_else(|any| any.downcast::<Rejection>().map(|rejection| *rejection)) {
-            Ok(rejection) => {
-                rejection.log();
-                rejection.problem()
-            }
-            Err(any) => {
-                let error = &*any as &(dyn StdError + 'static);
-                tracing::error!(error, "unexpected error; the client got a 500 without details");
-                Self::new(StatusCode::INTERNAL_SERVER_ERROR, "Internal server error")
-                    .kind("urn:idem:problem:internal-error")
-                    .detail("The server has logged the reason.")
-            }
-        }
+        Self::from_error(error)
     }
 }
+
+/// Lets a step fail with a problem. The step is rolled back, and `?` on its error gives the problem back.
+impl From<Problem> for BoxError {
+    fn from(problem: Problem) -> Self {
+        Box::new(Boxed(problem))
+    }
+}
+
+/// A problem cannot be an `Error` itself, because every `Error` converts into one.
+#[derive(Debug, thiserror::Error)]
+#[error("the problem {} with status {}", .0.kind, .0.status.as_u16())]
+struct Boxed(Problem);
 
 #[cfg(feature = "axum")]
 impl axum::response::IntoResponse for Problem {

@@ -164,8 +164,13 @@ impl Rejection {
 
     /// Counts and logs the rejection, and returns the answer with this value in its extensions.
     pub(crate) fn response<B: From<Bytes>>(self, style: &Style) -> Response<B> {
-        counter!("idem_rejections_total", "cause" => self.name()).increment(1);
         self.log();
+        self.unlogged(style)
+    }
+
+    /// Like [`response`](Self::response), for a cause that the engine has logged.
+    pub(crate) fn unlogged<B: From<Bytes>>(self, style: &Style) -> Response<B> {
+        counter!("idem_rejections_total", "cause" => self.name()).increment(1);
         let mut problem = self.problem();
         if let (Self::Mismatch, Some(status)) = (&self, style.mismatch) {
             problem = problem.with_status(status);
@@ -179,8 +184,8 @@ impl Rejection {
 
     /// Logs a configuration error as an error, because an operator has to correct it.
     pub(crate) fn log(&self) {
-        if matches!(self, Self::Misconfigured(_)) {
-            tracing::error!(cause = self.name(), "configuration error: {self}");
+        if matches!(self, Self::Misconfigured(_) | Self::Corrupt) {
+            idem_core::engine::report_failure(self);
         } else {
             tracing::debug!(cause = self.name(), "rejected");
         }

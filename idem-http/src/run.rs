@@ -3,6 +3,7 @@
 use std::{mem, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, request, response::Parts};
 use http_body::Body;
 use idem_core::{
@@ -37,6 +38,11 @@ pub(crate) enum Failed<E> {
     NotStarted(idem_core::Error),
 }
 
+/// Boxed, because this module would otherwise be compiled again for every handler.
+type Call<B, C, E> = Box<
+    dyn FnOnce(Option<Operation>, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send,
+>;
+
 /// The extension of a response that says that 408, 425, 429 and 5xx end the operation too.
 #[derive(Clone, Copy)]
 pub(crate) struct IsFinal;
@@ -63,6 +69,22 @@ impl Idempotency {
     where
         F: FnOnce(Option<Operation>, Request<B>) -> Fut + Send + 'static,
         Fut: Future<Output = Result<Response<C>, Failed<E>>> + Send + 'static,
+        E: Send + 'static,
+        B: Body + From<Bytes> + Send + 'static,
+        B::Data: Send,
+        B::Error: Into<BoxError> + Send,
+        C: Body<Data = Bytes> + Send + Unpin + 'static,
+        C::Error: Into<BoxError> + Send,
+    {
+        self.respond_by(request, Box::new(|operation, request| Box::pin(call(operation, request)))).await
+    }
+
+    async fn respond_by<B, C, E>(
+        &self,
+        request: Request<B>,
+        call: Call<B, C, E>,
+    ) -> Result<Response<ResponseBody<C>>, E>
+    where
         E: Send + 'static,
         B: Body + From<Bytes> + Send + 'static,
         B::Data: Send,
@@ -109,15 +131,13 @@ impl Idempotency {
         Ok(response)
     }
 
-    async fn run<B, C, E, F, Fut>(
+    async fn run<B, C, E>(
         &self,
         id: KeyId,
         (parts, body): (request::Parts, Bytes),
-        call: F,
+        call: Call<B, C, E>,
     ) -> Result<Result<Response<ResponseBody<C>>, Rejection>, E>
     where
-        F: FnOnce(Option<Operation>, Request<B>) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<Response<C>, Failed<E>>> + Send + 'static,
         E: Send + 'static,
         B: From<Bytes> + Send + 'static,
         C: Body<Data = Bytes> + Send + Unpin + 'static,
@@ -160,7 +180,7 @@ impl Idempotency {
             Ok(Answer::Mismatch) => Err(Rejection::Mismatch),
             Err(RunError::Work(Failed::Service(error))) => return Err(error),
             Err(RunError::Work(Failed::NotStarted(error)) | RunError::Engine(error)) => {
-                Err(Rejection::of(&error))
+                Ok(Rejection::of(&error).unlogged(&settings.style))
             }
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })

@@ -164,6 +164,10 @@ impl KeyStore for MemoryStore {
         self.write(claim.id(), &Command::Release(claim, retention))
     }
 
+    fn max_recovery_data(&self) -> usize {
+        RecoveryPoint::MAX_LONG_DATA
+    }
+
     async fn ended(&self, _claim: &Claim) {}
 }
 

@@ -140,6 +140,10 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
         join!(forget, self.store.release(claim, retention)).1
     }
 
+    fn max_recovery_data(&self) -> usize {
+        self.store.max_recovery_data()
+    }
+
     async fn ended(&self, claim: &Claim) {
         join!(self.hints.forget(claim.id(), claim.fence()), self.store.ended(claim));
     }

@@ -84,7 +84,7 @@ async fn nothing_resumes_while_an_effect_is_not_settled() {
         "it is not open"
     );
     assert_eq!(
-        refused(doubt().happened("mail", &"x".repeat(20_000)).and_then(Doubt::resume)),
+        refused(doubt().happened("mail", &"x".repeat(Policy::MAX_RESULT)).and_then(Doubt::resume)),
         Some("result")
     );
     let key = doubt().provider_key("mail");

@@ -51,7 +51,7 @@ async fn an_operation_that_outlives_its_run_keeps_no_place() {
         });
         Ok(answer(201, "paid"))
     });
-    assert!(executed(&ran.await, "paid"));
+    assert_eq!(engine_error(&ran.await), Some(ErrorKind::Invalid));
     assert_eq!(rig.engine.drain(GRACE).await, 0);
 }
 

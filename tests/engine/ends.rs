@@ -12,7 +12,7 @@ use idem::{
 };
 use tokio::sync::{Notify, oneshot};
 
-use crate::rig::{LEASE, Rig, answer, at_most_once, executed, id, pay, replayed, resumable};
+use crate::rig::{LEASE, Rig, answer, at_most_once, engine_error, executed, id, pay, replayed, resumable};
 
 #[tokio::test]
 async fn the_claim_is_committed_before_the_work_starts() {
@@ -162,10 +162,10 @@ async fn an_operation_that_outlives_its_work_cannot_end() {
             Ok(answer(202, "accepted"))
         })
         .await;
-    assert!(executed(&ran, "accepted"), "{ran:?}");
+    assert_eq!(engine_error(&ran), Some(ErrorKind::Invalid), "{ran:?}");
     let late = handed_out.await.expect("handed out").complete(answer(201, "late")).await;
     assert_eq!(late.expect_err("left behind").kind(), ErrorKind::ClaimLost);
-    assert!(replayed(&rig.run(resumable(), pay).await, "accepted"));
+    assert!(executed(&rig.run(resumable(), pay).await, "paid"), "the 202 was not stored");
 }
 
 #[tokio::test]
@@ -256,7 +256,7 @@ async fn a_returned_answer_that_no_message_can_carry_is_not_committed() {
     ] {
         let rig = Rig::new();
         let ran = rig.run(policy, async |_| Ok(answer(201, "paid").header("location", "a\r\nb"))).await;
-        assert_eq!(crate::rig::engine_error(&ran), Some(ErrorKind::Invalid), "{ran:?}");
+        assert_eq!(engine_error(&ran), Some(ErrorKind::Invalid), "{ran:?}");
         assert_eq!(rig.record().await.state, later);
     }
 }

@@ -7,6 +7,8 @@
 )]
 
 mod at_most_once;
+mod batches;
+mod blocked;
 mod doubts;
 mod draining;
 mod dropped;
@@ -21,6 +23,7 @@ mod looking_up;
 mod meaning;
 mod naming;
 mod overload;
+mod results;
 mod rig;
 mod shop;
 mod telemetry;

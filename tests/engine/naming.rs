@@ -46,13 +46,13 @@ async fn a_name_is_used_once_and_is_one_that_can_be_kept() {
         }
         let invalid = Err(ErrorKind::Invalid);
         assert_eq!(tried, [Ok(1), invalid, invalid, invalid, invalid, invalid]);
-        for number in 1..idem::engine::MAX_EFFECTS {
+        for number in 1..idem::Policy::MAX_EFFECTS {
             op.effect(format!("a {number}"), Effect::repeatable(), async |_| Ok(1)).await?;
         }
         let over = op.effect("one more", Effect::repeatable(), async |_| Ok(1)).await;
         assert_eq!(
             over.map_err(|error| error.to_string()),
-            Err("effects must be at most 32 in an operation; seen=33".into())
+            Err("effects must be at most 10000 in an operation (`Policy::max_effects`); seen=10001".into())
         );
         Ok(op.complete(answer(201, "paid")).await?)
     });
@@ -83,7 +83,7 @@ async fn wrong_uses_are_refused_before_anything_is_marked() {
 async fn a_result_too_large_to_record_leaves_its_effect_open() {
     let rig = Rig::new();
     let ran = rig.run(resumable(), async move |mut op: Operation| {
-        let large = "x".repeat(idem::engine::MAX_RESULT);
+        let large = "x".repeat(idem::Policy::MAX_RESULT);
         let _: String = op.effect("charge", ONCE, async |_| Ok(large)).await?;
         Ok(op.complete(answer(201, "paid")).await?)
     });

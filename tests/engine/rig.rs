@@ -33,7 +33,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    fn with(self, policy: Policy) -> Self {
+    pub(crate) fn with(self, policy: Policy) -> Self {
         Self { policy, ..self }
     }
 

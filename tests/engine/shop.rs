@@ -243,6 +243,10 @@ impl KeyStore for Waiting {
     async fn release(&self, claim: &Claim, retention: Duration) -> std::result::Result<(), StoreError> {
         self.wait(self.store.release(claim, retention)).await
     }
+    fn max_recovery_data(&self) -> usize {
+        self.store.max_recovery_data()
+    }
+
     async fn ended(&self, claim: &Claim) {
         self.wait(self.store.ended(claim)).await;
     }

@@ -1,8 +1,12 @@
 //! Claims a key and starts its run.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::{task::JoinHandle, time::timeout};
 use tracing::Instrument as _;
 
@@ -30,8 +34,11 @@ const SOON: Duration = Duration::from_secs(1);
 
 pub(super) const IN_PROGRESS: Answer = Answer::InProgress { retry_after: SOON };
 
+/// Boxed, because the engine would otherwise be compiled again for every handler.
+pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Ending, E>> + Send>;
+
 /// Work that does not have its key yet.
-pub(super) struct Begin<F> {
+pub(super) struct Begin<E> {
     pub(super) store: Arc<dyn KeyStore>,
     pub(super) admission: Admission,
     pub(super) policy: Policy,
@@ -41,28 +48,22 @@ pub(super) struct Begin<F> {
     pub(super) only: Option<OperationId>,
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
-    pub(super) work: F,
+    pub(super) work: Work<E>,
 }
 
 /// The result of a claim.
 #[expect(clippy::large_enum_variant, reason = "the caller takes it apart at once")]
-pub(super) enum Begun<F, E> {
+pub(super) enum Begun<E> {
     Running(JoinHandle<Result<Answer, RunError<E>>>),
     /// The key is not free. The work is returned, so that the caller can claim again.
-    NotFree(Begin<F>, Answer),
+    NotFree(Begin<E>, Answer),
     /// The key is free, but all places are taken.
     Full,
 }
 
-impl<F> Begin<F> {
+impl<E: Send + 'static> Begin<E> {
     /// Takes a place, claims the key, and starts the work. If all places are taken, it only reads, and a member waits for a place.
-    pub(super) async fn run<Fut, R, E>(self, member: Option<&mut Member>) -> Result<Begun<F, E>, Error>
-    where
-        F: FnOnce(Operation) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<R, E>> + Send + 'static,
-        R: Into<Ending> + Send + 'static,
-        E: Send + 'static,
-    {
+    pub(super) async fn run(self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
         if let Some(place) = self.admission.enter()? {
             return shield(self.claim(place, group)).await;
@@ -90,13 +91,7 @@ impl<F> Begin<F> {
     }
 
     /// Claims the key and starts the work in a task of its own.
-    async fn claim<Fut, R, E>(self, place: Place, group: Option<Arc<Group>>) -> Result<Begun<F, E>, Error>
-    where
-        F: FnOnce(Operation) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<R, E>> + Send + 'static,
-        R: Into<Ending> + Send + 'static,
-        E: Send + 'static,
-    {
+    async fn claim(self, place: Place, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
         let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_span(), false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {
@@ -105,14 +100,14 @@ impl<F> Begin<F> {
             // The claim may have been taken, but nothing ran.
             Err(error) if error.kind() == StoreErrorKind::Unknown => {
                 let message = "the claim is not confirmed, and nothing ran; retry with the same key";
-                return Err(Error::new(ErrorKind::Unavailable, message).with_source(error));
+                return Err(Error::new(ErrorKind::Unavailable, message).with_source(error).reported());
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(Error::from(error).reported()),
         };
         let Self { store, admission, policy, request, route, only, resent, work } = self;
         let read = Journal::of(&claim);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(&claim));
-        journal.route = journal.route.or(route);
+        journal.resume(route);
         let run = Run::new(store, (request, claim, sent), policy, journal, place);
         let has_client = only.is_none();
         let running = async move {
@@ -133,7 +128,7 @@ impl<F> Begin<F> {
         Ok(Begun::Running(tokio::spawn(running.in_current_span())))
     }
 
-    fn not_free<E>(self, outcome: ClaimOutcome) -> Begun<F, E> {
+    fn not_free(self, outcome: ClaimOutcome) -> Begun<E> {
         let answer = match outcome {
             ClaimOutcome::Completed(response) => Answer::Replayed(response),
             ClaimOutcome::InDoubt { since } => Answer::InDoubt { since },
@@ -177,7 +172,8 @@ fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -
         Ok(_) => return None,
     };
     if error.kind() == ErrorKind::Corrupt {
-        event::corrupt(run.claim.id(), "claim");
+        event::corrupt(run.claim.id(), "claim", &error);
+        return Some((End::ReleaseLease, error.reported()));
     }
     Some((End::ReleaseLease, error))
 }
@@ -204,24 +200,18 @@ async fn put_in_doubt<E>(run: &Run) -> Result<Answer, RunError<E>> {
 }
 
 /// Runs the work while the lease is renewed, and ends the run.
-async fn run_work<F, Fut, R, E>(
+async fn run_work<E: Send + 'static>(
     run: &Arc<Run>,
     admission: &Admission,
     has_client: bool,
-    work: F,
-) -> Result<Answer, RunError<E>>
-where
-    F: FnOnce(Operation) -> Fut + Send + 'static,
-    Fut: Future<Output = Result<R, E>> + Send + 'static,
-    R: Into<Ending> + Send + 'static,
-    E: Send + 'static,
-{
+    work: Work<E>,
+) -> Result<Answer, RunError<E>> {
     let operation = Operation::of(Arc::clone(run));
-    let work = AssertUnwindSafe(async move { work(operation).await }).catch_unwind();
+    let work = AssertUnwindSafe(run.as_current(async move { work(operation).await })).catch_unwind();
     let returned = tokio::select! {
         biased;
         returned = work => match returned {
-            Ok(Ok(ending)) => Returned::Ended(ending.into()),
+            Ok(Ok(ending)) => Returned::Ended(ending),
             Ok(Err(error)) => Returned::Failed(error),
             Err(_) => {
                 event::panicked(&run.claim);
@@ -237,6 +227,7 @@ where
 /// Waits until the engine drops work and this work does not call a provider.
 async fn stopped(run: &Run, admission: &Admission) {
     admission.stopping().await;
+    run.is_stopping.store(true, Ordering::Relaxed);
     let calling = run.calling().await;
     // A run that has lost its place may also be in the middle of its effect.
     if run.place(|place| place.as_ref().is_none_or(Place::is_pinned)) {

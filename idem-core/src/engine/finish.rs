@@ -2,42 +2,66 @@
 
 use std::sync::Arc;
 
-use super::{Answer, RunError, begin::IN_PROGRESS};
+use super::{
+    Answer, RunError,
+    begin::IN_PROGRESS,
+    failed::{block, explain},
+};
 use crate::{
     Error, StoredResponse,
-    ending::{Kept, Returned, judge},
+    ending::{End, Kept, Returned, judge},
     engine::Ending,
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::HANDLER,
-    run::{Run, Stage},
+    run::{Run, Stage, failure::Failure},
 };
 
+const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a spawned task; \
+    finish the work first, or commit a message to the outbox together with the answer";
+const FORGOTTEN: &str = "the work returned a success after it dropped its transaction; complete the \
+    transaction or roll it back first";
+
 /// Ends a run whose work has returned, and returns the answer for its caller.
-pub(super) async fn finish<E>(
+pub(super) async fn finish<E: 'static>(
     run: &Arc<Run>,
     has_client: bool,
     mut returned: Returned<E>,
 ) -> Result<Answer, RunError<E>> {
+    // Asked first, because another task drops the operation once its calls are refused.
+    let was_held = run.is_held();
+    let detached = || Error::new(ErrorKind::Invalid, DETACHED);
     if !run.close() {
         // Another task has the operation and calls a provider or uses a transaction. So the lease must not be released yet.
         run.report("left");
-        return uncommitted(returned, Some(ErrorKind::Invalid));
+        event::failed(Some(run.claim.id()), &Failure::of(&detached()), true);
+        return uncommitted(returned, Some(ErrorKind::Invalid), Some(DETACHED));
     }
+    let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
     let mut progress = run.lock().await;
-    let mut refused = None;
+    let (mut refused, mut cause) = (None, None);
     if matches!(progress.stage, Stage::Running) {
         if progress.dropped_transaction && returned.is_success() {
-            event::transaction_forgotten(&run.claim);
+            // A commit that failed has a cause of its own.
+            if progress.refused.is_none() {
+                run.noted(Error::new(ErrorKind::Invalid, FORGOTTEN));
+            }
             progress.refused.get_or_insert(ErrorKind::RolledBack);
         }
+        if is_detached && returned.is_success() {
+            run.noted(detached());
+            progress.refused = Some(ErrorKind::Invalid);
+        }
         let kept = match &returned {
-            Returned::Ended(Ending::Answer(answer)) if answer.check_headers().is_err() => {
-                progress.refused = Some(ErrorKind::Invalid);
-                None
-            }
-            Returned::Ended(Ending::Answer(answer)) => Some(run.kept(answer.clone())),
+            Returned::Ended(Ending::Answer(answer)) => match answer.check_headers() {
+                Ok(()) => Some(run.kept(answer.clone())),
+                Err(invalid) => {
+                    run.noted(invalid.into());
+                    progress.refused = Some(ErrorKind::Invalid);
+                    None
+                }
+            },
             Returned::Ended(Ending::NotKept { status }) => {
                 Some(Kept { stored: StoredResponse::not_kept(*status), sent: None })
             }
@@ -56,28 +80,51 @@ pub(super) async fn finish<E>(
             }
             // The work has returned the proof of another operation.
             _ if matches!(returned, Returned::Ended(Ending::Completed(_))) => Some(ErrorKind::Invalid),
-            _ if progress.journal.has_unused() => Some(ErrorKind::Invalid),
+            _ if progress.check_end().is_err() => Some(ErrorKind::Invalid),
             _ => progress.refused,
         };
         let end = judge(&progress, has_client, run.claim.fence().token == 1, &returned, kept);
+        if let End::Complete(kept) = &end {
+            if progress.dropped_transaction && !progress.journal.is_blank() {
+                event::refused_after_effect(&run.claim, kept.stored.status());
+            }
+        } else if let Some(failure) = explain(run, &progress, &returned) {
+            cause = Some(failure.text());
+            if matches!(end, End::ReleaseLease) {
+                block(run, &mut progress, failure).await;
+            }
+        }
         let _ = run.end(&mut progress, end).await;
     }
     match &progress.stage {
         Stage::Completed(kept) => Ok(executed(run, kept, &returned)),
-        Stage::Released | Stage::Running => uncommitted(returned, refused),
+        Stage::Released | Stage::Running => uncommitted(returned, refused, cause.as_deref()),
         Stage::Failed(StoreErrorKind::ClaimLost) => Ok(IN_PROGRESS),
         Stage::Failed(StoreErrorKind::Corrupt) => {
-            Err(Error::new(ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it").into())
+            Err(Error::new(ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it")
+                .reported()
+                .into())
         }
         Stage::Failed(_) => {
-            Err(Error::new(ErrorKind::Unknown, "the end of the operation could not be confirmed").into())
+            Err(Error::new(ErrorKind::Unknown, "the end of the operation could not be confirmed")
+                .reported()
+                .into())
         }
     }
 }
 
 /// Returns the answer if no answer is committed. `why` is set if the answer of the work does not count.
-fn uncommitted<E>(work: Returned<E>, why: Option<ErrorKind>) -> Result<Answer, RunError<E>> {
-    let error = |kind, message: &'static str| Err(Error::new(kind, message).into());
+fn uncommitted<E>(
+    work: Returned<E>,
+    why: Option<ErrorKind>,
+    cause: Option<&str>,
+) -> Result<Answer, RunError<E>> {
+    let error = |kind, message: &str| {
+        let mut error = Error::new(kind, message.to_owned());
+        // A known cause is logged already.
+        error.is_reported = cause.is_some();
+        Err(error.into())
+    };
     match (work, why) {
         (Returned::Failed(error), _) => Err(RunError::Work(error)),
         (_, Some(ErrorKind::EffectUnknown)) => error(
@@ -93,7 +140,7 @@ fn uncommitted<E>(work: Returned<E>, why: Option<ErrorKind>) -> Result<Answer, R
             error(ErrorKind::RolledBack, "the transaction that was to end the operation was rolled back")
         }
         (Returned::Ended(Ending::Answer(_) | Ending::NotKept { .. } | Ending::Completed(_)), Some(_)) => {
-            error(ErrorKind::Invalid, "a call or the answer of the work was invalid; correct the handler")
+            error(ErrorKind::Invalid, cause.unwrap_or("the answer of the work was invalid"))
         }
         (Returned::Ended(_), _) => Ok(Answer::Unfinished),
     }

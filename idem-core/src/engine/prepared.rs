@@ -7,7 +7,7 @@ use tracing::Instrument as _;
 
 use super::{
     Answer, Engine, RunError,
-    begin::{Begin, Begun, IN_PROGRESS, full},
+    begin::{Begin, Begun, IN_PROGRESS, Work, full},
     waiting::{Next, Outcome},
 };
 use crate::{
@@ -16,6 +16,7 @@ use crate::{
     error::ErrorKind,
     event,
     fingerprint::Fingerprints,
+    run::failure::Failure,
     store::{ClaimRequest, MAX_SPAN, OperationId, StoredRequest},
 };
 
@@ -118,6 +119,19 @@ impl<'e> Prepared<'e> {
         R: Into<Ending> + Send + 'static,
         E: Send + 'static,
     {
+        let work: Work<E> =
+            Box::new(|operation| Box::pin(async move { work(operation).await.map(Into::into) }));
+        let id = self.id.clone();
+        match self.answer(work).await {
+            Err(RunError::Engine(error)) if !error.is_reported => {
+                event::failed(Some(&id), &Failure::of(&error), false);
+                Err(error.reported().into())
+            }
+            answer => answer,
+        }
+    }
+
+    async fn answer<E: Send + 'static>(self, work: Work<E>) -> Result<Answer, RunError<E>> {
         let Self { engine, id, same, policy, request, route, only, resent, wait } = self;
         policy.check().map_err(Error::from)?;
         let mut claim =

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::value::RawValue;
-use tokio::time::Instant;
+use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
-use super::{Progress, Run};
+use super::{Progress, Run, results::replay};
 use crate::{
     Effect, Error, Fault,
     engine::{Place, ProviderKey},
     error::{ErrorKind, StoreErrorKind},
     event,
-    journal::{EntryState, HANDLER, Open, encode},
+    journal::{EntryState, HANDLER, Label, Limits, Open},
     planted,
     settle::settle,
     shield::shield,
@@ -21,9 +20,12 @@ use crate::{
 
 impl Run {
     /// Returns the recorded result of an effect, or commits a mark, makes the call and commits the result.
+    ///
+    /// `calling` is the permit for the call, or `None` if a batch holds it.
     pub(crate) async fn effect<T, F, Fut>(
         self: &Arc<Self>,
-        name: &str,
+        calling: Option<OwnedSemaphorePermit>,
+        label: Label<'_>,
         effect: Effect,
         call: F,
     ) -> Result<T, Error>
@@ -32,11 +34,11 @@ impl Run {
         F: FnOnce(ProviderKey) -> Fut + Send,
         Fut: Future<Output = Result<T, Fault>> + Send,
     {
-        let calling = self.calling().await?;
+        let name = label.name;
         let key = ProviderKey::new(self.claim.id(), self.claim.fingerprint(), name);
         let open = {
             let mut progress = self.lock_running().await?;
-            let open = match self.begin_entry(&mut progress, name).await? {
+            let open = match self.begin_entry(&mut progress, label).await? {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
                 EntryState::Open(open) => Some(open),
                 EntryState::Nothing => None,
@@ -51,30 +53,27 @@ impl Run {
         if let Err(Fault::NotDone(why) | Fault::Unknown(why)) = &outcome {
             event::effect_failed(&self.claim, name, &**why);
         }
-        match outcome {
-            Ok(value) => {
-                let encoded = encode(&value)?;
-                let value = read_back(&encoded)?;
-                self.note(name, Some(encoded)).await?;
-                Ok(value)
-            }
+        let error = match outcome {
+            Ok(value) => return self.keep(name, value, true).await,
             Err(Fault::NotDone(error)) if open.is_none() => {
                 // A failed write is repeated before the next effect and before the end of the run.
-                let _ = self.note(name, None).await;
-                Err(Error::new(ErrorKind::EffectNotDone, "the effect was not done; retry with the same key")
-                    .with_source(error))
+                let _ = self.withdraw(name).await;
+                Error::new(ErrorKind::EffectNotDone, "the effect was not done; retry with the same key")
+                    .with_source(error)
             }
             // The effect was not done this time, but an earlier call may have done it.
             Err(Fault::NotDone(error) | Fault::Unknown(error)) => {
-                Err(Error::new(ErrorKind::EffectUnknown, "the effect may have been done").with_source(error))
+                Error::new(ErrorKind::EffectUnknown, "the effect may have been done").with_source(error)
             }
-        }
+        };
+        Err(error.reported())
     }
 
     /// Marks the rest of the work as one effect that is never repeated.
     pub(crate) async fn at_most_once(&self) -> Result<(), Error> {
         let _calling = self.calling().await?;
         let mut progress = self.lock_running().await?;
+        progress.check_blocked()?;
         if progress.journal.has_begun() || !progress.journal.is_blank() {
             let message = "an effect or a step has begun, so the work cannot run at most once; nothing ran";
             return Err(Error::new(ErrorKind::Invalid, message));
@@ -94,13 +93,22 @@ impl Run {
     }
 
     /// Returns the recorded state of an effect or a step that is about to begin. All earlier writes are confirmed first.
-    pub(crate) async fn begin_entry(&self, progress: &mut Progress, name: &str) -> Result<EntryState, Error> {
+    pub(crate) async fn begin_entry(
+        &self,
+        progress: &mut Progress,
+        label: Label<'_>,
+    ) -> Result<EntryState, Error> {
+        progress.check_blocked()?;
         if progress.journal.is_at_most_once() {
             let message = "work that runs at most once cannot use effects or steps";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
         self.settle_earlier(progress).await?;
-        progress.journal.begin(name)
+        if let Err(error) = progress.journal.check_input(label) {
+            progress.is_blocked = true;
+            return Err(error);
+        }
+        progress.journal.begin(label, self.limits())
     }
 
     /// Calls [`settle_journal`](Self::settle_journal) if an earlier write is not confirmed. Returns the error for the work.
@@ -109,7 +117,7 @@ impl Run {
             return Ok(());
         }
         let results = progress.journal.holds_unsettled_result();
-        let Err(error) = self.settle_journal(progress).await else { return Ok(()) };
+        let Err(error) = self.settle_journal(progress, "settled").await else { return Ok(()) };
         if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown) {
             return Err(error);
         }
@@ -147,7 +155,10 @@ impl Run {
                 Some(_) | None => progress.journal.point(name)?,
             };
             let sent = Instant::now();
-            let marked = self.checkpoint(progress, &point, repeat).await.and_then(|()| self.check_lease());
+            let marked = self.checkpoint(progress, &point, repeat).await.and_then(|()| {
+                progress.journal.settled();
+                self.check_lease()
+            });
             if let Err(error) = marked {
                 return Err(self.uncalled(progress, name, first.is_some(), error).await);
             }
@@ -177,29 +188,22 @@ impl Run {
         Error::new(kind, message).with_source(error)
     }
 
-    /// Records the result of a call, or that nothing was done, even if the caller is dropped.
-    async fn note(self: &Arc<Self>, name: &str, result: Option<Box<RawValue>>) -> Result<(), Error> {
+    /// Records that nothing was done, even if the caller is dropped.
+    async fn withdraw(self: &Arc<Self>, name: &str) -> Result<(), Error> {
         let (run, name) = (Arc::clone(self), name.to_owned());
-        let noting = async move {
+        let withdrawing = async move {
             let mut progress = run.lock_running().await?;
-            let Some(result) = result else {
-                progress.journal.not_called(&name);
-                return run.settle_earlier(&mut progress).await;
-            };
-            let point = progress.journal.result(&name, result)?;
-            let repeat = progress.journal.repeat();
-            run.checkpoint(&mut progress, &point, repeat).await?;
-            progress.journal.pass(&name);
-            Ok(())
+            progress.journal.not_called(&name);
+            run.settle_earlier(&mut progress).await
         };
-        shield(noting).await
+        shield(withdrawing).await
     }
 
     /// Commits a checkpoint that confirms results and removes the marks of effects that were not called. Earlier checkpoints that
     /// arrive late cannot overwrite this one, because its number is higher.
-    pub(crate) async fn settle_journal(&self, progress: &mut Progress) -> Result<(), Error> {
+    pub(crate) async fn settle_journal(&self, progress: &mut Progress, name: &str) -> Result<(), Error> {
         let mut settled = progress.journal.without_uncalled();
-        let point = settled.point("settled")?;
+        let point = settled.point(name)?;
         progress.journal.skip_to(point.checkpoint());
         self.checkpoint(progress, &point, settled.repeat()).await?;
         progress.journal.replace(settled);
@@ -215,13 +219,14 @@ impl Run {
     ) -> Result<(), Error> {
         let send = || self.store.checkpoint(&self.claim, point, repeat);
         match settle(self.policy.settle_span(), "checkpoint", send).await {
-            Ok(()) => {
-                progress.journal.settled();
-                Ok(())
-            }
+            Ok(()) => Ok(()),
             Err(error) if error.kind() == StoreErrorKind::ClaimLost => Err(self.failed(progress, error)),
             Err(error) => Err(error.into()),
         }
+    }
+
+    pub(crate) fn limits(&self) -> Limits {
+        Limits { effects: self.policy.max_effects, bytes: self.store.max_recovery_data() }
     }
 
     /// # Errors
@@ -232,29 +237,4 @@ impl Run {
         }
         Ok(())
     }
-}
-
-/// Decodes the result that an earlier run recorded.
-pub(crate) fn replay<T: DeserializeOwned>(
-    progress: &mut Progress,
-    name: &str,
-    result: &RawValue,
-) -> Result<T, Error> {
-    // An error of serde may quote the result, so only the position is used.
-    let value = serde_json::from_str(result.get()).map_err(|error| {
-        let column = error.column();
-        let message = format!(
-            "the recorded result of an effect or a step does not decode at column {column}; nothing ran"
-        );
-        Error::new(ErrorKind::Corrupt, message)
-    })?;
-    progress.journal.pass(name);
-    Ok(value)
-}
-
-/// Decodes a new result, so that this run gets the same value as later runs.
-pub(crate) fn read_back<T: DeserializeOwned>(encoded: &RawValue) -> Result<T, Error> {
-    serde_json::from_str(encoded.get()).map_err(|_| {
-        Error::new(ErrorKind::Invalid, "the result of an effect or a step cannot be read back from its JSON")
-    })
 }

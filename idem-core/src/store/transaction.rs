@@ -14,11 +14,8 @@ use crate::{
     engine::Completed,
     error::{ErrorKind, StoreError, StoreErrorKind},
     event,
-    journal::{EntryState, encode},
-    run::{
-        Progress, ProgressGuard, Run, Stage,
-        effects::{read_back, replay},
-    },
+    journal::{Label, value::round_trip},
+    run::{Progress, ProgressGuard, Run, Stage},
     settle::{catch_panic, settle_claim},
     shield::shield,
     store::{Claim, ClaimOutcome, RecoveryPoint, Repeat},
@@ -41,13 +38,12 @@ pub struct InTransaction {
 }
 
 impl InTransaction {
-    pub(crate) async fn join(operation: Operation) -> Result<Self, Error> {
-        let run = operation.into_run();
+    pub(crate) async fn join(run: Arc<Run>) -> Result<Self, Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
-        if progress.journal.has_unused() {
+        if let Err(error) = progress.check_end() {
             progress.refused = Some(ErrorKind::Invalid);
-            return Err(effect_skipped());
+            return Err(error);
         }
         run.settle_earlier(&mut progress).await?;
         progress.dropped_transaction = true; // until a call completes it or rolls it back
@@ -90,11 +86,12 @@ impl InTransaction {
     {
         if let Err(invalid) = response.check_headers() {
             self.progress.refused = Some(ErrorKind::Invalid);
-            return Err(invalid.into());
+            return Err(self.run.noted(invalid.into()));
         }
         let kept = self.run.kept(response);
         let commit = commit(kept.stored.clone());
         let (run, mut progress) = self.committing()?;
+        let owner = Arc::clone(&run);
         let committing = async move {
             let kept = match catch_panic("commit", commit).await {
                 Ok(()) => kept,
@@ -114,7 +111,7 @@ impl InTransaction {
             run.tell_that_it_ended();
             Ok(())
         };
-        shield(committing).await?;
+        shield(committing).await.map_err(|error| owner.noted(error))?;
         Ok(Completed::proof())
     }
 
@@ -122,7 +119,7 @@ impl InTransaction {
     ///
     /// The error is `ClaimLost` if the store returned it, and `RolledBack` if the client may try again.
     pub fn failed(mut self, error: StoreError) -> Error {
-        self.run.failed_in_transaction(&mut self.progress, error, true)
+        self.run.noted(self.run.failed_in_transaction(&mut self.progress, error, true))
     }
 
     /// Returns the operation after the transaction was rolled back.
@@ -170,13 +167,8 @@ impl InStep {
     pub(crate) async fn join<T: DeserializeOwned>(run: &Arc<Run>, name: &str) -> Result<Step<T>, Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
-        match run.begin_entry(&mut progress, name).await? {
-            EntryState::Result(json) => return Ok(Step::Recorded(replay(&mut progress, name, &json)?)),
-            EntryState::Open(_) => {
-                let message = "an open effect has this name; use another name for the step";
-                return Err(Error::new(ErrorKind::Invalid, message));
-            }
-            EntryState::Nothing => {}
+        if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
+            return Ok(Step::Recorded(recorded));
         }
         let inner = InTransaction::begin(Arc::clone(run), progress, calling).await;
         Ok(Step::Begun(Self { inner, name: name.to_owned() }))
@@ -202,11 +194,15 @@ impl InStep {
         F: FnOnce(RecoveryPoint, Repeat) -> C + Send,
         C: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
-        let encoded = encode(&value)?;
-        let value = read_back(&encoded)?;
+        let owner = Arc::clone(&self.inner.run);
+        let failed = |error: Error| owner.noted(error.in_effect(&self.name));
+        let (encoded, value) =
+            round_trip(&value, owner.policy.max_result).map_err(|why| failed(why.into()))?;
         let journal = &mut self.inner.progress.journal;
+        journal.check_room(encoded.get().len(), owner.limits()).map_err(|why| failed(why.into()))?;
         let mut next = journal.clone();
-        let point = next.result(&self.name, encoded)?;
+        next.result(&self.name, encoded);
+        let point = next.point(&self.name).map_err(failed)?;
         // The number counts as used even if the commit fails.
         journal.skip_to(point.checkpoint());
         next.pass(&self.name);
@@ -231,18 +227,21 @@ impl InStep {
             run.renew_if_overdue().await;
             Ok(())
         };
-        shield(committing).await?;
+        shield(committing).await.map_err(failed)?;
         Ok(value)
     }
 
     /// Reports that the work of the step failed and that its transaction is rolled back.
     pub fn not_done(self, error: BoxError) -> Error {
-        Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error)
+        self.inner
+            .run
+            .noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).in_effect(&self.name))
     }
 
     /// Reports that the transaction failed and is rolled back, like [`InTransaction::failed`].
     pub fn failed(mut self, error: StoreError) -> Error {
-        self.inner.run.failed_in_transaction(&mut self.inner.progress, error, false)
+        let error = self.inner.run.failed_in_transaction(&mut self.inner.progress, error, false);
+        self.inner.run.noted(error.in_effect(&self.name))
     }
 }
 
@@ -253,13 +252,6 @@ impl fmt::Debug for InStep {
             .field("claim", self.claim())
             .finish_non_exhaustive()
     }
-}
-
-pub(crate) fn effect_skipped() -> Error {
-    Error::new(
-        ErrorKind::Invalid,
-        "a recorded effect or step was skipped before the end; was it renamed or removed?",
-    )
 }
 
 /// The outcome of a transaction whose commit was not answered.
@@ -279,11 +271,11 @@ impl Run {
             if ends {
                 progress.refused.get_or_insert(ErrorKind::RolledBack);
             }
-            return Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error);
+            return Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).reported();
         }
         if !ends && matches!(kind, StoreErrorKind::Invalid | StoreErrorKind::TooLate) {
             event::failure(self.claim.id(), &error);
-            return error.into();
+            return Error::from(error).reported();
         }
         self.failed(progress, error)
     }
@@ -317,7 +309,8 @@ impl Run {
                     progress.stage = Stage::Failed(StoreErrorKind::Unknown);
                 }
                 Err(Error::new(ErrorKind::Unknown, "the commit could not be confirmed in time")
-                    .with_source(error))
+                    .with_source(error)
+                    .reported())
             }
         }
     }

@@ -15,7 +15,13 @@ use tokio::{
 use uuid::Uuid;
 
 use super::{Handler, Report, Worker, look_up};
-use crate::{BoxError, KeyId, admin::Stuck, event, journal::HANDLER, store::OperationId};
+use crate::{
+    BoxError, KeyId,
+    admin::Stuck,
+    event,
+    journal::{BLOCKED, HANDLER},
+    store::OperationId,
+};
 
 /// The time limit of a look-up, and the time for which a lane waits for a handler.
 const WITHIN: Duration = Duration::from_secs(30);
@@ -32,6 +38,8 @@ const MOST_UNSETTLED: u32 = 8;
 pub(super) enum WaitsFor {
     /// The outcome of an effect with this name.
     Effect(String),
+    /// The outcome of any effect whose name begins with this text.
+    Prefix(String),
     /// The outcome of a handler that runs at most once.
     Answer(String),
     /// A client that does not come back.
@@ -41,10 +49,25 @@ pub(super) enum WaitsFor {
 impl WaitsFor {
     pub(super) fn of(stuck: &Stuck) -> Option<Self> {
         match stuck.point.as_deref().filter(|_| stuck.in_doubt) {
-            Some(effect) if effect != HANDLER => Some(Self::Effect(effect.to_owned())),
+            Some(effect) if effect != HANDLER => {
+                Some(Self::Effect(effect.strip_prefix(BLOCKED).unwrap_or(effect).to_owned()))
+            }
             Some(_) => stuck.route.clone().map(Self::Answer),
             None => stuck.route.clone().map(Self::Client),
         }
+    }
+}
+
+impl Worker {
+    /// The lane with exactly this name, or else the one with the longest prefix of an effect's name.
+    pub(super) fn lane_for(&self, wanted: &WaitsFor) -> Option<&WaitsFor> {
+        let fits = self.lanes.keys().filter_map(|lane| match (lane, wanted) {
+            (WaitsFor::Prefix(prefix), WaitsFor::Effect(name)) if name.starts_with(prefix) => {
+                Some((prefix.len(), lane))
+            }
+            _ => (lane == wanted).then_some((usize::MAX, lane)),
+        });
+        fits.max_by_key(|&(length, _)| length).map(|(_, lane)| lane)
     }
 }
 

@@ -1,21 +1,20 @@
 //! Look-ups, which settle operations in doubt.
 
-use std::pin::Pin;
+use std::{fmt, pin::Pin};
 
 use serde::{Serialize, de::DeserializeOwned};
-use serde_json::value::{RawValue, to_raw_value};
+use serde_json::value::RawValue;
 
 use super::{
     Worker,
     lane::{Job, WaitsFor},
 };
 use crate::{
-    BoxError, KeyId, StoredResponse,
-    admin::{Decided, Decision, Doubt},
+    BoxError, KeyId, Policy, StoredResponse,
+    admin::{Decided, Decision, Doubt, Notes},
     engine::ProviderKey,
     error::StoreErrorKind,
-    journal::{HANDLER, Journal},
-    run::effects::read_back,
+    journal::{HANDLER, Journal, value::round_trip},
     store::{MAX_SPAN, OperationId, Record},
 };
 
@@ -26,8 +25,30 @@ pub struct Case {
     pub id: KeyId,
     /// The operation, whose id a business row may contain.
     pub operation: OperationId,
-    /// The idempotency key that the provider got.
+    /// The idempotency key that the call was given. The provider has it only if the call sent it.
     pub provider_key: ProviderKey,
+}
+
+/// The effect that a look-up has to find, with its name and its reference.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct OpenEffect {
+    /// The operation and the key for the provider.
+    pub case: Case,
+    /// The whole name, such as `pay 4711`.
+    pub name: String,
+    /// The [reference](crate::engine::EffectName::reference) that the handler gave.
+    pub reference: Option<String>,
+}
+
+/// Hides the reference, which may be confidential.
+impl fmt::Debug for OpenEffect {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OpenEffect")
+            .field("case", &self.case)
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
 }
 
 /// The result of a look-up.
@@ -43,25 +64,23 @@ pub enum Finding<T> {
 }
 
 type Found<T> = Pin<Box<dyn Future<Output = Result<Finding<T>, BoxError>> + Send>>;
-pub(super) type Effect = Box<dyn Fn(Case) -> Found<Box<RawValue>> + Send + Sync>;
+pub(super) type Effect = Box<dyn Fn(OpenEffect) -> Found<Box<RawValue>> + Send + Sync>;
 pub(super) type Answer = Box<dyn Fn(Record) -> Found<StoredResponse> + Send + Sync>;
 
 impl Job {
     pub(super) fn look_up<T, F, Fut>(look: F) -> Self
     where
         T: Serialize + DeserializeOwned,
-        F: Fn(Case) -> Fut + Send + Sync + 'static,
+        F: Fn(OpenEffect) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
         Self::LookUp(Box::new(move |case| {
             let found = look(case);
             Box::pin(async move {
                 Ok(match found.await? {
+                    // Otherwise the next run could not read it, or would read another value.
                     Finding::Happened(result) => {
-                        let result = to_raw_value(&result)?;
-                        // Otherwise the next run could not read it, and would fail for ever.
-                        let _: T = read_back(&result)?;
-                        Finding::Happened(result)
+                        Finding::Happened(round_trip(&result, Policy::MAX_RESULT)?.0)
                     }
                     Finding::DidNotHappen => Finding::DidNotHappen,
                     Finding::StillUnknown => Finding::StillUnknown,
@@ -82,15 +101,20 @@ impl Job {
 impl Worker {
     /// Looks up each open effect of a record, and settles all of them or none.
     pub(super) async fn look_up_effects(&self, seen: &Record) -> Result<bool, BoxError> {
-        let mut doubt = Doubt::of(seen)?;
+        let (mut doubt, notes) = (Doubt::of(seen)?, Notes::of(seen));
         for effect in doubt.open() {
-            let lane = self.lanes.get(&WaitsFor::Effect(effect.clone()));
+            let lane = self.lane_for(&WaitsFor::Effect(effect.clone())).and_then(|lane| self.lanes.get(lane));
             let Some(Job::LookUp(look)) = lane.map(|lane| &lane.job) else {
                 return Err(format!("the effect `{effect}` is in doubt too, and has no look-up").into());
             };
             let provider_key = doubt.provider_key(&effect);
             let case = Case { id: seen.id.clone(), operation: seen.operation, provider_key };
-            doubt = match found(&**look, case).await? {
+            let open = OpenEffect {
+                case,
+                name: effect.clone(),
+                reference: notes.reference(&effect).map(Into::into),
+            };
+            doubt = match found(&**look, open).await? {
                 Some(result) => doubt.happened(&effect, &result)?,
                 None => doubt.did_not_happen(&effect)?,
             };

@@ -254,11 +254,11 @@ async fn an_operation_that_outlives_its_handler_is_left_behind() {
         "answered"
     };
     let app = charges(bench.idem().resumable(handler));
-    assert_eq!(send(&app, keyed("k")).await.text(), "answered");
+    assert_eq!(send(&app, keyed("k")).await.problem(), "misconfigured");
     let op = handed.recv().await.expect("handed over");
     let late = op.complete(StoredResponse::new(201, "late").expect("valid")).await.expect_err("left behind");
     assert_eq!(late.kind(), ErrorKind::ClaimLost);
-    assert_eq!(send(&app, keyed("k")).await.text(), "answered");
+    assert_eq!(send(&app, keyed("k")).await.problem(), "misconfigured");
 }
 
 /// The handler calls another route, and returns the answer of this route as its own.

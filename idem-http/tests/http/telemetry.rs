@@ -11,7 +11,9 @@ use axum::{
     http::{Extensions, Request, StatusCode},
     routing::post,
 };
-use idem_core::{Error, Operation, StoredResponse, error::Invalid};
+use idem_core::{
+    BoxError, Effect, Error, Fault, Operation, StoredResponse, error::Invalid, store::transaction::Step,
+};
 use idem_http::{Problem, Reply, take_operation};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::ServiceExt as _;
@@ -96,6 +98,70 @@ fn a_configuration_error_and_a_foreign_error_are_logged_as_errors() {
     ] {
         assert!(errors.iter().any(|line| line.contains(expected)), "{expected}: {text}");
     }
+}
+
+#[test]
+fn each_5xx_has_one_line_with_record_effect_and_cause() {
+    let table = [
+        ("call", r#"effect="mail" error="no route""#),
+        ("step", "no table ordrs"),
+        ("step in an own type", r#"effect="draft""#),
+        ("name", r#"effect="charge" error="the name is already used"#),
+        ("own", "disk on fire"),
+        ("bare", "has to retry"),
+        ("panic", "panicked"),
+        ("spawn", "lives on elsewhere"),
+    ];
+    for (fault, expected) in table {
+        let handler = async move |mut op: Operation| -> Result<StatusCode, Problem> {
+            op.effect("charge", Effect::at_most_once(), async |_| Ok(1)).await?;
+            let day = Effect::keyed(std::time::Duration::from_hours(24));
+            match fault {
+                "call" => op.effect("mail", day, async |_| Err(Fault::unknown("no route"))).await?,
+                "step" => return Err(failed_step(&mut op, "no table ordrs".into()).await.into()),
+                "step in an own type" => drop(failed_step(&mut op, "no table".into()).await),
+                "name" => op.record("charge", ()).await?,
+                "own" => return Err(Problem::from_error("disk on fire")),
+                "panic" => panic!("planned by the test"),
+                "spawn" => {
+                    #[expect(clippy::disallowed_methods, reason = "the mistake under test")]
+                    tokio::spawn(async move { op.lost().await });
+                    return Ok(StatusCode::ACCEPTED);
+                }
+                _ => {}
+            }
+            Ok(StatusCode::BAD_GATEWAY)
+        };
+        let text = logged(async {
+            let bench = Bench::new();
+            assert!(send(&charges(bench.idem().resumable(handler)), keyed("k")).await.status >= 500);
+        });
+        let lines: Vec<_> =
+            text.lines().filter(|it| it.contains(" ERROR ") || it.contains(" WARN ")).collect();
+        assert!(
+            matches!(lines[..], [line] if line.contains(" key=") && line.contains(expected)),
+            "{fault}: {text}"
+        );
+    }
+}
+
+async fn failed_step(op: &mut Operation, error: BoxError) -> Error {
+    let Ok(Step::<()>::Begun(step)) = op.join_step("draft").await else { panic!("not begun") };
+    step.not_done(error)
+}
+
+#[test]
+fn a_problem_passes_through_a_step_and_is_no_failure() {
+    let text = logged(async {
+        let handler = async |mut op: Operation| {
+            Problem::from(
+                failed_step(&mut op, Problem::new(StatusCode::PAYMENT_REQUIRED, "No funds").into()).await,
+            )
+        };
+        let bench = Bench::new();
+        assert_eq!(send(&charges(bench.idem().resumable(handler)), keyed("k")).await.status, 402);
+    });
+    assert!(!text.contains(" ERROR ") && !text.contains(" WARN "), "{text}");
 }
 
 #[test]

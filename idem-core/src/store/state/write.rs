@@ -7,7 +7,7 @@ use crate::{
     StoredResponse,
     admin::Decision,
     error::{StoreError, StoreErrorKind},
-    journal::Journal,
+    journal::{Journal, other_version},
     store::{AttemptId, Claim, ClaimRequest, MAX_SPAN, MIN_LEASE, RecoveryPoint, Repeat},
 };
 
@@ -280,6 +280,9 @@ pub fn check_resolve(seen: &Record, decision: &Decision, retention: Duration) ->
         return Err(StoreError::new(StoreErrorKind::Invalid, "resolve").because(
             "this decision would forget a recorded effect or step; settle each open effect with `Doubt`",
         ));
+    }
+    if let Some(newer) = seen.point.as_ref().and_then(|point| other_version(point.data())) {
+        return Err(StoreError::new(StoreErrorKind::Invalid, "resolve").because(newer));
     }
     match decision {
         Decision::Resume(point) if point.checkpoint() != seen.checkpoint + 1 => {

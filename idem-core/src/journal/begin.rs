@@ -1,0 +1,115 @@
+//! What a run may begin, given what earlier runs have recorded.
+
+use serde_json::value::RawValue;
+
+use super::{Entry, HANDLER, Journal, Label, Open};
+use crate::{
+    Error,
+    error::{ErrorKind, Invalid},
+    store::RecoveryPoint,
+};
+
+/// Kept free in a recovery point, for the route and for notes.
+const RESERVE: usize = 128 << 10;
+
+const USED: &str = "the name is already used; in a loop, name each effect by its item, such as \
+    `pay {payee}`, and not by its position";
+const OTHER_INPUT: &str = "an earlier run began this effect with another input, so nothing was called; name \
+    effects by their item, and keep what can change between two runs with `Operation::record`";
+const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, keep the \
+    decision with `Operation::record`; if the effect was renamed or removed, put it back";
+
+/// The recorded state of an effect that a run is about to begin.
+pub(crate) enum EntryState {
+    Nothing,
+    Open(Open),
+    Result(Box<RawValue>),
+}
+
+/// How much one journal may hold.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) effects: usize,
+    pub(crate) bytes: usize,
+}
+
+pub(crate) fn name_used(name: &str) -> Error {
+    Error::new(ErrorKind::Invalid, USED).in_effect(name)
+}
+
+impl Journal {
+    /// # Errors
+    /// `Invalid` if an earlier run, or an earlier call of this one, named another input.
+    pub(crate) fn check_input(&self, label: Label<'_>) -> Result<(), Error> {
+        // A name that is used twice has an error of its own.
+        let entry = self.entry(label.name).filter(|entry| !entry.is_blank() && !entry.passed);
+        match (entry.and_then(|entry| entry.input.as_deref()), label.input) {
+            (Some(before), Some(now)) if before != now => Err(Error::new(ErrorKind::Invalid, OTHER_INPUT)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the recorded state of an effect that is about to begin.
+    ///
+    /// # Errors
+    /// `Invalid` if this run already used the name, or if it is new and [`admit`](Self::admit) refuses it.
+    pub(crate) fn begin(&mut self, label: Label<'_>, limits: Limits) -> Result<EntryState, Error> {
+        match self.entry(label.name) {
+            Some(Entry { result: Some(_), passed: true, .. }) => return Err(name_used(label.name)),
+            Some(Entry { result: Some(result), .. }) => return Ok(EntryState::Result(result.clone())),
+            Some(_) => {}
+            None => self.admit(&[label], limits)?,
+        }
+        self.is_extended |= label.input.is_some() || label.reference.is_some();
+        let entry = self.own(label.name);
+        // An open effect keeps what was said about the call that may have happened.
+        if entry.open.is_none() {
+            (entry.input, entry.reference) = (label.input.map(Into::into), label.reference.map(Into::into));
+        }
+        Ok(entry.open.map_or(EntryState::Nothing, EntryState::Open))
+    }
+
+    /// Checks that all these effects, which have no entry yet, may begin.
+    ///
+    /// # Errors
+    /// `Invalid` if this run has skipped a recorded effect, if they are too many, or if a name is not allowed.
+    pub(crate) fn admit(&self, labels: &[Label<'_>], limits: Limits) -> Result<(), Error> {
+        self.check_used()?;
+        let effects = self.len() + labels.len();
+        if effects > limits.effects {
+            let allowed = format!("at most {} in an operation (`Policy::max_effects`)", limits.effects);
+            return Err(Invalid::new("effects", allowed).seen(effects).into());
+        }
+        for &Label { name, .. } in labels {
+            let allowed = !name.is_empty() && name.len() <= RecoveryPoint::MAX_NAME && !name.contains('\0');
+            if !allowed || name == HANDLER {
+                let text = "1 to 255 bytes of text without NUL, and not `handler`";
+                return Err(Invalid::new("effect name", text).seen(name.len()).into());
+            }
+        }
+        Ok(self.check_room(labels.iter().map(|label| label.size()).sum(), limits)?)
+    }
+
+    /// # Errors
+    /// [`Invalid`] if the store has no room for so many more bytes.
+    pub(crate) fn check_room(&self, more: usize, limits: Limits) -> Result<(), Invalid> {
+        let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.prefix.len());
+        let size = sealed + self.effects.iter().map(Entry::size).sum::<usize>() + more;
+        let most = limits.bytes.clamp(RecoveryPoint::MAX_DATA, RecoveryPoint::MAX_LONG_DATA) - RESERVE;
+        if size > most {
+            let allowed = format!("at most {most} bytes in an operation, in this store");
+            return Err(Invalid::new("names and results", allowed).seen(size));
+        }
+        Ok(())
+    }
+
+    /// # Errors
+    /// `Invalid` if an earlier owner recorded an effect that this run has not asked for yet.
+    pub(crate) fn check_used(&self) -> Result<(), Error> {
+        let sealed = self.sealed.as_ref().and_then(|sealed| sealed.entries.get(sealed.used));
+        match sealed.or_else(|| self.effects.iter().find(|entry| entry.is_unused())) {
+            Some(unused) => Err(Error::new(ErrorKind::Invalid, SKIPPED).in_effect(&unused.name)),
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,119 @@
+//! One effect, step or recorded value in a journal.
+
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::value::RawValue;
+
+/// One effect, which is open, has a result, or has only begun. An entry that has only begun keeps its place in the order.
+///
+/// Stores search the stored bytes, so `result` has to follow `name` in an entry that has one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Entry {
+    pub(crate) name: String,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub(crate) open: Option<Open>,
+    #[serde(skip_serializing_if = "Option::is_none", default, deserialize_with = "present")]
+    pub(crate) result: Option<Box<RawValue>>,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub(super) input: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub(crate) reference: Option<String>,
+    /// Stored apart from the entry, since version 1 has no field for it.
+    #[serde(skip)]
+    pub(crate) note: Option<Note>,
+    /// This run has read or produced the result.
+    #[serde(skip)]
+    pub(super) passed: bool,
+    /// This run has sent a result, a note, or a mark without a call after it, and the commit is not confirmed.
+    #[serde(skip)]
+    pub(super) unsettled: bool,
+    /// This run has begun the effect, or begun it again.
+    #[serde(skip)]
+    pub(super) own: bool,
+}
+
+/// Accepts `null` as a result, because an effect may return `()`.
+fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Box<RawValue>>, D::Error> {
+    Box::<RawValue>::deserialize(from).map(Some)
+}
+
+/// How an effect that may have started and has no result may be repeated. The stricter value is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Open {
+    /// The provider recognises a repeat by its idempotency key for some time.
+    Keyed,
+    /// The effect must not be repeated.
+    Never,
+}
+
+/// Says that the result of an effect is a finding that no run has read yet, or that it waits for one.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Note {
+    /// The call is known to have succeeded.
+    pub(crate) done: bool,
+    /// The Rust type of the result.
+    pub(crate) expected: Option<String>,
+}
+
+/// What a run says about an effect that it begins.
+#[derive(Clone, Copy)]
+pub(crate) struct Label<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) input: Option<&'a str>,
+    pub(crate) reference: Option<&'a str>,
+}
+
+impl<'a> Label<'a> {
+    pub(crate) fn of(name: &'a str) -> Self {
+        Self { name, input: None, reference: None }
+    }
+
+    /// An upper bound for the bytes of an entry without its result.
+    pub(super) fn size(self) -> usize {
+        let texts = [Some(self.name), self.input, self.reference].into_iter().flatten();
+        let escaped = |byte: u8| if matches!(byte, ..b' ' | b'"' | b'\\') { 6 } else { 1 };
+        56 + texts.flat_map(str::bytes).map(escaped).sum::<usize>()
+    }
+}
+
+impl Entry {
+    pub(super) fn named(name: impl Into<String>) -> Self {
+        Self { name: name.into(), ..Self::default() }
+    }
+
+    pub(super) fn is_blank(&self) -> bool {
+        self.open.is_none() && self.result.is_none()
+    }
+
+    /// Returns whether an earlier owner recorded it, and this run has not asked for it yet.
+    pub(super) fn is_unused(&self) -> bool {
+        !self.passed && !self.own && !self.is_blank()
+    }
+
+    /// Returns whether it has a mark that no call has followed.
+    pub(super) fn is_uncalled(&self) -> bool {
+        self.unsettled && self.open.is_some() && self.note.is_none()
+    }
+
+    /// Returns whether its stored form can no longer change.
+    pub(super) fn is_final(&self) -> bool {
+        self.result.is_some() && !self.unsettled && self.note.is_none()
+    }
+
+    pub(crate) fn is_finding(&self) -> bool {
+        self.result.is_some() && self.note.is_some()
+    }
+
+    pub(crate) fn was_done(&self) -> bool {
+        self.open.is_some() && self.note.as_ref().is_some_and(|note| note.done)
+    }
+
+    /// An upper bound for its bytes.
+    pub(super) fn size(&self) -> usize {
+        let label =
+            Label { name: &self.name, input: self.input.as_deref(), reference: self.reference.as_deref() };
+        label.size() + self.result.as_ref().map_or(0, |result| result.get().len())
+    }
+}

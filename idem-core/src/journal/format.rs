@@ -1,0 +1,150 @@
+//! The stored form of a journal: `{"v":1,"route":…,"effects":[…]}`.
+//!
+//! Version 2 adds `input` and `reference` to an entry, and may be long. It is written only for an operation
+//! that needs it, because processes that read only version 1 run beside this one during a deploy.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open};
+use crate::{Error, checkpoint::Prefix, error::ErrorKind, store::RecoveryPoint};
+
+/// Precedes the name of the recovery point of a blocked operation, so that a list of names shows it.
+pub(crate) const BLOCKED: &str = "idem:blocked ";
+/// Precedes the notes, which are stored as the name of a blank entry: readers of version 1 refuse unknown
+/// fields, but pass over such an entry and keep it.
+const NOTES: &str = "idem:notes ";
+/// Final entries are sealed once they have so many bytes. Each checkpoint writes the others again.
+const SEAL_AT: usize = 1024;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Stored {
+    v: u8,
+    route: Option<String>,
+    effects: Vec<Entry>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Notes {
+    failure: Option<String>,
+    effects: BTreeMap<String, Note>,
+}
+
+/// The final entries of a long journal. They are encoded once, and no work of a run visits all of them.
+#[derive(Clone, Default)]
+pub(super) struct Sealed {
+    pub(super) entries: Vec<Entry>,
+    pub(super) by_name: HashMap<String, usize>,
+    /// No entry before this index is unused.
+    pub(super) used: usize,
+    pub(super) prefix: Prefix,
+}
+
+impl Sealed {
+    pub(super) fn skip_used(&mut self) {
+        while self.entries.get(self.used).is_some_and(|entry| !entry.is_unused()) {
+            self.used += 1;
+        }
+    }
+}
+
+/// Says why the data cannot be read, if it is a journal of a version that this code does not know.
+pub(crate) fn other_version(data: &[u8]) -> Option<String> {
+    let digits = data.strip_prefix(b"{\"v\":")?.split(|byte| !byte.is_ascii_digit()).next()?;
+    let version: u64 = str::from_utf8(digits).ok()?.parse().ok()?;
+    (!matches!(version, 1 | 2)).then(|| {
+        format!("the journal of effects has version {version}, and this code reads 1 and 2: update idem")
+    })
+}
+
+impl Journal {
+    pub(super) fn decode(checkpoint: u64, point: Option<&RecoveryPoint>) -> Result<Self, Error> {
+        let Some(point) = point else { return Ok(Self { checkpoint, ..Self::default() }) };
+        // An error of serde may quote a result, so its text is not used.
+        let corrupt = || match other_version(point.data()) {
+            Some(why) => Error::new(ErrorKind::Corrupt, why),
+            None => Error::new(ErrorKind::Corrupt, "the recovery point does not decode; nothing ran"),
+        };
+        let Stored { v, route, mut effects } = serde_json::from_slice(point.data()).map_err(|_| corrupt())?;
+        let sound = |entry: &Entry| entry.open.is_none() || entry.result.is_none();
+        if !matches!(v, 1 | 2) || !effects.iter().all(sound) {
+            return Err(corrupt());
+        }
+        let notes = effects.extract_if(.., |entry| entry.is_blank() && entry.name.starts_with(NOTES)).last();
+        let notes = notes.and_then(|entry| serde_json::from_str(entry.name.strip_prefix(NOTES)?).ok());
+        let mut notes: Notes = notes.unwrap_or_default();
+        for entry in effects.iter_mut().filter(|entry| !entry.is_blank()) {
+            entry.note = notes.effects.remove(&entry.name);
+        }
+        Ok(Self { route, effects, checkpoint, is_extended: v == 2, failure: notes.failure, sealed: None })
+    }
+
+    /// Returns the next checkpoint. It has the name of the first open effect, so that a worker can tell which provider to ask.
+    pub(crate) fn point(&mut self, name: &str) -> Result<RecoveryPoint, Error> {
+        self.checkpoint += 1;
+        let mut name = self.open_names().next().unwrap_or(name).to_owned();
+        if self.failure.is_some() && self.open() != Some(Open::Never) {
+            name.insert_str(0, BLOCKED);
+            name.truncate(name.floor_char_boundary(RecoveryPoint::MAX_NAME));
+        }
+        let data = self.notes().and_then(|notes| self.after_sealed(self.effects.iter().chain(&notes)));
+        let mut data = data.map_err(|error| {
+            Error::new(ErrorKind::Invalid, "the journal does not serialise").with_source(error)
+        })?;
+        data.extend_from_slice(b"]}");
+        let prefix = self.sealed.as_ref().map(|sealed| &sealed.prefix);
+        Ok(RecoveryPoint::long(self.checkpoint, name, data)?.after(prefix))
+    }
+
+    fn notes(&self) -> serde_json::Result<Option<Entry>> {
+        let effects =
+            self.effects.iter().filter_map(|entry| entry.note.clone().map(|note| (entry.name.clone(), note)));
+        let notes = Notes { failure: self.failure.clone(), effects: effects.collect() };
+        if notes.failure.is_none() && notes.effects.is_empty() {
+            return Ok(None);
+        }
+        Ok(Some(Entry::named(format!("{NOTES}{}", serde_json::to_string(&notes)?))))
+    }
+
+    /// Encodes entries as they follow the sealed ones, or the start of the journal if there are none.
+    fn after_sealed<'a>(&'a self, entries: impl Iterator<Item = &'a Entry>) -> serde_json::Result<Vec<u8>> {
+        let mut data = Vec::new();
+        if self.sealed.is_none() {
+            let route = self.route.as_deref().map(|route| format!("\"route\":{},", Value::from(route)));
+            let (version, route) = (1 + u8::from(self.is_extended), route.unwrap_or_default());
+            data = format!("{{\"v\":{version},{route}\"effects\":[").into_bytes();
+        }
+        for entry in entries {
+            if data.last() != Some(&b'[') {
+                data.push(b',');
+            }
+            serde_json::to_writer(&mut data, entry)?;
+        }
+        Ok(data)
+    }
+
+    /// Moves the final entries of a long journal out of the part that each checkpoint writes.
+    pub(super) fn seal(&mut self) {
+        let is_large = |entry: &Entry| entry.result.as_ref().is_some_and(|it| it.get().len() > MAX_RESULT);
+        self.is_extended = self.is_extended || self.len() > MAX_EFFECTS || self.effects.iter().any(is_large);
+        let finals = || self.effects.iter().filter(|entry| entry.is_final());
+        if !self.is_extended || finals().map(Entry::size).sum::<usize>() < SEAL_AT {
+            return;
+        }
+        let Ok(data) = self.after_sealed(finals()) else { return };
+        let sealed = Arc::make_mut(self.sealed.get_or_insert_default());
+        sealed.prefix.extend(&data);
+        for entry in self.effects.extract_if(.., |entry| entry.is_final()) {
+            sealed.by_name.insert(entry.name.clone(), sealed.entries.len());
+            sealed.entries.push(entry);
+        }
+        sealed.skip_used();
+    }
+}

@@ -1,0 +1,80 @@
+//! Results and inputs as JSON.
+
+mod options;
+
+use std::{any::type_name, mem::discriminant};
+
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::{
+    Value,
+    value::{RawValue, to_raw_value},
+};
+use sha2::{Digest as _, Sha256};
+
+use crate::{canonical::canonical_json, error::Invalid};
+
+/// Encodes a value in at most `limit` bytes.
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, limit: usize) -> Result<Box<RawValue>, Invalid> {
+    let encoded = to_raw_value(value).map_err(|_| Invalid::new("result", "a value that serialises"))?;
+    if encoded.get().len() > limit {
+        let allowed = format!("at most {limit} bytes of JSON (`Policy::max_result`)");
+        return Err(Invalid::new("result", allowed).seen(encoded.get().len()));
+    }
+    Ok(encoded)
+}
+
+/// Encodes a value and reads it back, so that this run gets the same value as later runs.
+///
+/// # Errors
+/// [`Invalid`] if the value is too large or would come back as another one.
+pub(crate) fn round_trip<T>(value: &T, limit: usize) -> Result<(Box<RawValue>, T), Invalid>
+where
+    T: Serialize + DeserializeOwned,
+{
+    let encoded = encode(value, limit)?;
+    match serde_json::from_str(encoded.get()) {
+        Ok(read) if is_same(value, encoded.get(), &read) => Ok((encoded, read)),
+        _ => {
+            let allowed = format!(
+                "a value that is read back from JSON unchanged, and this `{}` is not (nor are `Some(())`, \
+                 `Some(None)` and NaN; use a `bool` or an enum)",
+                type_name::<T>()
+            );
+            Err(Invalid::new("result", allowed))
+        }
+    }
+}
+
+fn is_same<T: Serialize>(value: &T, json: &str, read: &T) -> bool {
+    let Ok(again) = serde_json::to_string(read) else { return false };
+    let unordered = |json| serde_json::from_str(json).ok().map(sorted);
+    // Two variants of an untagged enum can have the same JSON, and so have `Some(())` and `None`.
+    discriminant(value) == discriminant(read)
+        && (!json.contains("null") || options::count(value) == options::count(read))
+        && (json == again || unordered(json).is_some_and(|json| Some(json) == unordered(&again)))
+}
+
+/// Hash sets and hash maps come back in another order.
+fn sorted(value: Value) -> Value {
+    match value {
+        Value::Array(items) => {
+            let mut items: Vec<Value> = items.into_iter().map(sorted).collect();
+            items.sort_by_cached_key(Value::to_string);
+            items.into()
+        }
+        Value::Object(mut members) => {
+            members.sort_keys();
+            members.into_iter().map(|(name, member)| (name, sorted(member))).collect()
+        }
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => value,
+    }
+}
+
+/// The stored form of an input: 32 hex digits.
+pub(crate) fn digest<T: Serialize + ?Sized>(input: &T) -> Result<String, Invalid> {
+    let json = serde_json::to_vec(input).map_err(|_| Invalid::new("input", "a value that serialises"))?;
+    let form = canonical_json(&json).unwrap_or(json);
+    let digest = Sha256::new_with_prefix(b"idem effect input 1").chain_update(form).finalize();
+    let first = digest.iter().take(16).fold(0, |number: u128, byte| (number << 8) | u128::from(*byte));
+    Ok(format!("{first:032x}"))
+}

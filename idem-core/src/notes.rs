@@ -1,0 +1,66 @@
+//! What a record tells an operator beside the results of its effects.
+
+use std::{collections::HashMap, fmt};
+
+use crate::{
+    journal::{Entry, Journal, Open},
+    store::{Record, State},
+};
+
+/// What a record tells an operator beside the results of its effects.
+#[derive(Clone, Default)]
+pub struct Notes {
+    failure: Option<String>,
+    effects: HashMap<String, Entry>,
+}
+
+impl Notes {
+    /// Reads the notes of a record. One whose recovery point does not decode has only that failure.
+    pub fn of(record: &Record) -> Self {
+        match Journal::seen(record) {
+            Ok(journal) => Self {
+                effects: journal.entries().map(|entry| (entry.name.clone(), entry.clone())).collect(),
+                failure: journal.failure.filter(|_| record.state == State::InProgress),
+            },
+            Err(error) => Self { failure: Some(error.to_string()), effects: HashMap::new() },
+        }
+    }
+
+    /// Returns the last failure of an operation that no retry can finish.
+    pub fn failure(&self) -> Option<&str> {
+        self.failure.as_deref()
+    }
+
+    /// Returns the [reference](crate::engine::EffectName::reference) of an effect.
+    pub fn reference(&self, effect: &str) -> Option<&str> {
+        self.effects.get(effect)?.reference.as_deref()
+    }
+
+    /// Returns whether the result came from an operator or a look-up, and no run is known to have read it.
+    pub fn is_finding(&self, effect: &str) -> bool {
+        self.effects.get(effect).is_some_and(Entry::is_finding)
+    }
+
+    /// Returns the Rust type of the result. It is known once a finding did not decode, or a result could not
+    /// be stored.
+    pub fn expected(&self, effect: &str) -> Option<&str> {
+        self.effects.get(effect)?.note.as_ref()?.expected.as_deref()
+    }
+
+    /// Returns whether the effect is open and was marked as [keyed](crate::Effect::keyed).
+    pub fn is_keyed(&self, effect: &str) -> bool {
+        self.effects.get(effect).is_some_and(|entry| entry.open == Some(Open::Keyed))
+    }
+
+    /// Returns whether the effect is open although its call succeeded, because the result could not be stored.
+    pub fn was_done(&self, effect: &str) -> bool {
+        self.effects.get(effect).is_some_and(Entry::was_done)
+    }
+}
+
+/// Hides references and results, which may be confidential.
+impl fmt::Debug for Notes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Notes").field("has_failure", &self.failure.is_some()).finish_non_exhaustive()
+    }
+}

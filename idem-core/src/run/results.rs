@@ -1,0 +1,117 @@
+//! Commits results and reads them in later runs. The work gets the value that was returned, or an error.
+
+use std::{any::type_name, sync::Arc};
+
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::value::RawValue;
+
+use super::{Progress, Run};
+use crate::{
+    Error,
+    error::{ErrorKind, Invalid},
+    event,
+    journal::{Entry, EntryState, Label, value::round_trip},
+    shield::shield,
+};
+
+impl Run {
+    /// Returns the value that an earlier run recorded, or commits this one.
+    pub(crate) async fn record<T>(self: &Arc<Self>, label: Label<'_>, value: T) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+    {
+        let calling = self.calling().await?;
+        let recorded = self.begin_without_call(&mut *self.lock_running().await?, label).await?;
+        drop(calling);
+        match recorded {
+            Some(recorded) => Ok(recorded),
+            None => self.keep(label.name, value, false).await,
+        }
+    }
+
+    /// Begins a step or a recorded value, or returns its result from an earlier run.
+    pub(crate) async fn begin_without_call<T: DeserializeOwned>(
+        &self,
+        progress: &mut Progress,
+        label: Label<'_>,
+    ) -> Result<Option<T>, Error> {
+        match self.begin_entry(progress, label).await? {
+            EntryState::Result(json) => replay(progress, label.name, &json).map(Some),
+            EntryState::Open(_) => {
+                Err(Error::new(ErrorKind::Invalid, "an open effect has this name; use another name"))
+            }
+            EntryState::Nothing => Ok(None),
+        }
+    }
+
+    /// Commits a result, even if the caller is dropped.
+    ///
+    /// If the result of a call cannot be stored, the effect is in doubt: a repeat would only fail again.
+    pub(super) async fn keep<T>(self: &Arc<Self>, name: &str, value: T, called: bool) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+    {
+        let (encoded, value) = match round_trip(&value, self.policy.max_result) {
+            Ok((encoded, value)) => (Ok(encoded), Ok(value)),
+            Err(invalid) => (Err(invalid.clone()), Err(invalid)),
+        };
+        self.commit_result(name, encoded, type_name::<T>(), called).await?;
+        Ok(value?)
+    }
+
+    async fn commit_result(
+        self: &Arc<Self>,
+        name: &str,
+        encoded: Result<Box<RawValue>, Invalid>,
+        expected: &'static str,
+        called: bool,
+    ) -> Result<(), Error> {
+        let (run, name) = (Arc::clone(self), name.to_owned());
+        let keeping = async move {
+            let mut progress = run.lock_running().await?;
+            let journal = &mut progress.journal;
+            match encoded.and_then(|json| journal.check_room(json.get().len(), run.limits()).map(|()| json)) {
+                Ok(json) => journal.result(&name, json),
+                Err(invalid) if called => {
+                    journal.doubt(&name, expected, true);
+                    // A failed write is repeated before the next effect and before the end of the run.
+                    let _ = run.settle_earlier(&mut progress).await;
+                    let message =
+                        format!("the call succeeded, but an operator has to enter its result: {invalid}");
+                    return Err(Error::new(ErrorKind::Invalid, message));
+                }
+                Err(invalid) => return Err(invalid.into()),
+            }
+            run.settle_journal(&mut progress, &name).await?;
+            progress.journal.pass(&name);
+            Ok(())
+        };
+        shield(keeping).await
+    }
+}
+
+/// Decodes the result that an earlier run recorded. A finding that does not decode is asked for again.
+pub(super) fn replay<T: DeserializeOwned>(
+    progress: &mut Progress,
+    name: &str,
+    result: &RawValue,
+) -> Result<T, Error> {
+    // An error of serde may quote the result, so only the position is used.
+    let column = match serde_json::from_str(result.get()) {
+        Ok(value) => {
+            progress.journal.pass(name);
+            return Ok(value);
+        }
+        Err(error) => error.column(),
+    };
+    event::undecodable();
+    let expected = type_name::<T>();
+    let (what, next) = if progress.journal.entry(name).is_some_and(Entry::is_finding) {
+        progress.reopen = Some((name.to_owned(), expected));
+        ("finding", "the effect is in doubt again")
+    } else {
+        ("recorded result", "deploy a type that also reads the old form")
+    };
+    let message = format!("the {what} does not decode as `{expected}` at column {column}; {next}");
+    Err(Error::new(ErrorKind::Corrupt, message))
+}
