@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::{
     call::Call,
     inbox, outbox,
+    parts::Split,
     row::{Columns, bigint, micros},
     store::PostgresStore,
 };
@@ -62,7 +63,7 @@ impl Admin for PostgresStore {
                 };
             }
         }
-        Ok(swept)
+        Ok(swept + self.sweep_parts(limit.saturating_sub(swept)).await?)
     }
 
     /// Reads the operations that took longer than a minute when they were last swept, and all that began after this minute. So it
@@ -100,7 +101,8 @@ impl Admin for PostgresStore {
                 query.bind(id.scope().as_str().to_owned()).bind(id.key().as_str().to_owned())
             })
             .await?;
-        rows.first().map(|row| Columns::of(row, "find").record()).transpose()
+        let Some(row) = rows.first() else { return Ok(None) };
+        self.whole_record("find", Columns::of(row, "find").record()?).await
     }
 
     async fn resolve(
@@ -119,8 +121,15 @@ impl Admin for PostgresStore {
         // Every attempt of this call uses the same id, so that a repeated statement writes the same.
         let fresh = Uuid::from_bytes(AttemptId::random().to_bytes());
         let wait = self.settings.lock_timeout_for(None);
-        self.resolved(|query| {
-            query
+        let (sql, split) = match point {
+            Some(point) if self.splits("resolve", point).await? => {
+                (&self.parts.sql.resolve, Some(Split::whole(point)))
+            }
+            _ => (&self.sql.resolve, None),
+        };
+        let data = split.as_ref().map(|split| &*split.head).or(point.map(|point| &**point.data()));
+        self.write("resolve", sql, |query| {
+            let query = query
                 .bind(seen.id.scope().as_str().to_owned())
                 .bind(seen.id.key().as_str().to_owned())
                 .bind(Uuid::from_bytes(seen.operation.to_bytes()))
@@ -135,10 +144,11 @@ impl Admin for PostgresStore {
                 .bind(response.map(|it| it.body().to_vec()))
                 .bind(point.map_or(0, |it| bigint(it.checkpoint())))
                 .bind(point.map(|it| it.name().to_owned()))
-                .bind(point.map(|it| it.data().to_vec()))
+                .bind(data)
                 .bind(decision.name())
                 .bind(decided.by().to_owned())
-                .bind(decided.reason().to_owned())
+                .bind(decided.reason().to_owned());
+            if let Some(split) = &split { query.bind(&*split.part) } else { query }
         })
         .await
     }

@@ -210,6 +210,6 @@ impl Values {
                 columns.claim(&request.id, origin)?
             }
         };
-        Ok(Some(ClaimOutcome::Claimed(claim)))
+        Ok(store.whole_claim(claim).await?.map(ClaimOutcome::Claimed))
     }
 }

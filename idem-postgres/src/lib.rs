@@ -39,6 +39,7 @@ mod message;
 mod migrate;
 mod operation_tx;
 mod outbox;
+mod parts;
 mod publisher;
 mod relay;
 mod row;

@@ -24,8 +24,10 @@ struct Migration {
 }
 
 /// The migrations in order; number `n` is at `n - 1`. One that was released is never changed.
-const MIGRATIONS: [Migration; 1] =
-    [Migration { sql: include_str!("../migrations/0001_tables.sql"), oldest_code: 1 }];
+const MIGRATIONS: [Migration; 2] = [
+    Migration { sql: include_str!("../migrations/0001_tables.sql"), oldest_code: 1 },
+    Migration { sql: include_str!("../migrations/0002_parts.sql"), oldest_code: 1 },
+];
 
 /// The version of this code, which is the version of the tables that it creates.
 pub(crate) const VERSION: usize = MIGRATIONS.len();
@@ -158,6 +160,7 @@ fn script(settings: &Settings, migrations: &[Migration], applied: usize) -> Stri
         let sql = migration
             .sql
             .replace("{table}", &settings.qualified())
+            .replace("{part}", &settings.beside("part"))
             .replace("{late}", &settings.beside("late"))
             .replace("{decision}", &settings.beside("decision"))
             .replace("{inbox}", &settings.beside("inbox"))

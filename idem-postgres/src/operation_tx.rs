@@ -154,7 +154,7 @@ impl OperationTx {
         let commit = |kept: StoredResponse| async move {
             let wait = store.settings.lock_timeout_for(None);
             let bind = |query| completed(fenced(query, &claim, &wait), &kept, retention);
-            open.commit(&store, &store.sql.complete, bind).await
+            open.commit(&store, &store.sql.complete, [bind]).await
         };
         operation.complete(response, commit).await
     }

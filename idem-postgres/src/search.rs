@@ -5,7 +5,7 @@ use std::{fmt, time::SystemTime};
 use idem_core::{
     KeyId,
     admin::LoggedDecision,
-    error::StoreError,
+    error::{StoreError, StoreErrorKind},
     store::{OperationId, Record},
 };
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, postgres::PgRow};
@@ -99,26 +99,46 @@ impl PostgresStore {
                 self.records(&from, 100, bind).await
             }
             Wanted::Content(text) => {
+                let recorded = self.has_recorded("$1").await?;
                 let from = format!(
-                    "{newest} k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0
-                     OR position(convert_to($1, 'UTF8') IN k.response_body) > 0"
+                    "{newest} k WHERE {recorded} OR position(convert_to($1, 'UTF8') IN k.response_body) > 0"
                 );
                 let text = serde_json::Value::from(*text).to_string();
                 self.records(&from, 100, |query| query.bind(text.clone())).await
             }
             Wanted::With { effect, like } => {
                 let name = format!("\"name\":{},\"result\":", serde_json::Value::from(*effect));
-                // The recorded data begins with the route.
-                let data = like.point.as_ref().map(|point| String::from_utf8_lossy(point.data()));
-                let data = data.unwrap_or_default();
-                let route = data.split_inclusive("\"effects\":").next().unwrap_or_default().to_owned();
-                let from = format!(
-                    "{newest} k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0
-                       AND position(convert_to($2, 'UTF8') IN k.recovery_data) = 1"
+                // The route follows the version, which may differ between two records.
+                let route = like.point.as_ref().map(|point| String::from_utf8_lossy(point.data()));
+                let route = route.unwrap_or_default();
+                let route =
+                    route.split_inclusive("\"effects\":").next().and_then(|start| start.split_once(','));
+                let routes =
+                    [1, 2].map(|v| route.map_or(String::new(), |(_, route)| format!("{{\"v\":{v},{route}")));
+                let (result, one, two) = (
+                    self.has_recorded("$1").await?,
+                    self.has_recorded("$2").await?,
+                    self.has_recorded("$3").await?,
                 );
-                self.records(&from, 5, |query| query.bind(name.clone()).bind(route.clone())).await
+                let from = format!("{newest} k WHERE {result} AND ({one} OR {two})");
+                let [one, two] = &routes;
+                self.records(&from, 5, |query| query.bind(name.clone()).bind(one).bind(two)).await
             }
         }
+    }
+
+    /// The condition that the recovery point of the record `k` contains the text of a parameter.
+    async fn has_recorded(&self, text: &str) -> Result<String, StoreError> {
+        let within = |data: &str| format!("position(convert_to({text}, 'UTF8') IN {data}) > 0");
+        if !self.parts_allow("search", &["SELECT"]).await? {
+            return Ok(within("k.recovery_data"));
+        }
+        // A part ends between two entries, and the header of a long point begins with a zero.
+        Ok(format!(
+            "({} OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+               SELECT FROM {} p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND {}))",
+            within("k.recovery_data"), self.parts.table, within("p.data")
+        ))
     }
 
     async fn records(
@@ -128,7 +148,15 @@ impl PostgresStore {
         bind: impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync,
     ) -> Result<Vec<Record>, StoreError> {
         let sql = format!("SELECT {RECORD} FROM {from} ORDER BY k.created_at DESC LIMIT {limit}");
-        readable(&self.ask(sql, bind).await?, |row| Columns::of(row, "search").record())
+        let mut records = Vec::new();
+        for record in readable(&self.ask(sql, bind).await?, |row| Columns::of(row, "search").record())? {
+            match self.whole_record("search", record.clone()).await {
+                // It is shown as a record whose effects cannot be read, and hides no other.
+                Err(error) if error.kind() == StoreErrorKind::Corrupt => records.push(record),
+                whole => records.extend(whole?),
+            }
+        }
+        Ok(records)
     }
 
     /// Returns the last 100 decisions about any key, the newest first.
@@ -156,7 +184,7 @@ impl PostgresStore {
     pub async fn place(&self) -> Result<(String, SystemTime), StoreError> {
         let sql = "SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now";
         let rows = self.ask(sql.to_owned(), |query| query).await?;
-        let row = rows.first().ok_or(StoreError::new(idem_core::error::StoreErrorKind::Corrupt, "search"))?;
+        let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "search"))?;
         let columns = Columns::of(row, "search");
         let host = self.pool.connect_options().get_host().to_owned();
         Ok((format!("{} at {host}", columns.value::<String>("database")?), columns.time("now")?))

@@ -20,6 +20,7 @@ use sqlx::postgres::PgConnection;
 use crate::{
     message::{Message, MessageCounter, MessageId},
     outbox::Outbox,
+    parts::Split,
     store::{PostgresStore, checkpointed, fenced},
     transaction::Open,
 };
@@ -146,8 +147,17 @@ impl PostgresStore {
         let (store, claim) = (self.clone(), Arc::clone(step.claim()));
         let commit = |point: RecoveryPoint, repeat: Repeat| async move {
             let wait = store.settings.lock_timeout_for(None);
-            let bind = |query| checkpointed(fenced(query, &claim, &wait), &point, repeat);
-            tx.open.commit(&store, &store.sql.checkpoint, bind).await
+            let (claim, point, wait) = (&*claim, &point, &wait);
+            if store.splits("checkpoint", point).await? {
+                let binds = Split::starts(point).map(|start| {
+                    move |query| {
+                        Split::of(point, claim, start).bind(fenced(query, claim, wait), point, repeat)
+                    }
+                });
+                return tx.open.commit(&store, &store.parts.sql.checkpoint, binds).await;
+            }
+            let bind = |query| checkpointed(fenced(query, claim, wait), point, point.data(), repeat);
+            tx.open.commit(&store, &store.sql.checkpoint, [bind]).await
         };
         step.checkpoint(value, commit).await
     }

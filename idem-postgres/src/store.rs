@@ -28,6 +28,7 @@ use crate::{
     group::{End, Groups, Mark, Seek, repetition},
     inbox::Inbox,
     outbox::Outbox,
+    parts::{Parts, Split},
     row::{Columns, bigint, micros},
     schema,
     sessions::Sessions,
@@ -47,6 +48,7 @@ pub struct PostgresStore {
     pub(crate) sessions: Sessions,
     pub(crate) groups: Groups,
     pub(crate) sql: Arc<Sql>,
+    pub(crate) parts: Arc<Parts>,
     pub(crate) inbox: Inbox,
     pub(crate) outbox: Outbox,
     /// Counts the sweeps; selects the table that the next one begins with.
@@ -79,7 +81,8 @@ impl PostgresStore {
         let names = sessions.names();
         let (inbox, outbox) = (Inbox::of(&settings, names), Outbox::of(&settings, names));
         let groups = Groups::new(&sessions, &settings);
-        Ok(Self { pool, settings, sessions, groups, sql, inbox, outbox, next_table: Arc::default() })
+        let parts = Arc::new(Parts::of(&settings, &sql));
+        Ok(Self { pool, settings, sessions, groups, sql, parts, inbox, outbox, next_table: Arc::default() })
     }
 
     /// Connects a store that has its own pool of at most 32 connections.
@@ -118,12 +121,25 @@ impl PostgresStore {
     }
 
     /// Sends a fenced write and turns its verdict into a result. No row means that the fence is not current.
-    async fn write<'q>(
+    pub(crate) async fn write<'q>(
         &self,
         operation: &'static str,
         sql: &SqlStr,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<(), StoreError> {
+        if self.try_write(operation, sql, bind).await? {
+            return Ok(());
+        }
+        Err(StoreError::new(StoreErrorKind::Corrupt, operation))
+    }
+
+    /// Returns `false` if nothing was written because a part of a long point does not follow the last one.
+    async fn try_write<'q>(
+        &self,
+        operation: &'static str,
+        sql: &SqlStr,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> Result<bool, StoreError> {
         let call = Call::start(self, operation);
         for _ in 0..ATTEMPTS {
             let rows = call.answer(sql, &bind).await?;
@@ -131,7 +147,10 @@ impl PostgresStore {
                 return Err(StoreError::new(StoreErrorKind::ClaimLost, operation));
             };
             match (operation, Columns::of(row, operation).value::<&str>("verdict")?) {
-                (_, "written" | "same") | ("complete", "completed") | ("release", "failed") => return Ok(()),
+                (_, "written" | "same") | ("complete", "completed") | ("release", "failed") => {
+                    return Ok(true);
+                }
+                (_, "gap") => return Ok(false),
                 (_, "too_late") => return Err(StoreError::new(StoreErrorKind::TooLate, operation)),
                 (_, "used") => {
                     return Err(StoreError::new(StoreErrorKind::Invalid, operation)
@@ -152,13 +171,6 @@ impl PostgresStore {
         Err(StoreError::new(StoreErrorKind::Unavailable, operation)
             .because("the record changed in every attempt"))
     }
-
-    pub(crate) async fn resolved<'q>(
-        &self,
-        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
-    ) -> Result<(), StoreError> {
-        self.write("resolve", &self.sql.resolve, bind).await
-    }
 }
 
 /// Binds the key and the fence of a write, `$1` to `$4`, and the lock timeout, `$5`.
@@ -172,12 +184,17 @@ pub(crate) fn fenced<'q>(query: Bound<'q>, claim: &Claim, lock_timeout: &str) ->
 }
 
 /// Binds the values of a checkpoint, `$6` to `$10`.
-pub(crate) fn checkpointed<'q>(query: Bound<'q>, point: &RecoveryPoint, repeat: Repeat) -> Bound<'q> {
+pub(crate) fn checkpointed<'q>(
+    query: Bound<'q>,
+    point: &RecoveryPoint,
+    data: &[u8],
+    repeat: Repeat,
+) -> Bound<'q> {
     let (name, window) = repetition(repeat);
     query
         .bind(bigint(point.checkpoint()))
         .bind(point.name().to_owned())
-        .bind(point.data().to_vec())
+        .bind(data)
         .bind(name)
         .bind(micros(window))
 }
@@ -221,8 +238,17 @@ impl KeyStore for PostgresStore {
             check_span("checkpoint", "window", window)?;
         }
         let wait = self.settings.lock_timeout_for(None);
+        if self.splits("checkpoint", point).await? {
+            for start in Split::starts(point) {
+                let split = Split::of(point, claim, start);
+                let bind = |query| split.bind(fenced(query, claim, &wait), point, repeat);
+                if self.try_write("checkpoint", &self.parts.sql.checkpoint, bind).await? {
+                    return Ok(());
+                }
+            }
+        }
         let alone = self.write("checkpoint", &self.sql.checkpoint, |query| {
-            checkpointed(fenced(query, claim, &wait), point, repeat)
+            checkpointed(fenced(query, claim, &wait), point, point.data(), repeat)
         });
         // The time of a repeated mark is judged on the locked row.
         if repeat == Repeat::Again {
@@ -253,6 +279,10 @@ impl KeyStore for PostgresStore {
     }
 
     async fn ended(&self, _claim: &Claim) {}
+
+    fn max_recovery_data(&self) -> usize {
+        self.parts.max_data()
+    }
 }
 
 /// Shows the name of the table, and nothing of the server's address.

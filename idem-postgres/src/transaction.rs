@@ -148,22 +148,27 @@ impl Open {
         }
     }
 
-    /// Writes the record and commits.
+    /// Writes the record and commits. After the verdict `gap`, it tries the next values.
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
-    pub(crate) async fn commit<'q>(
+    pub(crate) async fn commit<'q, const N: usize>(
         mut self,
         store: &PostgresStore,
         sql: &SqlStr,
-        bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
+        binds: [impl FnOnce(Bound<'q>) -> Bound<'q> + Send; N],
     ) -> Result<(), StoreError> {
         let until = Instant::now() + self.within;
-        let query = bind(sqlx::query(sql.clone())).persistent(store.sessions.has_names());
-        let written = timeout_at(until, query.fetch_all(self.connection_mut())).await;
-        let rows = answered(written).map_err(|failure| failure.into_error(COMMITTING))?;
-        let verdict =
-            rows.first().map(|row| Columns::of(row, COMMITTING).value::<&str>("verdict")).transpose()?;
-        if verdict != Some("written") {
+        let mut verdict: Option<String> = None;
+        for bind in binds {
+            let query = bind(sqlx::query(sql.clone())).persistent(store.sessions.has_names());
+            let written = timeout_at(until, query.fetch_all(self.connection_mut())).await;
+            let rows = answered(written).map_err(|failure| failure.into_error(COMMITTING))?;
+            verdict = rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()?;
+            if verdict.as_deref() != Some("gap") {
+                break;
+            }
+        }
+        if verdict.as_deref() != Some("written") {
             return Err(StoreError::new(StoreErrorKind::ClaimLost, COMMITTING));
         }
         // With an open savepoint, the driver would release the savepoint instead of committing.

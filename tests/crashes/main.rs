@@ -13,6 +13,7 @@
 
 mod case;
 mod page;
+mod payouts;
 mod provider;
 mod shop;
 

@@ -21,6 +21,7 @@ mod inbox;
 mod jetstream;
 mod outbox;
 mod overload;
+mod parts;
 mod pooler;
 mod races;
 mod rig;

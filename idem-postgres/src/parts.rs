@@ -1,0 +1,190 @@
+//! Long recovery points. Their start is appended to a table of parts, so a checkpoint writes only what is new.
+//!
+//! The record's `recovery_data` then has a header and the rest. The header is [`MAGIC`], the fencing token of
+//! the writer, and the length of all parts, as big-endian `u64`s. Code that knows no parts finds it corrupt,
+//! and runs nothing.
+
+mod sql;
+
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use bytes::Bytes;
+use idem_core::{
+    KeyId,
+    error::{StoreError, StoreErrorKind},
+    store::{Claim, Record, RecoveryPoint, Repeat},
+};
+use sha2::{Digest as _, Sha256};
+use sqlx::SqlSafeStr as _;
+use tracing::warn;
+
+use crate::{
+    admin::delete,
+    call::{Bound, Call},
+    row::Columns,
+    settings::Settings,
+    sql::Sql,
+    store::{PostgresStore, checkpointed},
+};
+use sql::{ALLOWED, PartSql};
+
+const MAGIC: &[u8] = b"\0idem parts 1\0";
+const HEADER: usize = MAGIC.len() + 16;
+
+pub(crate) struct Parts {
+    pub(crate) table: String,
+    pub(crate) sql: PartSql,
+    is_usable: AtomicBool,
+    /// The last long point was written whole, because the table or a right on it was missing.
+    is_missed: AtomicBool,
+}
+
+impl Parts {
+    pub(crate) fn of(settings: &Settings, sql: &Sql) -> Self {
+        let table = settings.beside("part");
+        let sql = PartSql::of(sql, &settings.qualified(), &table);
+        Self { table, sql, is_usable: false.into(), is_missed: false.into() }
+    }
+
+    pub(crate) fn max_data(&self) -> usize {
+        if self.is_missed.load(Relaxed) { RecoveryPoint::MAX_DATA } else { RecoveryPoint::MAX_LONG_DATA }
+    }
+}
+
+/// One write of a long point.
+pub(crate) struct Split {
+    /// For the record.
+    pub(crate) head: Vec<u8>,
+    pub(crate) part: Bytes,
+    /// The header that the record must have. `None` for a first part.
+    after: Option<Vec<u8>>,
+}
+
+impl Split {
+    /// Where to start, and where after the verdict `gap`: at what is new, and then at the beginning.
+    pub(crate) fn starts(point: &RecoveryPoint) -> [usize; 2] {
+        [point.stable().start, 0]
+    }
+
+    pub(crate) fn of(point: &RecoveryPoint, claim: &Claim, start: usize) -> Self {
+        let (stable, token) = (point.stable(), claim.fence().token);
+        let mut part = point.data_from(start);
+        let rest = part.split_off(stable.end - start);
+        if stable.end == 0 || HEADER + rest.len() > RecoveryPoint::MAX_DATA {
+            return Self::whole(point);
+        }
+        let head = [&header(token, stable.end), &*rest].concat();
+        Self { head, part, after: (start > 0).then(|| header(token, start)) }
+    }
+
+    /// Puts all data into one part. A digest stands for the token: so nothing is appended to the part, and two
+    /// writes have the same head only if they have the same data.
+    pub(crate) fn whole(point: &RecoveryPoint) -> Self {
+        let digest = Sha256::digest(point.data()).first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
+        Self { head: header(digest | (1 << 63), point.data().len()), part: point.data().clone(), after: None }
+    }
+
+    /// Binds the values of a checkpoint, `$6` to `$12`.
+    pub(crate) fn bind<'q>(&self, query: Bound<'q>, point: &RecoveryPoint, repeat: Repeat) -> Bound<'q> {
+        checkpointed(query, point, &self.head, repeat).bind(&*self.part).bind(&self.after)
+    }
+}
+
+fn header(token: u64, length: usize) -> Vec<u8> {
+    [MAGIC, &token.to_be_bytes(), &(length as u64).to_be_bytes()].concat()
+}
+
+/// Returns the length of the parts and the rest, if the point is only the head of a long one.
+fn head(point: Option<&RecoveryPoint>) -> Option<(u64, &[u8])> {
+    let (length, rest) = point?.data().strip_prefix(MAGIC)?.get(8..)?.split_first_chunk()?;
+    Some((u64::from_be_bytes(*length), rest))
+}
+
+impl PostgresStore {
+    /// Returns whether the table of parts exists, and this role has these rights on it.
+    pub(crate) async fn parts_allow(&self, call: &'static str, rights: &[&str]) -> Result<bool, StoreError> {
+        let sql = ALLOWED.into_sql_str();
+        let rows =
+            Call::start(self, call).answer(&sql, |query| query.bind(&self.parts.table).bind(rights)).await?;
+        rows.first().map_or(Ok(false), |row| Columns::of(row, call).value("allowed"))
+    }
+
+    /// The migration may come while this process runs, so only a yes is remembered.
+    async fn has_parts(&self, call: &'static str) -> Result<bool, StoreError> {
+        if !self.parts.is_usable.load(Relaxed)
+            && self.parts_allow(call, &["SELECT", "INSERT", "DELETE"]).await?
+        {
+            self.parts.is_usable.store(true, Relaxed);
+            self.parts.is_missed.store(false, Relaxed);
+        }
+        Ok(self.parts.is_usable.load(Relaxed))
+    }
+
+    /// Returns whether this point is written in parts.
+    pub(crate) async fn splits(&self, call: &'static str, point: &RecoveryPoint) -> Result<bool, StoreError> {
+        if point.stable().end == 0
+            && point.data().len() <= RecoveryPoint::MAX_DATA
+            && head(Some(point)).is_none()
+        {
+            return Ok(false);
+        }
+        let has_parts = self.has_parts(call).await?;
+        if !self.parts.is_missed.swap(!has_parts, Relaxed) && !has_parts {
+            warn!(
+                table = self.parts.table,
+                "long journals are slow and limited to 1 MiB: migrate, and grant SELECT, INSERT and DELETE on this table"
+            );
+        }
+        Ok(has_parts)
+    }
+
+    /// Returns the record with its whole recovery point. A long one is read again, and may be gone by then.
+    pub(crate) async fn whole_record(
+        &self,
+        call: &'static str,
+        record: Record,
+    ) -> Result<Option<Record>, StoreError> {
+        if head(record.point.as_ref()).is_none() {
+            return Ok(Some(record));
+        }
+        self.find_whole(call, &record.id).await
+    }
+
+    /// Returns the claim with its whole recovery point, or `None` if another owner has the key by now.
+    pub(crate) async fn whole_claim(&self, claim: Claim) -> Result<Option<Claim>, StoreError> {
+        if head(claim.point()).is_none() {
+            return Ok(Some(claim));
+        }
+        let record = match self.find_whole("claim", claim.id()).await {
+            // The claim is committed, so its caller must not hear that nothing was done.
+            Err(error) if error.kind() == StoreErrorKind::Unavailable => {
+                return Err(StoreError::new(StoreErrorKind::Unknown, "claim").with_source(error));
+            }
+            found => found?.filter(|record| record.fence() == claim.fence()),
+        };
+        Ok(record.map(|record| claim.resumed_at(record.checkpoint, record.point)))
+    }
+
+    async fn find_whole(&self, call: &'static str, id: &KeyId) -> Result<Option<Record>, StoreError> {
+        let rows = Call::start(self, call)
+            .answer(&self.parts.sql.find, |query| query.bind(id.scope().as_str()).bind(id.key().as_str()))
+            .await?;
+        let Some(columns) = rows.first().map(|row| Columns::of(row, call)) else { return Ok(None) };
+        let mut record = columns.record()?;
+        if let (Some(point), Some((length, rest))) = (&record.point, head(record.point.as_ref())) {
+            let parts = columns.value::<Option<&[u8]>>("parts")?.filter(|parts| parts.len() as u64 == length);
+            let parts = parts.ok_or_else(|| columns.corrupt("a part of the recovery point is missing"))?;
+            let whole = RecoveryPoint::long(point.checkpoint(), point.name(), [parts, rest].concat());
+            record.point = Some(whole.map_err(|error| columns.corrupt("recovery_point").with_source(error))?);
+        }
+        Ok(Some(record))
+    }
+
+    /// Deletes at most `limit` parts whose records are gone.
+    pub(crate) async fn sweep_parts(&self, limit: u64) -> Result<u64, StoreError> {
+        if limit == 0 || !self.has_parts("sweep").await? {
+            return Ok(0);
+        }
+        delete(self, &self.parts.sql.sweep, limit).await
+    }
+}
