@@ -13,6 +13,9 @@
 #[doc = include_str!("../docs/guides/alerts.md")]
 pub mod alerts {}
 #[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/batches.md")]
+pub mod batches {}
+#[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/charge.md")]
 pub mod charge {}
 #[doc = include_str!("links.md")]
@@ -36,6 +39,9 @@ pub mod operate {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/queue.md")]
 pub mod queue {}
+#[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/resume.md")]
+pub mod resume {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/rows.md")]
 pub mod rows {}
