@@ -103,7 +103,7 @@ impl PostgresStore {
     /// The name and the text of every statement, to measure and prepare them by hand. Not a stable interface.
     #[doc(hidden)]
     pub fn statements(&self) -> Vec<(&'static str, String)> {
-        let own = self.sql.each().into_iter().chain(self.groups.statements());
+        let own = self.sql.each().into_iter().chain(self.parts.sql.each()).chain(self.groups.statements());
         let all = own.chain(self.inbox.statements()).chain(self.outbox.statements());
         all.map(|(name, text)| (name, text.to_owned())).collect()
     }

@@ -15,6 +15,16 @@ pub(crate) struct PartSql {
 pub(super) const ALLOWED: &str = "SELECT coalesce(bool_and(has_table_privilege(to_regclass($1), r)), false) AS allowed FROM unnest($2::text[]) r";
 
 impl PartSql {
+    /// Each with its name.
+    pub(crate) fn each(&self) -> [(&'static str, &str); 4] {
+        [
+            ("checkpoint_parts", self.checkpoint.as_str()),
+            ("resolve_parts", self.resolve.as_str()),
+            ("find_parts", self.find.as_str()),
+            ("sweep_parts", self.sweep.as_str()),
+        ]
+    }
+
     /// Extends the ordinary writes, so that each rule stands once. The names are quoted and qualified.
     pub(super) fn of(sql: &Sql, table: &str, part: &str) -> Self {
         // The part is written under the lock, the fence and the verdict of the record, in the same commit.

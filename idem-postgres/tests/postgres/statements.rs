@@ -123,7 +123,7 @@ async fn a_call_sends_one_statement_and_one_more_where_a_found_row_is_written() 
     let (stuck, sent) = watched.sent(store.stuck(10)).await;
     assert_eq!((stuck.map(|it| it.len()).ok(), &*sent), (Some(1), &["stuck"][..]));
     let (swept, sent) = watched.sent(store.sweep(10)).await;
-    assert_eq!((swept.ok(), &*sent), (Some(1), &["sweep", "flag"][..]));
+    assert_eq!((swept.ok(), &*sent), (Some(1), &["sweep", "flag", "sweep_parts"][..]));
 }
 
 #[tokio::test]
@@ -208,7 +208,7 @@ async fn only_an_end_that_needs_it_moves_what_is_indexed() {
 async fn every_statement_says_its_types_to_any_server() {
     let rig = Rig::new().await;
     let statements = rig.store.statements();
-    assert_eq!(statements.len(), 16 + 3 + 2 + 12, "of keys, groups, inbox and outbox");
+    assert_eq!(statements.len(), 16 + 4 + 3 + 2 + 12, "of keys, parts, groups, inbox and outbox");
     for (name, text) in statements {
         let prepare = AssertSqlSafe(format!("PREPARE {name}_by_hand AS {text}"));
         let prepared = sqlx::raw_sql(prepare).execute(rig.store.pool()).await;

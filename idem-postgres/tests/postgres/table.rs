@@ -29,7 +29,7 @@ async fn many_processes_may_migrate_at_once_and_again() {
         .fetch_one(store.pool())
         .await
         .unwrap();
-    assert_eq!(applied, 1, "each migration once");
+    assert_eq!(applied, 2, "each migration once");
 }
 
 #[tokio::test]

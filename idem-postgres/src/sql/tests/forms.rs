@@ -8,10 +8,11 @@ use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 use crate::{PostgresStore, Settings};
 
 /// Statements that a distributed table refuses or runs in parts, and why they stay as they are.
-const EXCEPTED: [(&str, &str); 7] = [
+const EXCEPTED: [(&str, &str); 8] = [
     ("claim", "one round trip: in two parts, it would be an insert, and a look if there is a row"),
     ("sweep", "it reads all keys, and locks them"),
     ("flag", "it reads all keys, and locks them"),
+    ("sweep_parts", "it reads the parts of all keys"),
     ("stuck", "it reads all keys"),
     ("group_of_ends", "a group has many keys, so it needs one server"),
     ("group_of_marks", "a group has many keys, so it needs one server"),
