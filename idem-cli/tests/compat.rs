@@ -95,7 +95,9 @@ fn idem(url: &str, arguments: &str) -> (i32, String) {
 fn fields(path: &str, value: &Value, seen: &mut Snapshot) {
     match value {
         Value::Object(members) => {
-            members.iter().for_each(|(name, it)| fields(&format!("{path}.{name}"), it, seen))
+            for (name, it) in members {
+                fields(&format!("{path}.{name}"), it, seen);
+            }
         }
         Value::Array(items) => {
             seen.add(path, "array");
@@ -105,7 +107,7 @@ fn fields(path: &str, value: &Value, seen: &mut Snapshot) {
         }
         Value::Null => {}
         Value::String(_) | Value::Number(_) if VALUES.iter().any(|it| path.ends_with(it)) => {
-            seen.add(path, value)
+            seen.add(path, value);
         }
         Value::String(_) => seen.add(path, "string"),
         Value::Number(_) => seen.add(path, "number"),

@@ -45,14 +45,16 @@ async fn the_same_requests_write_the_same_bytes() {
     let database = postgres().database().await;
     let shop = Shop::start(&database).await;
     let mut seen = write(&shop).await;
-    let columns = "SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
+    // Every release passes over an entry of the journal that has only a name, so notes may be added as one.
+    let columns = r#"SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
         ('status', status),
         ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
-        ('journal', convert_from(recovery_data, 'UTF8')),
+        ('journal', regexp_replace(convert_from(recovery_data, 'UTF8'),
+            ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '')),
         ('request', request_route || ' ' || encode(request_data, 'hex')),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
-        UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox";
+        UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
         seen.add(name, value);

@@ -17,9 +17,12 @@ fn features_and_metrics_keep_their_names() {
         seen.add(format!("crate {name}"), "exists");
         for (feature, enabled) in features {
             seen.add(format!("feature {name}/{feature}"), "exists");
-            let enabled = enabled.as_array().unwrap().iter().filter_map(Value::as_str);
-            for other in enabled.filter(|it| features.contains_key(*it) || it.starts_with("idem-")) {
-                seen.add(format!("feature {name}/{feature} enables"), other);
+            let mut enabled: Vec<_> = enabled.as_array().unwrap().iter().collect();
+            while let Some(other) = enabled.pop().and_then(Value::as_str) {
+                enabled.extend(features.get(other).and_then(Value::as_array).into_iter().flatten());
+                if features.contains_key(other) || other.starts_with("idem-") {
+                    seen.add(format!("feature {name}/{feature} enables"), other);
+                }
             }
         }
         metrics(&Path::new(package["manifest_path"].as_str().unwrap()).with_file_name("src"), &mut seen);
@@ -32,7 +35,9 @@ fn features_and_metrics_keep_their_names() {
 /// Reads the calls of the macros, since many metrics appear only after a rare failure.
 fn metrics(path: &Path, seen: &mut Snapshot) {
     if path.is_dir() {
-        fs::read_dir(path).unwrap().for_each(|entry| metrics(&entry.unwrap().path(), seen));
+        for entry in fs::read_dir(path).unwrap() {
+            metrics(&entry.unwrap().path(), seen);
+        }
     } else if path.extension().is_some_and(|it| it == "rs") {
         let source = fs::read_to_string(path).unwrap();
         let lines = source.lines().filter(|line| !line.trim_start().starts_with("//"));

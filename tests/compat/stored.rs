@@ -123,11 +123,11 @@ async fn publish(shop: &Shop, seen: &mut Snapshot) {
     let dead: Vec<_> = shop.store.dead_letters(10).await.unwrap().iter().map(|letter| letter.id).collect();
     seen.add("dead letters", shop.store.retry_dead_letters(&dead).await.unwrap());
     shop.texts("UPDATE idempotency_key_outbox SET due_at = due_at - interval '1 hour'").await;
-    let (publisher, mut published) = MemoryPublisher::bounded(1000);
+    let (publisher, mut broker) = MemoryPublisher::bounded(1000);
     let relay = Relay::new(shop.store.clone(), publisher);
     while relay.pass().await.unwrap().claimed > 0 {}
-    seen.add("messages", published.len());
-    while let Ok(it) = published.try_recv() {
+    seen.add("messages", broker.len());
+    while let Ok(it) = broker.try_recv() {
         let content = (it.topic(), it.order_key(), it.content_type(), it.headers(), it.payload());
         seen.add(format!("message {}", it.id()), format!("{content:?}"));
     }

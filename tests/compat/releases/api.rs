@@ -1,1 +1,4 @@
 //! The frozen programs, one for each release. `tests/compat/add` appends to this list.
+
+#[path = "deb9a35/api.rs"]
+mod release_deb9a35;
