@@ -48,6 +48,7 @@ fi
 # One set of flags for everything that compiles, so that nothing compiles twice.
 [ $# -gt 0 ] || set -- --workspace --all-features --no-fail-fast
 cargo test --no-run "$@"
-cargo build --workspace --all-features --bin with-postgres
+# Builds with-postgres, which is in the package of this test. `cargo build` would choose other features.
+cargo test --quiet --no-run --workspace --all-features --test proxy
 # The tests share one Postgres; those that stop a server start their own.
 IDEM_TEST_HANGS_AFTER=$hangs_after "${CARGO_TARGET_DIR:-target}/debug/with-postgres" cargo test "$@"
