@@ -4,6 +4,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  # Dependencies change without a commit.
+  schedule:
+    - cron: "17 4 * * 1"
 permissions:
   contents: read
 env:
@@ -29,18 +32,36 @@ jobs:
       - uses: actions/checkout@v4
       - run: rustup toolchain install ${{ matrix.toolchain }} --profile minimal --component clippy,rustfmt && rustup default ${{ matrix.toolchain }}
       - uses: Swatinem/rust-cache@v2
+        with:
+          # By default, all entries of the matrix share one cache.
+          key: ${{ matrix.step }}
       - run: .ci/run ${{ matrix.step }}
+  newest-dependencies:
+    # Users do not get our Cargo.lock.
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      CARGO_RESOLVER_INCOMPATIBLE_RUST_VERSIONS: allow
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install stable --profile minimal --component clippy && rustup default stable
+      - run: cargo update
+      - run: .ci/run tests features
   semver:
-    # From the first release on: the public API changes only as the version says.
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4
         with: { fetch-depth: 0 }
-      - id: last
-        run: echo "release=$(git describe --tags --abbrev=0 --match 'v*' 2>/dev/null)" >> "$GITHUB_OUTPUT"
-      - if: steps.last.outputs.release
-        uses: taiki-e/install-action@v2
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - uses: taiki-e/install-action@v2
         with: { tool: cargo-semver-checks }
-      - if: steps.last.outputs.release
-        run: cargo semver-checks --workspace --baseline-rev ${{ steps.last.outputs.release }}
+      - run: .ci/run semver
+  upgrade:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with: { fetch-depth: 0 }
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - run: tests/verification/run upgrade
