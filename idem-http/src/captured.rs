@@ -2,9 +2,9 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header::HeaderMap, request::Parts};
-use idem_core::{BoxError, error::Invalid, store::StoredRequest};
+use idem_core::{BoxError, Fingerprint, Scope, error::Invalid, store::StoredRequest};
 
-use crate::fingerprint_rule::original_path;
+use crate::fingerprint_rule::{FingerprintRule, original_path};
 
 /// Version 1: method, path with query, headers and body. Each of them except the body has its length before it.
 const V1: u8 = 1;
@@ -32,7 +32,54 @@ const DENIED: [&str; 12] = [
 /// Parts of header names that suggest a secret.
 const SECRET: [&str; 8] = ["api-key", "apikey", "auth", "csrf", "password", "secret", "session", "token"];
 
-/// Returns the request to store with the claim, or `None` if it is too large for a claim. `more` headers are stored too.
+/// The client's fingerprint. It is stored as a header, so that every reader of version 1 can decode it.
+pub(crate) const FINGERPRINT: HeaderName = HeaderName::from_static("idem-stored-fingerprint");
+
+pub(crate) fn hex(fingerprint: Fingerprint) -> String {
+    fingerprint.to_bytes().map(|byte| format!("{byte:02x}")).concat()
+}
+
+/// Returns the headers that are stored with a request.
+pub(crate) fn headers(
+    sent: &HeaderMap,
+    scope: &Scope,
+    rule: &FingerprintRule,
+    fingerprint: Fingerprint,
+) -> HeaderMap {
+    // A header that chose the account must choose it again. The record has its value already, in the scope.
+    let scope = scope.as_str().to_ascii_lowercase();
+    let mut stored = HeaderMap::new();
+    for (name, value) in sent {
+        let is_own = name == FINGERPRINT || name.as_str().starts_with("idempotency-");
+        if is_captured(name, &rule.headers) || (is_part_of(&scope, value) && !is_own && !is_secret(name)) {
+            stored.append(name, value.clone());
+        }
+    }
+    let is_left_out = |name| sent.contains_key(name) && !stored.contains_key(name);
+    if (rule.custom.is_some() || rule.headers.iter().any(is_left_out))
+        && let Ok(value) = hex(fingerprint).try_into()
+    {
+        stored.insert(FINGERPRINT, value);
+    }
+    stored
+}
+
+/// Returns whether the value stands in the scope as whole words, as in `[7,"shop"]` or `7/shop`.
+fn is_part_of(scope: &str, value: &HeaderValue) -> bool {
+    let value = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
+    // A tuple is JSON, which escapes quotes and backslashes.
+    let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\t', "\\t");
+    [value, escaped]
+        .iter()
+        .filter(|text| !text.is_empty())
+        .flat_map(|text| scope.match_indices(text.as_str()))
+        .any(|(at, text)| {
+            !scope.split_at(at).0.ends_with(char::is_alphanumeric)
+                && !scope.split_at(at + text.len()).1.starts_with(char::is_alphanumeric)
+        })
+}
+
+/// Returns the request to store with the claim, or `None` if it is too large for a claim.
 ///
 /// # Errors
 /// [`Invalid`] if the name of the route is not valid.
@@ -40,19 +87,18 @@ pub(crate) fn capture(
     route: &str,
     parts: &Parts,
     body: &Bytes,
-    more: &[HeaderName],
+    headers: &HeaderMap,
 ) -> Result<Option<StoredRequest>, Invalid> {
     let fits = |data: &Bytes| data.len() <= StoredRequest::MAX_DATA;
-    let data = fits(body).then(|| encode(parts, body, more)).filter(fits);
+    let data = fits(body).then(|| encode(parts, body, headers)).filter(fits);
     let is_kept = data.is_some();
     let request = StoredRequest::new(route, data.unwrap_or_default())?;
     Ok(is_kept.then_some(request))
 }
 
-fn encode(parts: &Parts, body: &Bytes, more: &[HeaderName]) -> Bytes {
+fn encode(parts: &Parts, body: &Bytes, headers: &HeaderMap) -> Bytes {
     let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let uri = format!("{}{query}", original_path(parts));
-    let headers: Vec<_> = parts.headers.iter().filter(|(name, _)| is_captured(name, more)).collect();
     let mut out = BytesMut::with_capacity(uri.len() + body.len() + 256);
     out.put_u8(V1);
     put(&mut out, parts.method.as_str().as_bytes());
@@ -67,8 +113,11 @@ fn encode(parts: &Parts, body: &Bytes, more: &[HeaderName]) -> Bytes {
 }
 
 fn is_captured(name: &HeaderName, more: &[HeaderName]) -> bool {
-    let is_secret = DENIED.contains(&name.as_str()) || SECRET.iter().any(|part| name.as_str().contains(part));
-    !is_secret && (ALLOWED.contains(&name.as_str()) || more.contains(name))
+    !is_secret(name) && (ALLOWED.contains(&name.as_str()) || more.contains(name))
+}
+
+fn is_secret(name: &HeaderName) -> bool {
+    DENIED.contains(&name.as_str()) || SECRET.iter().any(|part| name.as_str().contains(part))
 }
 
 fn put(out: &mut BytesMut, part: &[u8]) {
@@ -115,7 +164,11 @@ mod tests {
 
     fn stored(more: &[HeaderName], request: Request<Bytes>) -> Option<StoredRequest> {
         let (parts, body) = request.into_parts();
-        capture("charges", &parts, &body, more).expect("a route")
+        let mut rule = FingerprintRule::default();
+        rule.headers = more.to_vec();
+        let scope = Scope::new("the account of these tests").expect("a scope");
+        let headers = headers(&parts.headers, &scope, &rule, rule.of(&parts, &body).current());
+        capture("charges", &parts, &body, &headers).expect("a route")
     }
 
     fn through(more: &[HeaderName], request: Request<Bytes>) -> Request<Bytes> {
@@ -151,6 +204,7 @@ mod tests {
                 "content-encoding",
                 "content-language",
                 "content-type",
+                "idem-stored-fingerprint",
                 "x-version"
             ]
         );
@@ -179,7 +233,7 @@ mod tests {
         assert!(stored(&[], body(StoredRequest::MAX_DATA - 17)).is_none());
         for length in [0, StoredRequest::MAX_DATA] {
             let (parts, body) = body(length).into_parts();
-            assert!(capture("", &parts, &body, &[]).is_err());
+            assert!(capture("", &parts, &body, &parts.headers).is_err());
         }
     }
 

@@ -8,7 +8,7 @@ use http_body::Body;
 use idem_core::{BoxError, Operation, engine::Ending, worker::Handler};
 use tower::Service;
 
-use crate::{Idempotency, captured::decode, run::Judge, slot::Slot};
+use crate::{Idempotency, captured::decode, rebuilt::Rebuilt, refusal::overrule, run::Judge, slot::Slot};
 
 impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a
@@ -47,7 +47,7 @@ async fn work<S, B, C>(
     mut service: S,
     judge: Judge,
     operation: Operation,
-    request: Request<Bytes>,
+    mut request: Request<Bytes>,
 ) -> Result<Ending, BoxError>
 where
     S: Service<Request<B>, Response = Response<C>>,
@@ -57,12 +57,16 @@ where
     C::Error: Into<BoxError>,
 {
     poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
-    let (mut request, slot) = (request.map(B::from), Slot::of(Ok(Some(operation)), true));
+    let slot = Slot::of(Ok(Some(operation)), Some(Rebuilt::take_from(&mut request)));
     request.extensions_mut().insert(slot.clone());
-    let response = service.call(request).await.map_err(Into::into)?;
-    if let Ok(Some(mut operation)) = slot.take() {
-        // A router or a layer gives these answers. After any other answer, a handler that is not wrapped may have run.
-        if !matches!(response.status().as_u16(), 401 | 403 | 404 | 405 | 429 | 503) {
+    let response = service.call(request.map(B::from)).await;
+    let untaken = slot.close();
+    let response = response.map_err(Into::into)?;
+    if let Some(mut operation) = untaken {
+        if operation.has_effects() {
+            overrule(operation, response.status()).await;
+        } else if !matches!(response.status().as_u16(), 401 | 403 | 404 | 405 | 429 | 503) {
+            // A router or a layer gives these answers. After any other answer, a handler that is not wrapped may have run.
             operation.at_most_once().await?;
         }
         return Err(

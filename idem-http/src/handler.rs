@@ -14,6 +14,7 @@ use idem_core::{Operation, engine::Ending, worker};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
+    refusal::overrule,
     run::{Failed, IsFinal},
     slot::Proof,
 };
@@ -87,7 +88,14 @@ macro_rules! handlers {
             $last: FromRequest<S, M> + Send + 'static,
         {
             async fn ready(self, operation: Operation, request: Request, state: S) -> Result<Ready, Response> {
-                extract!(request, state, [$($part)*] $last);
+                let extracting = async move {
+                    extract!(request, state, [$($part)*] $last);
+                    Ok(($($part,)* $last,))
+                };
+                let ($($part,)* $last,) = match extracting.await {
+                    Ok(arguments) => arguments,
+                    Err(refusal) => return Err(refused(Some(operation), refusal, Ending::NotDone).await),
+                };
                 Ok(Box::pin(async move { self(operation, $($part,)* $last).await.into_response() }))
             }
         }
@@ -308,7 +316,7 @@ where
         let call = async move |operation: Option<Operation>, request: Request| {
             let ready = match handler.ready(request, state).await {
                 Ok(ready) => ready,
-                Err(refusal) => return Ok(Proof::of(Ending::NotStarted).carried_by(refusal)),
+                Err(refusal) => return Ok(refused(operation, refusal, Ending::NotStarted).await),
             };
             if let Some(mut operation) = operation {
                 operation.at_most_once().await.map_err(Failed::NotStarted)?;
@@ -338,11 +346,21 @@ where
             let Some(operation) = operation else { return Ok(Rejection::MissingKey.into_response()) };
             match handler.ready(operation, request, state).await {
                 Ok(ready) => Ok(ready.await),
-                Err(refusal) => Ok(Proof::of(Ending::NotDone).carried_by(refusal)),
+                Err(refusal) => Ok(refusal),
             }
         };
         Box::pin(async move { answer(idem.respond(request, call).await) })
     }
+}
+
+/// Returns the answer to a request that an extractor has refused.
+async fn refused(operation: Option<Operation>, refusal: Response, ending: Ending) -> Response {
+    if let Some(operation) = operation
+        && let Some(rejection) = overrule(operation, refusal.status()).await
+    {
+        return rejection.into_response();
+    }
+    Proof::of(ending).carried_by(refusal)
 }
 
 fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> Response {

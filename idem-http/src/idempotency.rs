@@ -124,7 +124,7 @@ impl Idempotency {
         Self { engine, settings: Arc::new(settings) }
     }
 
-    fn set(mut self, change: impl FnOnce(&mut Settings)) -> Self {
+    pub(crate) fn set(mut self, change: impl FnOnce(&mut Settings)) -> Self {
         change(Arc::make_mut(&mut self.settings));
         self
     }
@@ -235,7 +235,7 @@ impl Idempotency {
 
     /// Sets your own rule for which requests are the same. It replaces method, path, query, headers, content type and body.
     ///
-    /// When you change the rule, also accept the fingerprints of the old rule (see [`Fingerprints::accept`]). Otherwise a
+    /// When you change the rule, also accept the old one with [`accept_rule`](Self::accept_rule). Otherwise a
     /// deployment turns legitimate retries into mismatches.
     ///
     /// In JSON-RPC and MCP, a retry has another `id`. You need no rule of your own for that. A middleware around the handler can
@@ -286,6 +286,8 @@ impl Idempotency {
 
     /// Makes the fingerprint an HMAC with this secret. Then a reader of the table cannot find a short body by hashing guesses. A
     /// custom [`fingerprint`](Self::fingerprint) has to use its own secret.
+    ///
+    /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
     #[must_use]
     pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
         self.set(|settings| settings.fingerprint.pepper = Some(secret.into()))
@@ -318,6 +320,10 @@ impl Idempotency {
     /// the body. `Authorization`, `Cookie` and headers with names like secrets, such as `X-Api-Key`, are never stored. The
     /// header with the key is not stored either, because the operation has the key. The request is kept until its answer is
     /// stored, or as long as the record of a released key.
+    ///
+    /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
+    /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
+    /// every other header that the handler acts on with `fingerprint_header`.
     ///
     /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all runs, but is not
     /// stored. If its client abandons it, it is only reported. An invalid `route` is a configuration error: 500, and nothing

@@ -9,13 +9,14 @@ use std::{
 use bytes::Bytes;
 use http::{Method, Request, Response};
 use http_body::Body;
-use idem_core::{BoxError, Operation};
+use idem_core::{BoxError, Operation, engine::Ending};
 use tower::{Layer, Service};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
+    refusal::overrule,
     run::Failed,
-    slot::{NOT_LAYERED, Slot},
+    slot::{NOT_LAYERED, Proof, Slot},
 };
 
 /// A tower layer that runs the inner service once for each key, and answers retries from the record.
@@ -93,6 +94,7 @@ where
         let (parts, body) = request.into_parts();
         let is_write = matches!(parts.method, Method::POST | Method::PATCH);
         let is_covered = (is_write || idem.settings.covered.is_some()) && idem.settings.covers(&parts);
+        let from_worker = parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some());
         let request = Request::from_parts(parts, body);
         if !is_covered {
             let response = ready.call(request);
@@ -106,8 +108,20 @@ where
                 }
                 operation => Ok(operation),
             };
-            request.extensions_mut().insert(Slot::of(left, false));
-            ready.call(request).await.map_err(Failed::Service)
+            let slot = Slot::of(left, None);
+            request.extensions_mut().insert(slot.clone());
+            let response = ready.call(request).await;
+            let untaken = slot.close();
+            let response = response.map_err(Failed::Service)?;
+            let Some(operation) = untaken else { return Ok(response) };
+            match overrule(operation, response.status()).await {
+                Some(rejection) => Err(Failed::Blocked(rejection)),
+                // An extractor may miss a header that the client sent.
+                None if from_worker && response.status().is_client_error() => {
+                    Ok(Proof::of(Ending::Unfinished).carried_by(response))
+                }
+                None => Ok(response),
+            }
         };
         Box::pin(async move { idem.respond(request, call).await })
     }

@@ -24,6 +24,9 @@
 //! | panicked, or its process died | goes on | in doubt |
 //! | gave any other answer | final | final |
 //!
+//! If an extractor refuses a request after an earlier run has begun effects, the client gets a 5xx instead of the
+//! refusal, and the operation is listed as blocked. Only a 408, 425, 429 or 5xx of an extractor is still sent.
+//!
 //! Use [`Idempotency::unfinished_if`] to move answers of a route from the last row to the fourth row. If an effect may have been
 //! done and has no result, a returned answer does not end the operation. Only the handler can end it then, by completing it.
 //!
@@ -61,7 +64,8 @@
 //!
 //! # Where other layers belong
 //!
-//! Put all other layers around the wrapped handler, with `post(idem.at_most_once(refund)).layer(…)` or on the router.
+//! Put other layers around the wrapped handler, with `post(idem.at_most_once(refund)).layer(…)` or on the router.
+//! The exception is a layer that does a part of the work, in the last row.
 //!
 //! | layer | what happens |
 //! |---|---|
@@ -71,6 +75,7 @@
 //! | CORS | Allow the header of the key, and list [`EXPOSED_HEADERS`]. A preflight request needs no key. |
 //! | compression of answers | The stored bytes are not compressed. Each retry gets the encoding that it accepts. |
 //! | decompression of requests | The fingerprint is made from the decompressed bytes, so a retry may use another encoding. |
+//! | a transaction for each request, or any other work after the handler | **It belongs inside [`Idempotency::layer`].** Around the handler, it commits after the answer is stored, or never if the client hangs up: retries then get a success for rows that were rolled back. To commit rows and answer together, use the store's `begin` in the handler. |
 //!
 //! With [`Idempotency::layer`], everything inside the layer counts as the handler. A timeout inside the layer that answers 408
 //! leaves the operation in doubt. In axum, put the layer on a route, or on all present routes with `Router::route_layer`.
@@ -95,6 +100,8 @@ mod idempotency;
 mod keep;
 mod layer;
 mod problem;
+mod rebuilt;
+mod refusal;
 mod rejection;
 mod replay;
 #[cfg(feature = "axum")]

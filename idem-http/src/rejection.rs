@@ -224,7 +224,9 @@ impl Rejection {
             Self::InDoubt { .. } => {
                 "An earlier request with this key may have taken effect. Its outcome is being checked. Try again later with the same key."
             }
-            Self::Mismatch => "This key was used for another request. Use a new key for a new operation.",
+            Self::Mismatch => {
+                "This key belongs to an earlier request that does not match this one and may have been carried out. If this is a retry, keep the key: send the original request, or ask the operator of this service for its outcome."
+            }
             Self::StoreUnavailable => "Nothing was done. Try again with the same key.",
             Self::NotDone => "The request cannot be carried out now. Try again later with the same key.",
             Self::EffectNotDone => {

@@ -17,10 +17,10 @@ use crate::{
     IDEMPOTENT_REPLAYED, Idempotency, Rejection,
     body::{ResponseBody, Rest},
     buffer::{Buffered, buffer_response, drain, read_request},
-    captured::capture,
+    captured::{self, capture},
     idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
     keep::is_stored,
-    replay,
+    refusal, replay,
     slot::{Proof, Slot},
 };
 
@@ -36,6 +36,8 @@ pub(crate) enum Failed<E> {
     Service(E),
     /// The start of the handler could not be recorded, so the handler was not called.
     NotStarted(idem_core::Error),
+    /// An answer from in front of the handler must not be sent, and the operation is blocked.
+    Blocked(Rejection),
 }
 
 /// Boxed, because this module would otherwise be compiled again for every handler.
@@ -109,6 +111,7 @@ impl Idempotency {
                         Ok(response) => Ok(response.map(ResponseBody::untouched)),
                         Err(Failed::Service(error)) => Err(error),
                         Err(Failed::NotStarted(error)) => Ok(Rejection::of(&error).response(style)),
+                        Err(Failed::Blocked(rejection)) => Ok(rejection.response(style)),
                     };
                 }
                 Err(rejection) => {
@@ -145,7 +148,11 @@ impl Idempotency {
     {
         let settings = &self.settings;
         let same = settings.fingerprint.of(&parts, &body);
-        let capture = |route: &String| capture(route, &parts, &body, &settings.fingerprint.headers);
+        let capture = |route: &String| {
+            let headers =
+                captured::headers(&parts.headers, id.scope(), &settings.fingerprint, same.current());
+            capture(route, &parts, &body, &headers)
+        };
         let captured = match settings.completable.as_ref().map(capture).transpose() {
             Ok(captured) => captured.flatten(),
             Err(invalid) => return Ok(Err(Rejection::of(&invalid.into()))),
@@ -182,6 +189,7 @@ impl Idempotency {
             Err(RunError::Work(Failed::NotStarted(error)) | RunError::Engine(error)) => {
                 Ok(Rejection::of(&error).unlogged(&settings.style))
             }
+            Err(RunError::Work(Failed::Blocked(rejection))) => Err(rejection),
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })
     }
@@ -198,7 +206,8 @@ impl Settings {
     /// Returns whether the request is covered. On a completable route, a worker's request always is, because it was covered
     /// when its client sent it.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
-        (self.completable.is_some() && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker))
+        (self.completable.is_some()
+            && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
             || self.covered.as_ref().is_none_or(|covered| covered(parts))
     }
 
@@ -215,6 +224,11 @@ impl Settings {
             let Ok(Some(operation)) = slot.take() else {
                 return Err(Rejection::Misconfigured(LAYERED_TWICE.into()));
             };
+            if let Some(rebuilt) = &slot.from_worker
+                && let Some(cause) = rebuilt.difference(self, parts, operation.id().scope())
+            {
+                return Err(refusal::block(operation, cause.to_owned()).await);
+            }
             return Ok(Admitted::Unkeyed(Some(operation)));
         }
         if !parts.method.is_safe() && parts.headers.contains_key("early-data") {

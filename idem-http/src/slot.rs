@@ -8,7 +8,7 @@ use std::{
 use http::{Extensions, Response};
 use idem_core::{Operation, engine::Ending};
 
-use crate::Rejection;
+use crate::{Rejection, rebuilt::Rebuilt};
 
 /// Takes the operation of a request, for a service inside a [resumable layer](crate::IdempotencyLayer::resumable). Returns `None`
 /// if the request has no key.
@@ -47,6 +47,8 @@ pub fn take_operation(extensions: &Extensions) -> Result<Option<Operation>, Reje
 pub(crate) const NOT_LAYERED: &str =
     "no resumable layer covers this method and route; put `idem.layer().resumable()` around the service";
 const TAKEN_TWICE: &str = "the operation of this request was taken twice; take it only once";
+const TAKEN_LATE: &str =
+    "the request has been answered; take and use its operation before the service returns";
 
 /// The extension that holds the operation, in every request that a layer covers.
 ///
@@ -54,22 +56,31 @@ const TAKEN_TWICE: &str = "the operation of this request was taken twice; take i
 #[derive(Clone)]
 pub(crate) struct Slot {
     left: Arc<Mutex<Left>>,
-    /// Whether the request comes from a worker and not through a layer.
-    pub(crate) from_worker: bool,
+    /// Set if the request comes from a worker and not through a layer.
+    pub(crate) from_worker: Option<Rebuilt>,
 }
 
 /// `None` if the request has no key. A rejection if the service must not have the operation.
 type Left = Result<Option<Operation>, Rejection>;
 
 impl Slot {
-    pub(crate) fn of(left: Left, from_worker: bool) -> Self {
+    pub(crate) fn of(left: Left, from_worker: Option<Rebuilt>) -> Self {
         Self { left: Arc::new(Mutex::new(left)), from_worker }
     }
 
     pub(crate) fn take(&self) -> Left {
+        self.take_leaving(TAKEN_TWICE)
+    }
+
+    /// Takes back an operation that the service has left, so that no copy of the extensions keeps it alive.
+    pub(crate) fn close(&self) -> Option<Operation> {
+        self.take_leaving(TAKEN_LATE).ok().flatten()
+    }
+
+    fn take_leaving(&self, why: &'static str) -> Left {
         let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
         match &*left {
-            Ok(Some(_)) => mem::replace(&mut *left, Err(Rejection::Misconfigured(TAKEN_TWICE.into()))),
+            Ok(Some(_)) => mem::replace(&mut *left, Err(Rejection::Misconfigured(why.into()))),
             Ok(None) => Ok(None),
             Err(why) => Err(why.clone()),
         }

@@ -25,7 +25,7 @@ use http_body_util::BodyExt as _;
 use idem_conformance::Faulty;
 use idem_core::{
     Engine, KeyId, Operation, Scope,
-    admin::Admin as _,
+    admin::{Admin as _, Notes},
     store::{Record, State},
 };
 use idem_http::{Idempotency, Rejection};
@@ -110,6 +110,13 @@ impl Bench {
     pub(crate) async fn record(&self, key: &str) -> Option<Record> {
         let id = KeyId::new(Scope::new("acme").expect("valid"), key.parse().expect("valid"));
         self.store.find(&id).await.expect("no fault is planned")
+    }
+
+    /// Returns the last failure of the operation that is listed as blocked.
+    pub(crate) async fn blocked(&self) -> Option<String> {
+        let stuck = self.store.stuck(9).await.expect("no fault is planned").pop()?;
+        let record = stuck.find(&self.store).await.expect("no fault is planned")?;
+        stuck.is_blocked().then(|| Notes::of(&record).failure().expect("a cause").to_owned())
     }
 
     pub(crate) async fn state(&self, key: &str) -> &'static str {

@@ -316,3 +316,13 @@ async fn a_missing_credential_is_no_answer_for_the_client() {
         assert_eq!(bench.state("k").await, "in_progress", "the client can finish the request");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn what_an_extractor_in_a_layer_misses_is_no_answer_for_the_client() {
+    let bench = Bench::new();
+    abandoned(&bench, STORED).await;
+    let idem = bench.idem().completable("charges");
+    let app = charges(async |_: axum::Json<u64>| "charged").route_layer(idem.layer().resumable());
+    assert_eq!(pass(&worker(&bench, &idem, app)).await, UNSETTLED);
+    assert_eq!(bench.state("k").await, "in_progress", "the client can finish the request");
+}

@@ -1,0 +1,26 @@
+//! Answers that are given in front of the handler, such as the rejection of an extractor.
+
+use http::StatusCode;
+use idem_core::{Operation, engine::is_try_again};
+
+use crate::Rejection;
+
+/// Returns what replaces such an answer if a client would wrongly conclude from it that nothing was done.
+pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option<Rejection> {
+    if !operation.has_effects() || is_try_again(status.as_u16()) {
+        return None;
+    }
+    // The text of the answer may quote the request, so only the status is recorded.
+    let cause = format!(
+        "an extractor or a layer answered {} after an earlier run had begun effects; the route has to accept \
+         the requests of open operations",
+        status.as_u16()
+    );
+    Some(block(operation, cause).await)
+}
+
+/// Lists the operation for operators, and returns the answer for its caller.
+pub(crate) async fn block(operation: Operation, cause: String) -> Rejection {
+    operation.block(&cause).await;
+    Rejection::Misconfigured(cause.into())
+}
