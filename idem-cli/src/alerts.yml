@@ -11,6 +11,14 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} operations are in doubt, and their retries get 409"
           runbook_url: docs/guides/alerts.md#idemindoubt
+      # An operation is not counted while a retry runs, so short gaps must not restart the wait.
+      - alert: IdemBlocked
+        expr: max by (job) (max_over_time(idem_blocked[3m])) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} operations are blocked, and their retries keep failing"
+          runbook_url: docs/guides/alerts.md#idemblocked
       - alert: IdemStoreDown
         expr: sum by (job) (rate(idem_claims_total{outcome=~"unavailable|unknown"}[5m])) / sum by (job) (rate(idem_claims_total[5m])) > 0.05
         for: 5m

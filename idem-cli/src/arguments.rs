@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     /// Print JSON with stable names and UTC times
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Exit with 5 if an operation is in doubt or a message is a dead letter
+    /// Exit with 5 if an operation is in doubt or blocked, or a message is a dead letter
     #[arg(long)]
     pub(crate) check: bool,
 }
@@ -52,7 +52,7 @@ pub(crate) struct Database {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the operations that wait for a decision
+    /// List the operations that are in doubt or blocked
     Doubts {
         /// Also list operations that wait only for their client
         #[arg(long)]
@@ -65,6 +65,9 @@ pub(crate) enum Command {
         /// Also print the account, the key, the results and the answer
         #[arg(long)]
         reveal: bool,
+        /// List every effect of a long operation
+        #[arg(long)]
+        all: bool,
     },
     /// Find operations by name, operation, key or the id of a charge, or in lines of a log
     Find {
@@ -76,7 +79,8 @@ pub(crate) enum Command {
         /// The operation and the version that you saw, as `idem show` prints them
         #[arg(value_name = "NAME@VERSION", value_parser = seen)]
         seen: (String, String),
-        /// The effect happened, with this result, such as `charge=ch_3QK9`. A result with fields is JSON
+        /// The effect happened, with this result, such as `charge=ch_3QK9`. A result with fields is JSON. The name
+        /// of an effect may be a JSON string, here and in --not-done
         #[arg(long, value_name = "EFFECT=RESULT", value_parser = happened)]
         happened: Vec<(String, String)>,
         /// The effect did not happen; `handler` for a handler that runs at most once

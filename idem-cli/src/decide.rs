@@ -15,10 +15,25 @@ pub(crate) async fn settle(
     decision: &Decision,
 ) -> Output {
     let case = desk.as_seen(operation, version).await?;
-    let happened = happened.into_iter().map(|(effect, result)| (effect, Some(result)));
-    let findings: Vec<_> = happened.chain(not_done.into_iter().map(|effect| (effect, None))).collect();
+    let open = case.open();
+    let happened = happened.into_iter().map(|argument| finding(&open, argument));
+    let not_done = not_done.into_iter().map(|text| (named(&open, &text).unwrap_or(text), None));
+    let findings: Vec<_> = happened.chain(not_done).collect();
     let ruling = desk.settle(&case, &findings, any_shape).await?;
     decide(desk, &case, &ruling, decision).await
+}
+
+/// Returns the open effect that a text names, as a JSON string or plainly.
+fn named(open: &[String], text: &str) -> Option<String> {
+    serde_json::from_str(text).into_iter().chain([text.to_owned()]).find(|name| open.contains(name))
+}
+
+/// Both a name and a result may contain `=`, so the argument is cut at the first one that follows an open effect.
+fn finding(open: &[String], (effect, result): (String, String)) -> (String, Option<String>) {
+    let whole = format!("{effect}={result}");
+    let cut = |(at, _)| Some((named(open, whole.get(..at)?)?, whole.get(at + 1..)?.to_owned()));
+    let (effect, result) = whole.match_indices('=').find_map(cut).unwrap_or((effect, result));
+    (effect, Some(result))
 }
 
 pub(crate) async fn answer(
@@ -41,11 +56,12 @@ pub(crate) async fn answer(
 async fn decide(desk: &Desk, case: &Case, ruling: &Ruling, decision: &Decision) -> Output {
     let signed = ruling.signed(&decision.by, &decision.why)?;
     let place = desk.place().await?;
-    let words = format!("{place}: {}.", ruling.words);
+    let route = case.record.route().map_or_else(String::new, |route| format!(", {route}"));
+    let words = format!("{place}{route}: {}.", ruling.words);
     if decision.ask.dry_run {
         return Ok((format!("{words}\nNothing was written.\n"), 0));
     }
-    if !confirm(&format!("{words}\nDecide this?"), decision.ask.yes)? {
+    if !confirm(&format!("{words}\nReason: {}\nDecide this?", decision.why), decision.ask.yes)? {
         return Ok(("Nothing was written.\n".to_owned(), 3));
     }
     desk.decide(case, ruling, &signed).await?;

@@ -7,6 +7,8 @@ mod decide;
 mod look;
 mod outbox;
 mod serve;
+mod shell;
+mod show;
 mod table;
 mod tables;
 mod trial;
@@ -26,6 +28,10 @@ use sqlx::{
     postgres::{PgConnectOptions, PgPoolOptions},
 };
 use tokio::time::timeout;
+use tracing_subscriber::{
+    filter::{LevelFilter, Targets},
+    prelude::*,
+};
 
 use arguments::{Arguments, Command, Database};
 
@@ -42,7 +48,12 @@ fn main() -> ExitCode {
     let json = arguments.json;
     let is_service = matches!(arguments.command, Some(Command::Console { .. }));
     let level = if is_service { tracing::Level::INFO } else { tracing::Level::WARN };
-    tracing_subscriber::fmt().with_writer(io::stderr).with_max_level(level).init();
+    let mut filter = Targets::new().with_default(level);
+    if arguments.database.demo {
+        // The engine would report the trouble that the demo makes up.
+        filter = filter.with_target("idem_core", LevelFilter::OFF);
+    }
+    tracing_subscriber::fmt().with_writer(io::stderr).finish().with(filter).init();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
     let output = runtime.map_err(BoxError::from).and_then(|runtime| runtime.block_on(run(arguments)));
     // A command that only says what it did has one text.
@@ -100,10 +111,10 @@ async fn run(arguments: Arguments) -> Output {
         Ok::<_, BoxError>(desk.longest_call(database.longest_call.into()))
     };
     match command {
-        None => look::overview(&desk().await?, json, check).await,
+        None => look::overview(&desk().await?, &shell::idem(&database), json, check).await,
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
-        Some(Command::Show { operation, reveal }) => {
-            look::show(&desk().await?, &operation, json, reveal).await
+        Some(Command::Show { operation, reveal, all }) => {
+            show::show(&desk().await?, &shell::idem(&database), &operation, json, reveal, all).await
         }
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
@@ -189,7 +200,7 @@ fn confirm(question: &str, yes: bool) -> Result<bool, BoxError> {
     if !io::stdin().is_terminal() {
         return Err(Refused::Decision("there is no terminal to ask on: add --yes".to_owned()).into());
     }
-    write!(io::stderr(), "{question} [y/N] ")?;
+    write!(io::stderr(), "{} [y/N] ", printable(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
     Ok(matches!(answer.trim(), "y" | "Y" | "yes"))

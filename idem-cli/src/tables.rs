@@ -1,7 +1,7 @@
 //! The commands about the tables themselves.
 
 use idem_core::admin::Admin as _;
-use idem_postgres::PostgresStore;
+use idem_postgres::{PostgresStore, Warning};
 
 use crate::{Output, arguments::Database, connect};
 
@@ -10,9 +10,25 @@ const SWEPT: u32 = 1000;
 
 pub(crate) async fn check(store: &PostgresStore) -> Output {
     let checked = store.check().await?;
-    let warnings = checked.warnings.iter().map(|warning| format!("warning: {warning:?}\n"));
+    let warnings =
+        checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
     let warnings = warnings.collect::<Vec<_>>().concat();
     Ok((format!("{warnings}Postgres {} is fit for keys.\n", checked.server_version / 10_000), 0))
+}
+
+fn advice(warning: Warning) -> &'static str {
+    match warning {
+        Warning::FullPageWritesOff => {
+            "a crash of the machine can damage the tables; turn full_page_writes on"
+        }
+        Warning::UntriedVersion => {
+            "idem was not tested with this version of Postgres; run `idem conformance`"
+        }
+        Warning::InboxForgetsTooEarly => {
+            "a late delivery would count as new; set inbox_retention above redelivery_horizon"
+        }
+        _ => "see the documentation of `idem_postgres::Warning`",
+    }
 }
 
 pub(crate) async fn migrate(database: &Database, print: bool) -> Output {

@@ -38,6 +38,10 @@ async fn charge(mut op: Operation, Json(order): Json<String>) -> Result<Reply, P
     let call =
         async |_| if order == "in doubt" { panic!("the answer is lost") } else { Ok("ch_1".to_owned()) };
     let charge: String = op.effect("charge", Effect::at_most_once(), call).await?;
+    if order == "blocked" {
+        op.block("the order has no price").await;
+        return Err(Problem::not_done());
+    }
     assert_ne!(order, "abandoned", "the handler dies after the charge");
     Ok(op.complete(StoredResponse::json(201, &charge)?).await?.into())
 }
@@ -112,6 +116,7 @@ async fn a_service_in_trouble_fires_every_alert_and_fills_every_panel() {
     for (order, status) in [("paid", 201), ("in doubt", 503), ("abandoned", 500)] {
         assert_eq!(send(&shop, order, &[("idempotency-key", order)]).await, status, "{order}");
     }
+    assert!(send(&shop, "blocked", &[("idempotency-key", "blocked")]).await >= 500);
     elapse(&pool, "idempotency_key", Duration::from_mins(10)).await;
     let damage = "UPDATE idempotency_key SET response_headers = 'x' WHERE key = 'paid'";
     sqlx::raw_sql(damage).execute(&pool).await.expect("damaged");

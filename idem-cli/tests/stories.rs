@@ -2,6 +2,11 @@
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test's helpers fail like the test itself")]
 
+#[path = "stories/mistakes.rs"]
+mod mistakes;
+#[path = "stories/pasted.rs"]
+mod pasted;
+
 use std::{env, fs, io::Write as _, path::Path, process::Stdio, time::Duration};
 
 use idem::{
@@ -162,7 +167,7 @@ async fn a_charge_that_happened_is_found_and_the_retry_gets_it() {
     assert!(overview.text.contains("! 1 in doubt, the longest for "), "{overview:?}");
     let (name, seen) = (world.doubt().await, world.seen().await);
     let shown = world.idem(&["show", &name]).await.text;
-    assert!(shown.contains("charge") && shown.contains("the provider got"), "{shown}");
+    assert!(shown.contains("charge") && shown.contains("If your code sent"), "{shown}");
     assert!(!shown.contains("order-1") && !shown.contains("acct_7"), "{shown}");
     let revealed = world.idem(&["show", &name, "--reveal"]).await.text;
     assert!(revealed.contains("order-1") && revealed.contains("acct_7"), "{revealed}");
@@ -227,7 +232,7 @@ async fn decisions_that_could_charge_twice_are_refused() {
     let early = settle(&["--not-done", "charge", "--longest-call", "1h"]).await;
     assert!(early.code == 3 && early.error.contains("may still be under way: look again in"), "{early:?}");
     let shown = world.idem(&["show", &name, "--longest-call", "1h"]).await.text;
-    assert!(!shown.contains("the provider got"), "too early to look: {shown}");
+    assert!(!shown.contains("If your code sent"), "too early to look: {shown}");
     world.elapse(1).await;
     for (finding, reason) in [
         (&["--happened", r#"charge={"id":1}"#][..], r#"usually string, not {"id": number}"#),

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use idem_core::{
-    admin::{Doubt, Recorded},
+    admin::{Doubt, Recorded, Stuck},
     engine::ProviderKey,
     store::{Record, State},
 };
@@ -30,7 +30,7 @@ pub struct Case {
 pub enum Condition {
     /// Its work may have happened, and a person has to decide.
     InDoubt,
-    /// Its owner has gone. The next request with its key continues the work.
+    /// Its owner has gone. The next request with its key continues the work, unless it is blocked.
     Abandoned,
     /// An owner works on it.
     Running,
@@ -118,6 +118,15 @@ impl Case {
         }
     }
 
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.condition() == Condition::Abandoned && Stuck::of(&self.record, self.now).is_blocked()
+    }
+
+    /// The state for people: `blocked`, or the words of the [`condition`](Self::condition).
+    pub fn words(&self) -> &'static str {
+        if self.is_blocked() { "blocked" } else { self.condition().words() }
+    }
+
     /// The recorded effects and steps, in the order of their start. Empty if the record cannot be read. In an ended operation,
     /// nothing is open.
     pub fn effects(&self) -> Vec<Recorded> {
@@ -152,7 +161,7 @@ impl Case {
         }
     }
 
-    /// The key that the provider was shown for an open effect, as soon as a person may decide. Earlier, a look at the provider's list
+    /// The key that the handler was given for an open effect, as soon as a person may decide. Earlier, a look at the provider's list
     /// proves nothing.
     pub fn provider_key(&self, effect: &str) -> Option<ProviderKey> {
         let doubt = Doubt::of(&self.record).ok().filter(|_| self.decide_from() <= self.now)?;
@@ -171,6 +180,10 @@ impl Case {
             }
             (_, Condition::InDoubt) => {
                 "gets 409, because the work may have happened and must not run again. Decide, and it goes on"
+                    .to_owned()
+            }
+            _ if self.is_blocked() => {
+                "runs the handler again, which cannot finish until the cause of its last failure is removed"
                     .to_owned()
             }
             (_, Condition::Abandoned) => "continues the work after the last recorded effect".to_owned(),
@@ -219,8 +232,13 @@ impl Case {
     }
 }
 
+/// Whether a name looks like code. The name of a field can be data, such as the mail address of a customer.
+pub(crate) fn is_code(name: &str) -> bool {
+    name.len() <= 40 && name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it))
+}
+
 /// The kind of a JSON value and of its fields, such as `{"id": string}`.
-fn shape(value: &Value) -> String {
+pub(crate) fn shape(value: &Value) -> String {
     match value {
         Value::Null => "null".to_owned(),
         Value::Bool(_) => "true or false".to_owned(),
@@ -228,10 +246,6 @@ fn shape(value: &Value) -> String {
         Value::String(_) => "string".to_owned(),
         Value::Array(items) => format!("[{}]", items.first().map(shape).unwrap_or_default()),
         Value::Object(fields) => {
-            // The name of a field can be data, such as the mail address of a customer.
-            let is_code = |name: &str| {
-                name.len() <= 40 && name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it))
-            };
             let field = |(name, value): (&String, &Value)| {
                 format!("\"{}\": {}", if is_code(name) { name } else { "…" }, shape(value))
             };

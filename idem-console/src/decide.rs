@@ -1,34 +1,39 @@
 //! Decisions, with all their checks.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use idem_core::{
     Policy, StoredResponse,
-    admin::{Decided, Decision, Doubt, LoggedDecision, Recorded},
+    admin::{Decided, Decision, Doubt, LoggedDecision, Notes},
     error::{Invalid, StoreErrorKind},
     store::state::check_resolve,
 };
-use idem_postgres::Wanted;
-use serde_json::{
-    Value,
-    value::{RawValue, to_raw_value},
-};
+use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::{Case, Choice, Condition, Desk, Refused, case::HANDLER, rough, shape_of};
+use crate::{
+    Case, Choice, Condition, Desk, Refused,
+    case::HANDLER,
+    label::label,
+    rough,
+    shape::{caveat, describe, is_like, is_scalar, value},
+    shape_of,
+};
 
 /// How often a decision is sent while its outcome is unknown, and the first pause, which doubles.
 const TRIES: u32 = 6;
 const PAUSE: Duration = Duration::from_millis(200);
 
+const NOT_KEYED: &str = " (it is not keyed: a missing key proves nothing unless your code sent it)";
+
 /// A decision that has passed all checks, and is not written yet.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 #[must_use = "nothing changes until it is passed to `Desk::decide`"]
 pub struct Ruling {
     decision: Decision,
     /// What the log of decisions adds to the reason. It has no results.
     facts: String,
-    /// The result of each effect that happened, as JSON.
+    /// The label of each effect that happened, and its result as JSON.
     pub(crate) results: Vec<(String, String)>,
     /// The finding of the person, and its meaning for the next request.
     pub words: String,
@@ -44,6 +49,13 @@ impl Ruling {
         let plain = Decided::new(by, why)?;
         // The findings may be too long.
         Ok(Decided::new(by, format!("{why} ({})", self.facts)).unwrap_or(plain))
+    }
+}
+
+/// Hides the results and the body of the answer.
+impl fmt::Debug for Ruling {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ruling").field("facts", &self.facts).finish_non_exhaustive()
     }
 }
 
@@ -63,7 +75,7 @@ impl Desk {
     /// Settles each open effect: it happened, with this result, or it did not (`None`). The next request then goes on.
     ///
     /// A result is text such as `ch_3QK9`, or JSON. With `any_shape`, it may differ in kind from the last results of its effect. A
-    /// result that the handler cannot read makes the operation fail for ever.
+    /// result that the handler cannot read puts the operation in doubt again.
     ///
     /// # Errors
     /// `Decision` if an effect is missing or is not open, if a call may still be under way, or if a result has another shape.
@@ -105,39 +117,52 @@ impl Desk {
         };
         let times = |effect: &String| findings.iter().filter(|(name, _)| name == effect).count();
         if findings.len() != open.len() || open.iter().any(|effect| times(effect) != 1) {
+            let open: Vec<_> = open.iter().map(|effect| label(effect)).collect();
             return refused(format!("give one finding for each of these effects: {}", open.join(", ")));
         }
         let mut doubt = Doubt::of(&case.record)?;
         let (mut facts, mut results, mut words) = (Vec::new(), Vec::new(), Vec::new());
+        let notes = Notes::of(&case.record);
         for (effect, result) in findings {
+            let label = label(effect);
+            let reference =
+                notes.reference(effect).map(|it| format!(" ({})", it.replace(char::is_control, " ")));
+            let reference = reference.unwrap_or_default();
             let Some(text) = result else {
-                facts.push(format!("{effect} did not happen"));
-                words.push(format!("{effect} did not happen, and the next request calls it"));
+                if notes.was_done(effect) {
+                    return refused(format!(
+                        "the call of {label} is known to have succeeded: give its result"
+                    ));
+                }
+                let caveat = if notes.is_keyed(effect) { "" } else { NOT_KEYED };
+                facts.push(format!("{label} did not happen"));
+                words.push(format!(
+                    "{label}{reference} did not happen, and the next request calls it{caveat}"
+                ));
                 doubt = doubt.did_not_happen(effect)?;
                 continue;
             };
             let Some(known) = self.last_results(case, effect).await.or_else(|| any_shape.then(Vec::new))
             else {
                 return refused(format!(
-                    "the earlier results of {effect} could not be read, to compare their type: try again, or say that the \
+                    "the earlier results of {label} could not be read, to compare their type: try again, or say that the \
                      result is JSON of any type (--any-shape)"
                 ));
             };
-            let result = value(effect, text, &known, any_shape)?;
+            let result =
+                value(&label, text, &known, any_shape || notes.expected(effect).is_some_and(is_scalar))?;
             if !any_shape && !is_like(&known, &result) {
-                let usual = known.first().map(Value::to_string).unwrap_or_default();
                 return refused(format!(
-                    "the result of {effect} is usually {}, not {}. The handler cannot read such a result",
-                    shape_of(&usual),
+                    "the result of {label} is usually {}, not {}. If the handler can read it, as another variant or \
+                     a new type, say that it is JSON of any type (--any-shape)",
+                    describe(&known),
                     shape_of(result.get())
                 ));
             }
-            facts.push(format!("{effect} happened"));
-            let unsure =
-                if known.is_empty() { " (there is no earlier result to compare its type with)" } else { "" };
-            words.push(format!("{effect} happened, with {result}{unsure}"));
+            facts.push(format!("{label} happened"));
+            words.push(format!("{label} happened, with {result}{reference}{}", caveat(&known, &result)));
             doubt = doubt.happened(effect, &result)?;
-            results.push((effect.clone(), result.get().to_owned()));
+            results.push((label, result.get().to_owned()));
         }
         let words = format!("{name}: {}. The next request goes on from there", words.join("; "));
         Ok(Ruling { decision: doubt.resume()?, facts: facts.join(", "), results, words })
@@ -233,14 +258,6 @@ impl Desk {
         let decisions = self.decisions(case).await.unwrap_or_default();
         decisions.into_iter().rfind(|decision| decision.operation == case.record.operation)
     }
-
-    /// The last results of an effect in the same route, if they can be read in time.
-    async fn last_results(&self, case: &Case, effect: &str) -> Option<Vec<Value>> {
-        let records = self.search_briefly(&Wanted::With { effect, like: &case.record }).await?;
-        let results = records.iter().flat_map(|record| Recorded::of(record).unwrap_or_default());
-        let results = results.filter(|it| it.name == effect).filter_map(|it| it.result);
-        Some(results.filter_map(|result| serde_json::from_str(&result).ok()).collect())
-    }
 }
 
 /// Says that a record has changed since it was seen, and by whose decision.
@@ -265,94 +282,8 @@ fn not_now(case: &Case) -> Refused {
         Choice::Nothing | Choice::Handler | Choice::Effects(_) | Choice::Answer => format!(
             "{} needs no decision: it is {}, and the next request {}",
             case.name(),
-            case.condition().words(),
+            case.words(),
             case.next_request()
         ),
     })
-}
-
-/// Reads a result that a person has typed or pasted. `12` is text, unless the last results were others, or with `any_shape`. A number
-/// keeps all its digits.
-fn value(effect: &str, text: &str, known: &[Value], any_shape: bool) -> Result<Box<RawValue>, Refused> {
-    let text = text.trim();
-    let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
-    if text.is_empty() {
-        // An effect without a result.
-        let is_usual = known.iter().any(Value::is_null);
-        return if is_usual {
-            Ok(RawValue::NULL.to_owned())
-        } else {
-            Err(refused("is missing: the handler goes on with it".to_owned()))
-        };
-    }
-    let json = RawValue::from_string(text.to_owned());
-    if text.starts_with(['{', '[', '"']) {
-        return json.map_err(|error| refused(format!("is no JSON: {error}")));
-    }
-    let is_text = !any_shape && (known.is_empty() || known.iter().any(Value::is_string));
-    match json {
-        Ok(json) if !is_text => Ok(json),
-        _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
-    }
-}
-
-/// Whether code that reads the last results can probably read the new one. True if there are none.
-fn is_like(known: &[Value], new: &RawValue) -> bool {
-    let new: Value = serde_json::from_str(new.get()).unwrap_or_default();
-    known.is_empty() || known.iter().any(|known| known.is_null() == new.is_null() && fits(known, &new))
-}
-
-fn fits(known: &Value, new: &Value) -> bool {
-    match (known, new) {
-        (Value::Null, _) => true,
-        (Value::Array(known), Value::Array(new)) => {
-            known.first().zip(new.first()).is_none_or(|(known, new)| fits(known, new))
-        }
-        (Value::Object(known), Value::Object(new)) => known
-            .iter()
-            .all(|(name, known)| known.is_null() || new.get(name).is_some_and(|new| fits(known, new))),
-        (known, new) => std::mem::discriminant(known) == std::mem::discriminant(new),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-
-    #[test]
-    fn a_pasted_result_is_read_as_the_handler_returns_it() {
-        let read = |text, known: &[Value], any_shape| {
-            value("charge", text, known, any_shape).map(|it| it.get().to_owned()).map_err(|it| it.to_string())
-        };
-        for (text, known, any_shape, expected) in [
-            (" ch_1 ", vec![], false, "\"ch_1\""),
-            ("123456789012345678901234", vec![json!("ch_1")], false, "\"123456789012345678901234\""),
-            ("123456789012345678901234", vec![json!(7)], false, "123456789012345678901234"),
-            ("12", vec![], false, "\"12\""),
-            ("12", vec![json!("ch_1")], true, "12"),
-            ("", vec![Value::Null], false, "null"),
-            (r#"{"id":"ch_1"}"#, vec![], false, r#"{"id":"ch_1"}"#),
-        ] {
-            assert_eq!(read(text, &known, any_shape).as_deref(), Ok(expected), "{text} {known:?}");
-        }
-        assert!(read(" ", &[], false).is_err());
-        assert!(read("{id: 1}", &[], false).is_err_and(|error| error.contains("no JSON")));
-    }
-
-    #[test]
-    fn a_missing_or_another_field_is_not_like_the_last_results_and_one_more_is() {
-        let is_like = |known: Value, new: &str| {
-            is_like(&[known], &RawValue::from_string(new.to_owned()).expect("JSON"))
-        };
-        let known = json!({ "id": "ch_1", "note": null, "lines": [] });
-        assert!(is_like(known.clone(), r#"{ "id": "ch_2", "lines": [1], "more": 1 }"#));
-        for other in
-            [r#"{ "lines": [] }"#, r#"{ "id": 7, "lines": [] }"#, r#"{ "id": null, "lines": [] }"#, "null"]
-        {
-            assert!(!is_like(known.clone(), other), "{other}");
-        }
-        assert!(!is_like(json!("ch_1"), "7") && !is_like(Value::Null, "7") && is_like(Value::Null, "null"));
-    }
 }

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use idem_core::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
     admin::{Admin, LoggedDecision},
-    engine::Completed,
+    engine::{Completed, EffectName},
     error::StoreError,
     store::{Record, State, StoredRequest},
 };
@@ -50,6 +50,8 @@ enum Story {
     LostHandler,
     /// The process died after the reservation.
     Abandoned,
+    /// As before, and the route no longer accepts the request.
+    Blocked,
 }
 
 const STORIES: [(&str, &str, &str, Story); 9] = [
@@ -57,7 +59,7 @@ const STORIES: [(&str, &str, &str, Story); 9] = [
     ("POST /charges", "order-1042", r#"{"order":1042}"#, Story::Lost),
     ("POST /payouts", "payout-7", r#"{"payout":7}"#, Story::LostHandler),
     ("POST /charges", "order-1043", r#"{"order":1043}"#, Story::Abandoned),
-    ("POST /charges", "order-1044", r#"{"order":1044}"#, Story::Abandoned),
+    ("POST /charges", "order-1044", r#"{"order":1044}"#, Story::Blocked),
     ("POST /charges", "order-1001", r#"{"order":1001}"#, Story::Paid),
     // The client generated a new key for the same order.
     ("POST /charges", "order-1001-again", r#"{"order":1001}"#, Story::Paid),
@@ -78,11 +80,11 @@ impl Demo {
         let engine = Engine::new(store.clone());
         let policy = Policy::default();
         let mut ids = Vec::new();
-        for (route, key, body, story) in STORIES {
+        for ((route, key, body, story), invoice) in STORIES.into_iter().zip(501..) {
             let id = KeyId::new(Scope::new("acct_7")?, key.parse()?);
             let same = Fingerprint::of(route).body(body.as_bytes()).finish();
             let request = StoredRequest::new(route, body)?;
-            let work = async move |op: Operation| tell(op, story).await;
+            let work = async move |op: Operation| tell(op, story, invoice).await;
             // Lost and abandoned operations end with an error here.
             drop(
                 engine
@@ -135,7 +137,7 @@ impl Demo {
     }
 }
 
-async fn tell(mut op: Operation, story: Story) -> Result<Completed, BoxError> {
+async fn tell(mut op: Operation, story: Story, invoice: u32) -> Result<Completed, BoxError> {
     if matches!(story, Story::LostHandler) {
         op.at_most_once().await?;
         return Err("the process dies".into());
@@ -144,11 +146,16 @@ async fn tell(mut op: Operation, story: Story) -> Result<Completed, BoxError> {
     let _: serde_json::Value = op.effect("reserve", Effect::repeatable(), reserved).await?;
     let charge = match story {
         Story::Abandoned | Story::LostHandler => return Err("the process dies".into()),
+        Story::Blocked => {
+            op.block("an extractor answered 422 after an earlier run had begun effects").await;
+            return Err("the request is refused".into());
+        }
         Story::Paid => {
             op.effect("charge", Effect::at_most_once(), async |_| Ok("ch_3QK1".to_owned())).await?
         }
         Story::Lost => {
-            op.effect("charge", Effect::at_most_once(), async |_| {
+            let name = EffectName::from("charge").reference(format!("invoice {invoice}, 25 EUR"));
+            op.effect(name, Effect::at_most_once(), async |_| {
                 Err(io::Error::other("the call timed out").into())
             })
             .await?

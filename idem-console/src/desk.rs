@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, HashMap},
+    fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
@@ -19,14 +20,12 @@ use tokio::time::timeout;
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::{Case, Condition, ConsoleStore, rough};
+use crate::{Backlog, Case, Condition, ConsoleStore, rough};
 
 /// How many places of operations are remembered.
 const SEEN: usize = 100_000;
 /// How many waiting operations of each kind are listed.
-const STUCK: u32 = 10_000;
-/// For how many waiting operations the route is looked up.
-const ROUTES: usize = 100;
+pub(crate) const STUCK: u32 = 10_000;
 /// For how many records others of the same request are looked up.
 const TWINS: usize = 10;
 /// The most records that a search returns.
@@ -40,7 +39,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub struct Desk {
     pub(crate) store: Arc<dyn ConsoleStore>,
-    longest_call: Duration,
+    pub(crate) longest_call: Duration,
     /// Where operations were found, so that the next look does not read the whole table.
     seen: Arc<Mutex<HashMap<OperationId, KeyId>>>,
 }
@@ -88,13 +87,15 @@ impl Waiting {
 }
 
 /// Why nothing was done.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 pub enum Refused {
     /// The decision is not possible, or not yet. Nothing was written.
     #[error("{0}")]
     Decision(String),
-    /// There is no such record.
-    #[error("there is no record of {0}. Ended operations are deleted after their retention")]
+    /// There is no such record. The text may be a key, so neither `Display` nor `Debug` shows it.
+    #[error(
+        "there is no record with this name, operation or key. Ended operations are deleted after their retention"
+    )]
     NotFound(String),
     /// The store failed while a decision was sent.
     #[error("the database failed, and the decision may be written. Look at the operation again ({0})")]
@@ -102,6 +103,17 @@ pub enum Refused {
     /// The store failed.
     #[error("the database failed ({0})")]
     Store(#[from] StoreError),
+}
+
+impl fmt::Debug for Refused {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Decision(why) => f.debug_tuple("Decision").field(why).finish(),
+            Self::NotFound(_) => f.debug_tuple("NotFound").finish_non_exhaustive(),
+            Self::Unknown(error) => f.debug_tuple("Unknown").field(error).finish(),
+            Self::Store(error) => f.debug_tuple("Store").field(error).finish(),
+        }
+    }
 }
 
 impl From<Invalid> for Refused {
@@ -131,38 +143,16 @@ impl Desk {
         Ok(self.store.place().await?.0)
     }
 
-    /// Returns what waits.
+    /// Returns what waits. [`backlog`](Self::backlog) also says why.
     ///
     /// # Errors
     /// `Store`.
     pub async fn overview(&self) -> Result<Overview, Refused> {
-        let mut stuck = self.store.records().stuck(STUCK).await?;
-        if stuck.len() >= STUCK as usize {
-            warn!("more operations may wait: these are {STUCK} of each kind");
-        }
-        stuck.sort_by_key(|stuck| !stuck.in_doubt);
-        self.remember(stuck.iter().map(|stuck| (stuck.operation, stuck.id.clone())));
-        let mut waiting = Vec::new();
-        for (number, stuck) in stuck.into_iter().enumerate() {
-            // The list has only the routes of stored requests. The others are in the records.
-            let route = match stuck.route {
-                None if number < ROUTES => {
-                    self.store.records().find(&stuck.id).await.ok().flatten().and_then(|it| it.route())
-                }
-                route => route,
-            };
-            waiting.push(Waiting {
-                name: stuck.id.name(),
-                operation: stuck.operation.to_string(),
-                state: if stuck.in_doubt { Condition::InDoubt } else { Condition::Abandoned },
-                route,
-                point: stuck.point,
-                for_seconds: stuck.stuck_for.as_secs(),
-                decide_in_seconds: self.longest_call.saturating_sub(stuck.stuck_for).as_secs(),
-            });
-        }
-        let (place, _) = self.store.place().await?;
-        Ok(Overview { place, waiting, outbox: self.store.outbox_depth().await? })
+        let Backlog { place, in_doubt, blocked, mut abandoned, outbox } = self.backlog().await?;
+        abandoned.extend(blocked);
+        abandoned.sort_by_key(|it| Reverse(it.waiting.for_seconds));
+        let waiting = in_doubt.into_iter().chain(abandoned).map(|it| it.waiting).collect();
+        Ok(Overview { place, waiting, outbox })
     }
 
     /// Finds operations in any text: a name, an operation, a key, or lines of a log.
@@ -285,7 +275,7 @@ impl Desk {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn remember(&self, places: impl Iterator<Item = (OperationId, KeyId)>) {
+    pub(crate) fn remember(&self, places: impl Iterator<Item = (OperationId, KeyId)>) {
         let mut seen = self.seen();
         if seen.len() > SEEN {
             seen.clear();

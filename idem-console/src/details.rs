@@ -1,6 +1,6 @@
 //! Everything that a person can see of one operation.
 
-use idem_core::store::State;
+use idem_core::{admin::Doubt, store::State};
 use serde::Serialize;
 
 use crate::{Case, Desk, Refused, Summary, shape_of, utc};
@@ -22,13 +22,13 @@ pub struct Details {
 }
 
 /// An effect or a step of an operation.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Serialize)]
 pub struct Effect {
     /// The name.
     pub name: String,
     /// The result, or only its shape. `None` if the effect may have happened.
     pub result: Option<String>,
-    /// The key that the provider was shown, for an effect that may have happened: as hex digits and as a UUID.
+    /// The key that the handler was given, for an effect that may have happened: as hex digits and as a UUID.
     pub provider_key: Option<(String, String)>,
 }
 
@@ -51,8 +51,13 @@ impl Desk {
     /// # Errors
     /// `Store`.
     pub async fn details(&self, case: &Case, reveal: bool) -> Result<Details, Refused> {
+        let doubt = Doubt::of(&case.record).ok().filter(|_| case.decide_from() <= case.now);
         let effects = case.effects().into_iter().map(|effect| Effect {
-            provider_key: case.provider_key(&effect.name).map(|key| (key.hex(), key.uuid())),
+            provider_key: doubt
+                .as_ref()
+                .filter(|_| effect.result.is_none())
+                .map(|doubt| doubt.provider_key(&effect.name))
+                .map(|key| (key.hex(), key.uuid())),
             result: effect.result.map(|result| if reveal { result } else { shape_of(&result) }),
             name: effect.name,
         });
@@ -98,6 +103,16 @@ impl Secrets {
                 State::InProgress | State::Failed { .. } => None,
             },
         }
+    }
+}
+
+/// Hides the result and the key.
+impl std::fmt::Debug for Effect {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Effect")
+            .field("name", &self.name)
+            .field("is_done", &self.result.is_some())
+            .finish_non_exhaustive()
     }
 }
 

@@ -17,20 +17,26 @@
 //! # Ok::<_, idem_core::BoxError>(())
 //! ```
 
+mod backlog;
 mod case;
 mod decide;
 mod demo;
 mod desk;
 mod details;
+mod label;
 mod letters;
+mod report;
+mod shape;
 mod store;
 mod web;
 
+pub use backlog::{Backlog, Listed};
 pub use case::{Case, Choice, Condition, Summary, rough, shape_of, utc};
 pub use decide::Ruling;
 pub use demo::Demo;
 pub use desk::{Desk, Overview, Refused, Waiting};
 pub use details::{Details, Effect, Secrets};
 pub use letters::Letters;
+pub use report::{Note, Report};
 pub use store::ConsoleStore;
 pub use web::{Console, Person};

@@ -145,3 +145,50 @@ async fn an_unknown_operation_is_not_found() {
         StatusCode::NOT_FOUND
     );
 }
+
+#[tokio::test]
+async fn a_blocked_operation_is_listed_with_its_failure() {
+    let (app, desk) = console().await;
+    let blocked = desk.backlog().await.expect("a backlog").blocked.pop().expect("one");
+    for path in [String::new(), format!("/operation/{}", blocked.waiting.operation)] {
+        let page = see(&app, "anna", &path).await.text;
+        assert!(
+            page.contains("blocked<") && page.contains("answered 422") && !page.contains("Or end"),
+            "{page}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_person_sees_what_to_look_for_and_what_is_decided() {
+    let (app, desk) = console().await;
+    let (path, version) = charge(&desk).await;
+    let page = see(&app, "anna", &path).await.text;
+    for part in ["25 EUR", "If your code sent", "proves nothing", "Earlier calls returned <code>string"] {
+        assert!(page.contains(part), "{part}: {page}");
+    }
+    let form = format!("kind=settle&version={version}&outcome+charge=not+done&why=not+listed");
+    let asked = send(&app, &[("person", "anna"), OWN], &path, &form).await.text;
+    for part in ["25 EUR", "proves nothing", "<dd>POST /charges", "<dd>not listed"] {
+        assert!(asked.contains(part), "{part}: {asked}");
+    }
+}
+
+#[tokio::test]
+async fn debug_and_errors_show_no_key_body_or_result() {
+    let (_, desk) = console().await;
+    let case = desk.find_one("order-1041").await.expect("there");
+    let finding = [("charge".to_owned(), Some("ch_secret".to_owned()))];
+    let missing = desk.find_one("key-secret").await.expect_err("not there");
+    let all = (
+        desk.settle(&case, &finding, false).await.expect("a ruling"),
+        desk.answer(&case, 201, b"body-secret".into(), "text/plain").expect("a ruling"),
+        desk.report(&case, true).await.expect("a report"),
+        desk.backlog().await.expect("a backlog"),
+    );
+    let shown = format!("{all:?} {case:?} {missing} {missing:?}");
+    let key = case.provider_key("charge").expect("open").hex();
+    for secret in ["secret", "order-1041", "acct_7", "reservation", "25 EUR", &key] {
+        assert!(!shown.contains(secret), "{secret}: {shown}");
+    }
+}

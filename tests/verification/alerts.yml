@@ -65,3 +65,18 @@ tests:
       - expr: 'count by (job) (ALERTS{alertname="IdemSilent", alertstate="firing"})'
         eval_time: 20m
         exp_samples: [{ labels: '{job="shop"}', value: 1 }]
+  - name: a blocked operation pages although its retries hide it now and then, and a short block does not
+    interval: 1m
+    input_series:
+      - { series: 'idem_blocked{job="shop", instance="a"}', values: "0 1 0x7 1 1 0 1 1 0 1 1 0x10" }
+      - { series: 'idem_blocked{job="shop", instance="b"}', values: "0 1 0x7 1 1 0 1 1 0 1 1 0x10" }
+    alert_rule_test:
+      - { alertname: IdemBlocked, eval_time: 6m }
+      - alertname: IdemBlocked
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: page, job: shop }
+            exp_annotations:
+              summary: "shop: 1 operations are blocked, and their retries keep failing"
+              runbook_url: docs/guides/alerts.md#idemblocked
+      - { alertname: IdemBlocked, eval_time: 25m }

@@ -61,7 +61,14 @@ pub(super) async fn act(
             (format!("Send {} messages again?", ids.len()), words, "Send again")
         };
         fields.push(("ids".to_owned(), ids.join(" ")));
-        return Ok(page(&Confirm { frame, question, words: words.to_owned(), fields, button }));
+        return Ok(page(&Confirm {
+            frame,
+            question,
+            words: words.to_owned(),
+            facts: Vec::new(),
+            fields,
+            button,
+        }));
     }
     let done = if is_discarded { console.desk.discard(&ids).await } else { console.desk.retry(&ids).await };
     tracing::info!(

@@ -12,14 +12,15 @@ use super::{
     Console, Frame,
     page::{Fields, OrPage as _, Page, field, page},
 };
-use crate::{Condition, Summary, Waiting, rough};
+use crate::{Backlog, Listed, Summary, rough};
 
 #[derive(Template)]
 #[template(path = "waiting.html")]
 struct WaitingPage {
     frame: Frame,
-    doubts: Vec<Waiting>,
-    abandoned: Vec<Waiting>,
+    doubts: Vec<Listed>,
+    blocked: Vec<Listed>,
+    abandoned: Vec<Listed>,
     dead: u64,
     messages: u64,
     oldest: String,
@@ -27,19 +28,18 @@ struct WaitingPage {
 
 pub(super) async fn waiting(State(console): State<Console>, frame: Extension<Frame>) -> Page {
     let frame = frame.0.at("waiting");
-    let overview = console.desk.overview().await.or_page(&frame)?;
-    let (doubts, abandoned) = overview.waiting.into_iter().partition(|it| it.state == Condition::InDoubt);
-    let (dead, messages) = (overview.outbox.dead, overview.outbox.waiting);
-    let oldest = rough(overview.outbox.oldest);
-    Ok(page(&WaitingPage { frame, doubts, abandoned, dead, messages, oldest }))
+    let Backlog { in_doubt: doubts, blocked, abandoned, outbox, .. } =
+        console.desk.backlog().await.or_page(&frame)?;
+    let (dead, messages, oldest) = (outbox.dead, outbox.waiting, rough(outbox.oldest));
+    Ok(page(&WaitingPage { frame, doubts, blocked, abandoned, dead, messages, oldest }))
 }
 
 #[derive(Template)]
 #[template(path = "found.html")]
 struct FoundPage {
     frame: Frame,
-    /// With the name of another record of the same request.
-    found: Vec<(Summary, Option<String>)>,
+    /// With the state, and the name of another record of the same request.
+    found: Vec<(Summary, &'static str, Option<String>)>,
 }
 
 pub(super) async fn find(
@@ -54,7 +54,7 @@ pub(super) async fn find(
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
-    let found = cases.iter().map(|case| (case.summary(), case.twin_among(&cases))).collect();
+    let found = cases.iter().map(|case| (case.summary(), case.words(), case.twin_among(&cases))).collect();
     Ok(page(&FoundPage { frame, found }))
 }
 

@@ -11,13 +11,15 @@ use super::{
     Console, Frame,
     page::{Confirm, Failure, Fields, OrPage as _, Page, field, page},
 };
-use crate::{Case, Choice, Details, Refused, Ruling};
+use crate::{Case, Choice, Details, Refused, Report, Ruling, label::label};
 
 #[derive(Template)]
 #[template(path = "operation.html")]
-struct OperationPage {
+struct OperationPage<'a> {
     frame: Frame,
-    it: Details,
+    it: &'a Details,
+    report: &'a Report,
+    state: &'static str,
     choice: Choice,
 }
 
@@ -31,8 +33,14 @@ pub(super) async fn operation(
 }
 
 async fn show(console: &Console, frame: Frame, case: &Case, reveal: bool) -> Page {
-    let it = console.desk.details(case, reveal).await.or_page(&frame)?;
-    Ok(page(&OperationPage { frame, it, choice: case.choice() }))
+    let report = console.desk.report(case, reveal).await.or_page(&frame)?;
+    Ok(page(&OperationPage {
+        frame,
+        it: &report.details,
+        report: &report,
+        state: case.words(),
+        choice: case.choice(),
+    }))
 }
 
 pub(super) async fn decide(
@@ -68,7 +76,9 @@ pub(super) async fn decide(
             ]);
         }
         let question = format!("Decide about {}?", case.name());
-        return Ok(page(&Confirm { frame, question, words: ruling.words, fields, button: "Decide" }));
+        let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route)));
+        facts.push(("Reason", decided.reason().to_owned()));
+        return Ok(page(&Confirm { frame, question, words: ruling.words, facts, fields, button: "Decide" }));
     }
     console.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;
     // A reload of the next page sends nothing.
@@ -84,10 +94,12 @@ async fn ruling(console: &Console, case: &Case, fields: &Fields) -> Result<Rulin
         let body = field(fields, "body").unwrap_or_default();
         return console.desk.answer(case, status, body.into(), "application/json");
     }
-    let mut findings = Vec::new();
+    let (open, mut findings) = (case.open(), Vec::new());
     for (name, outcome) in fields {
         if let Some(effect) = name.strip_prefix("outcome ") {
             let result = field(fields, &format!("result {effect}")).unwrap_or_default();
+            // The form has labels, because a browser changes the line breaks in a name.
+            let effect = open.iter().find(|name| label(name) == effect).map_or(effect, String::as_str);
             findings.push((effect.to_owned(), (outcome == "happened").then(|| result.to_owned())));
         }
     }

@@ -59,6 +59,8 @@ pub(super) struct Confirm {
     pub(super) frame: Frame,
     pub(super) question: String,
     pub(super) words: String,
+    /// What else the person should check, such as the route and the reason.
+    pub(super) facts: Vec<(&'static str, String)>,
     pub(super) fields: Vec<(String, String)>,
     pub(super) button: &'static str,
 }

@@ -1,0 +1,174 @@
+//! The command that shows one operation, and what a person can do about it.
+
+use std::fmt::{self, Write as _};
+
+use idem_console::{Case, Choice, Condition, Desk, Details, Note, Report, utc};
+
+use crate::{
+    Output,
+    look::{json_lines, none},
+    shell::{blank, quote},
+    table::table,
+};
+
+/// `idem` is the start of each suggested command.
+pub(crate) async fn show(
+    desk: &Desk,
+    idem: &str,
+    operation: &str,
+    json: bool,
+    reveal: bool,
+    all: bool,
+) -> Output {
+    let case = desk.find_one(operation).await?;
+    let report = desk.report(&case, reveal).await?;
+    if json {
+        return json_lines(&report);
+    }
+    let summary = &report.details.summary;
+    let seen = format!("{}@{}", summary.name, summary.version);
+    let mut text =
+        format!("{seen} is {}. The next request with this key {}.\n", case.words(), summary.next_request);
+    let route = summary.route.as_ref().map_or_else(String::new, |route| format!("{}, ", line(route)));
+    writeln!(text, "{route}operation {}\n", summary.operation)?;
+    if let Some(failure) = &report.failure {
+        writeln!(text, "Last failure: {}\n", line(failure))?;
+    }
+    effects(&mut text, &report, all)?;
+    let mut steps = String::new();
+    // In every other state, the next request needs no person.
+    if summary.state == Condition::InDoubt || report.blocked {
+        next_step(&mut steps, &case, &report, idem, &seen)?;
+    }
+    history(&mut text, report.details)?;
+    Ok((text + &steps, 0))
+}
+
+/// A line break in recorded text could pass for a suggested command.
+fn line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}
+
+fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
+    let shown = report.effects(all);
+    if shown.is_empty() {
+        return Ok(());
+    }
+    let hidden = if report.details.revealed.is_some() { "" } else { "hidden, of type " };
+    let rows = shown.iter().map(|(effect, note)| {
+        let state = match effect.result {
+            Some(_) if note.is_finding => "done, by a finding",
+            Some(_) => "done",
+            None if note.was_done => "DONE, RESULT MISSING",
+            None => "MAY HAVE HAPPENED",
+        };
+        let result = effect.result.as_ref().map(|result| format!("{hidden}{result}"));
+        [note.label.clone(), state.to_owned(), none(note.reference.clone()), none(result)]
+    });
+    *text += &table(["EFFECT", "STATE", "REFERENCE", "RESULT"], rows);
+    let count = report.notes.len();
+    if shown.len() < count {
+        writeln!(text, "{} more done. Add --all to see all {count} effects.", count - shown.len())?;
+    }
+    for (effect, note) in shown {
+        let Some((hex, uuid)) = &effect.provider_key else { continue };
+        writeln!(text, "\nEffect {}", note.label)?;
+        writeln!(text, "  If your code sent the idempotency key, it was {hex}, or {uuid}")?;
+        writeln!(text, "  {}", note.advice())?;
+        if let Some(name) = &note.expected_type {
+            writeln!(text, "  The type of its result is {}", line(name))?;
+        }
+        if let Some(shape) = &note.expected_shape {
+            writeln!(text, "  Earlier calls returned {shape}")?;
+        }
+    }
+    writeln!(text)
+}
+
+fn history(text: &mut String, details: Details) -> fmt::Result {
+    let Details { events, same_request, revealed, .. } = details;
+    for (at, event) in events {
+        writeln!(text, "{at}  {event}")?;
+    }
+    for twin in same_request {
+        let state = twin.state.words();
+        writeln!(
+            text,
+            "{}  the same request came with another key: {} ({state})",
+            twin.created_at, twin.name
+        )?;
+    }
+    if let Some(secrets) = revealed {
+        let rows = [
+            ("account", Some(secrets.account)),
+            ("key", Some(secrets.key)),
+            ("request", secrets.request),
+            ("answer", secrets.answer),
+        ];
+        text.push('\n');
+        for (name, value) in rows {
+            if let Some(value) = value {
+                writeln!(text, "{name:<8} {value}")?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Tells a person how to go on with an operation that is in doubt or blocked.
+fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: &str) -> fmt::Result {
+    let why = format!("--why {}", blank("REASON"));
+    let answer = format!("  {idem} answer {seen} {} --body {} {why}", blank("STATUS"), blank("BODY"));
+    writeln!(text)?;
+    if report.blocked {
+        writeln!(
+            text,
+            "Correct the handler or roll back its deploy. A retry with the same key then goes on."
+        )?;
+    }
+    match case.choice() {
+        Choice::Nothing => return Ok(()),
+        Choice::TooEarly(_) => {
+            return writeln!(
+                text,
+                "A call may still be under way. Look it up at the provider from {} on, not earlier.",
+                utc(&case.decide_from())
+            );
+        }
+        Choice::Handler => {
+            writeln!(text, "Look it up at the provider. Then decide with one of these:\n{answer}")?;
+            writeln!(text, "  {idem} settle {seen} --not-done handler {why}")?;
+        }
+        Choice::Answer if report.blocked => {
+            writeln!(text, "Or finish or undo the work by hand, and give the answer:\n{answer}")?;
+        }
+        Choice::Answer => writeln!(
+            text,
+            "The recorded effects cannot be read. Correct recovery_data in SQL, or give the answer:\n{answer}"
+        )?,
+        Choice::Effects(_) => {
+            writeln!(text, "Look it up at the provider. Then give your finding for each effect:")?;
+            let open = report.effects(false).into_iter().filter(|(effect, _)| effect.result.is_none());
+            let open: Vec<_> = open.map(|(_, note)| note).collect();
+            writeln!(text, "  {idem} settle {seen} {} {why}", findings(&open, true))?;
+            if open.iter().any(|note| !note.was_done) {
+                writeln!(text, "  {idem} settle {seen} {} {why}", findings(&open, false))?;
+            }
+            writeln!(text, "A result is the value that the handler's call returns, as text or JSON.")?;
+        }
+    }
+    writeln!(text, "Set the variables in your shell, or write your own text in their place.")
+}
+
+/// The arguments that say the same of every open effect, as far as it can be true.
+fn findings(open: &[&Note], happened: bool) -> String {
+    let findings = open.iter().zip(1..).map(|(note, number)| {
+        let effect = quote(&note.label);
+        if !happened && !note.was_done {
+            return format!("--not-done {effect}");
+        }
+        let result = if open.len() == 1 { blank("RESULT") } else { blank(&format!("RESULT_{number}")) };
+        format!("--happened {effect}={result}")
+    });
+    findings.collect::<Vec<_>>().join(" \\\n    ")
+}

@@ -1,0 +1,115 @@
+//! The operations that wait, with the reason why they do.
+
+use std::fmt;
+
+use idem_core::{
+    admin::{Notes, Recorded, Stuck},
+    store::Record,
+};
+use idem_postgres::Depth;
+use serde::Serialize;
+use tracing::warn;
+
+use crate::{Condition, Desk, Refused, Waiting, desk::STUCK};
+
+/// For how many operations of each list the record is read.
+const READ: usize = 100;
+
+/// What waits, by what it waits for. In each list, the longest wait comes first.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Backlog {
+    /// The name of the database.
+    pub place: String,
+    /// The operations that wait for a decision.
+    pub in_doubt: Vec<Listed>,
+    /// The operations that no retry can finish until their cause is removed.
+    pub blocked: Vec<Listed>,
+    /// The operations that wait only for their client.
+    pub abandoned: Vec<Listed>,
+    /// The outbox.
+    pub outbox: Depth,
+}
+
+/// An operation in the [`Backlog`]. Only the first 100 of a list have what is read from the record.
+#[derive(Clone, Serialize)]
+#[non_exhaustive]
+pub struct Listed {
+    /// The operation. If it is blocked, its state is `abandoned`.
+    #[serde(flatten)]
+    pub waiting: Waiting,
+    /// Whether no retry can finish it until its cause is removed.
+    pub blocked: bool,
+    /// The last failure that was recorded.
+    pub failure: Option<String>,
+    /// The first effect that may have happened.
+    pub first_open: Option<String>,
+    /// The handler's reference for that effect, or the last reference if no effect is open.
+    pub reference: Option<String>,
+}
+
+impl Desk {
+    /// Returns what waits, and why.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn backlog(&self) -> Result<Backlog, Refused> {
+        let stuck = self.store.records().stuck(STUCK).await?;
+        if stuck.len() >= STUCK as usize {
+            warn!("more operations may wait: these are {STUCK} of each kind");
+        }
+        self.remember(stuck.iter().map(|stuck| (stuck.operation, stuck.id.clone())));
+        let (mut in_doubt, mut blocked, mut abandoned) = (Vec::new(), Vec::new(), Vec::new());
+        for stuck in stuck {
+            let list = match (stuck.in_doubt, stuck.is_blocked()) {
+                (true, _) => &mut in_doubt,
+                (false, true) => &mut blocked,
+                (false, false) => &mut abandoned,
+            };
+            // A damaged record must not hide the others.
+            let record = if list.len() < READ {
+                self.store.records().find(&stuck.id).await.ok().flatten()
+            } else {
+                None
+            };
+            list.push(self.listed(stuck, record.as_ref()));
+        }
+        let (place, outbox) = (self.place().await?, self.store.outbox_depth().await?);
+        Ok(Backlog { place, in_doubt, blocked, abandoned, outbox })
+    }
+
+    fn listed(&self, stuck: Stuck, record: Option<&Record>) -> Listed {
+        let notes = record.map(Notes::of);
+        let effects = record.and_then(|record| Recorded::of(record).ok()).unwrap_or_default();
+        let open = effects.iter().find(|effect| effect.result.is_none());
+        let reference = |effect: &Recorded| notes.as_ref()?.reference(&effect.name).map(ToOwned::to_owned);
+        let point =
+            stuck.point.as_deref().map(|it| it.strip_prefix("idem:blocked ").unwrap_or(it).to_owned());
+        Listed {
+            blocked: stuck.is_blocked(),
+            failure: notes.as_ref().and_then(Notes::failure).map(ToOwned::to_owned),
+            first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),
+            reference: open.map_or_else(|| effects.iter().rev().find_map(reference), reference),
+            waiting: Waiting {
+                name: stuck.id.name(),
+                operation: stuck.operation.to_string(),
+                state: if stuck.in_doubt { Condition::InDoubt } else { Condition::Abandoned },
+                // The list has only the routes of stored requests. The others are in the records.
+                route: stuck.route.or_else(|| record?.route()),
+                point,
+                for_seconds: stuck.stuck_for.as_secs(),
+                decide_in_seconds: self.longest_call.saturating_sub(stuck.stuck_for).as_secs(),
+            },
+        }
+    }
+}
+
+/// Hides the reference, which may quote the request.
+impl fmt::Debug for Listed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Listed")
+            .field("waiting", &self.waiting)
+            .field("blocked", &self.blocked)
+            .finish_non_exhaustive()
+    }
+}

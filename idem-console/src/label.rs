@@ -1,0 +1,20 @@
+//! The names of effects, which may come from requests, in a form that survives terminals and browsers.
+
+use serde_json::Value;
+
+/// Returns the name itself, or a JSON string if a person, a form or an argument parser could misread it.
+pub(crate) fn label(name: &str) -> String {
+    if !name.starts_with(['"', '-']) && name.trim() == name && !name.contains(|it| it == '=' || is_hidden(it))
+    {
+        return name.to_owned();
+    }
+    let escape = |it: char| if is_hidden(it) { format!("\\u{:04x}", u32::from(it)) } else { it.into() };
+    Value::from(name).to_string().chars().map(escape).collect()
+}
+
+/// Control characters, unusual spaces, and characters without width or with a direction.
+fn is_hidden(it: char) -> bool {
+    it.is_control()
+        || (it.is_whitespace() && it != ' ')
+        || matches!(it, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+}

@@ -1,0 +1,172 @@
+//! Reads the result in a finding, and compares it with the results that handlers got.
+
+use std::collections::BTreeSet;
+
+use idem_core::admin::{Notes, Recorded};
+use idem_postgres::Wanted;
+use serde_json::{
+    Value,
+    value::{RawValue, to_raw_value},
+};
+
+use crate::{
+    Case, Desk, Refused,
+    case::{is_code, shape},
+};
+
+impl Desk {
+    /// The last results that calls of an effect returned in the same route, if they can be read in time.
+    pub(crate) async fn last_results(&self, case: &Case, effect: &str) -> Option<Vec<Value>> {
+        let mut results = Vec::new();
+        for record in self.search_briefly(&Wanted::With { effect, like: &case.record }).await? {
+            let recorded = Recorded::of(&record).unwrap_or_default().into_iter().find(|it| it.name == effect);
+            let Some(result) = recorded.and_then(|it| it.result) else { continue };
+            // Not every finding keeps a mark in its record, but each is in the log of decisions.
+            let decisions = self.store.records().decisions(&record.id).await.ok()?;
+            let was_decided = decisions.iter().any(|it| it.operation == record.operation);
+            if !was_decided && !Notes::of(&record).is_finding(effect) {
+                results.extend(serde_json::from_str::<Value>(&result));
+            }
+        }
+        Some(results)
+    }
+}
+
+/// The shapes of these results, such as `"Declined" or {"Paid": {"id": string}}`.
+pub(crate) fn describe(known: &[Value]) -> String {
+    let one = |it| if is_variant(known, it) { it.to_string() } else { shape(it) };
+    let shapes: BTreeSet<_> = known.iter().map(one).collect();
+    Vec::from_iter(shapes).join(" or ")
+}
+
+/// Whether a result is the name of a variant. Serde writes the other variants as objects with one member.
+fn is_variant(known: &[Value], result: &Value) -> bool {
+    result.as_str().is_some_and(is_code) && known.iter().filter_map(Value::as_object).any(|it| it.len() == 1)
+}
+
+/// Says why the earlier results do not vouch for a new one.
+pub(crate) fn caveat(known: &[Value], new: &RawValue) -> &'static str {
+    let is_other_word =
+        |it: &Value| it.as_str().is_some_and(|word| is_code(word) && new.get().trim_matches('"') != word);
+    if known.is_empty() {
+        " (there is no earlier result to compare its type with)"
+    } else if known.iter().all(is_other_word) {
+        " (the earlier results are other words, which may be the variants of an enum)"
+    } else {
+        ""
+    }
+}
+
+/// Whether a Rust type is a number, `bool` or `()`, or an option of one. Then `12` is no text.
+pub(crate) fn is_scalar(name: &str) -> bool {
+    let name = name.rsplit("Option<").next().unwrap_or(name).trim_end_matches('>');
+    let is_width = |width: &str| width == "size" || width.parse::<u8>().is_ok();
+    matches!(name, "bool" | "()") || name.strip_prefix(['u', 'i', 'f']).is_some_and(is_width)
+}
+
+/// Reads a result that a person has typed or pasted. `12` is text, unless the last results were others, or with `any_shape`. A number
+/// keeps all its digits.
+pub(crate) fn value(
+    effect: &str,
+    text: &str,
+    known: &[Value],
+    any_shape: bool,
+) -> Result<Box<RawValue>, Refused> {
+    let text = text.trim();
+    let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
+    if text.is_empty() {
+        // An effect without a result.
+        let is_usual = known.iter().any(Value::is_null);
+        return if is_usual {
+            Ok(RawValue::NULL.to_owned())
+        } else {
+            Err(refused("is missing: the handler goes on with it".to_owned()))
+        };
+    }
+    let json = RawValue::from_string(text.to_owned());
+    if text.starts_with(['{', '[', '"']) {
+        return json.map_err(|error| refused(format!("is no JSON: {error}")));
+    }
+    let is_text = !any_shape && (known.is_empty() || known.iter().any(Value::is_string));
+    match json {
+        Ok(json) if !is_text || (text == "null" && known.contains(&Value::Null)) => Ok(json),
+        _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
+    }
+}
+
+/// Whether code that reads the last results can probably read the new one. True if there are none.
+pub(crate) fn is_like(known: &[Value], new: &RawValue) -> bool {
+    let new: Value = serde_json::from_str(new.get()).unwrap_or_default();
+    known.is_empty()
+        || known.iter().any(|it| {
+            if is_variant(known, it) { *it == new } else { it.is_null() == new.is_null() && fits(it, &new) }
+        })
+}
+
+fn fits(known: &Value, new: &Value) -> bool {
+    match (known, new) {
+        (Value::Null, _) => true,
+        (Value::Array(known), Value::Array(new)) => {
+            known.first().zip(new.first()).is_none_or(|(known, new)| fits(known, new))
+        }
+        (Value::Object(known), Value::Object(new)) => known
+            .iter()
+            .all(|(name, known)| known.is_null() || new.get(name).is_some_and(|new| fits(known, new))),
+        (known, new) => std::mem::discriminant(known) == std::mem::discriminant(new),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_name_of_a_variant_is_no_model_for_any_text() {
+        let raw = |text: &str| RawValue::from_string(text.to_owned()).expect("JSON");
+        let known = [json!({ "Paid": { "id": "ch_1" } }), json!("Declined")];
+        assert_eq!(describe(&known), r#""Declined" or {"Paid": {"id": string}}"#);
+        assert!(is_like(&known, &raw(r#""Declined""#)) && is_like(&known, &raw(r#"{"Paid":{"id":"a"}}"#)));
+        assert!(!is_like(&known, &raw(r#""ch_3QK9""#)));
+        assert!(caveat(&known[1..], &raw(r#""ch_3QK9""#)).contains("variants"));
+        assert_eq!(describe(&[json!("Anna"), json!("ch_1")]), "string", "texts stay hidden");
+        assert!(is_scalar("core::option::Option<u64>") && !is_scalar("uuid::Uuid"));
+    }
+
+    #[test]
+    fn a_pasted_result_is_read_as_the_handler_returns_it() {
+        let read = |text, known: &[Value], any_shape| {
+            value("charge", text, known, any_shape).map(|it| it.get().to_owned()).map_err(|it| it.to_string())
+        };
+        for (text, known, any_shape, expected) in [
+            (" ch_1 ", vec![], false, "\"ch_1\""),
+            ("123456789012345678901234", vec![json!("ch_1")], false, "\"123456789012345678901234\""),
+            ("123456789012345678901234", vec![json!(7)], false, "123456789012345678901234"),
+            ("12", vec![], false, "\"12\""),
+            ("12", vec![json!("ch_1")], true, "12"),
+            ("null", vec![json!("ch_1"), Value::Null], false, "null"),
+            ("", vec![Value::Null], false, "null"),
+            (r#"{"id":"ch_1"}"#, vec![], false, r#"{"id":"ch_1"}"#),
+        ] {
+            assert_eq!(read(text, &known, any_shape).as_deref(), Ok(expected), "{text} {known:?}");
+        }
+        assert!(read(" ", &[], false).is_err());
+        assert!(read("{id: 1}", &[], false).is_err_and(|error| error.contains("no JSON")));
+    }
+
+    #[test]
+    fn a_missing_or_another_field_is_not_like_the_last_results_and_one_more_is() {
+        let is_like = |known: Value, new: &str| {
+            is_like(&[known], &RawValue::from_string(new.to_owned()).expect("JSON"))
+        };
+        let known = json!({ "id": "ch_1", "note": null, "lines": [] });
+        assert!(is_like(known.clone(), r#"{ "id": "ch_2", "lines": [1], "more": 1 }"#));
+        for other in
+            [r#"{ "lines": [] }"#, r#"{ "id": 7, "lines": [] }"#, r#"{ "id": null, "lines": [] }"#, "null"]
+        {
+            assert!(!is_like(known.clone(), other), "{other}");
+        }
+        assert!(!is_like(json!("ch_1"), "7") && !is_like(Value::Null, "7") && is_like(Value::Null, "null"));
+    }
+}
