@@ -15,6 +15,7 @@ use idem_core::{Operation, engine::Ending, worker};
 use crate::{
     Idempotency, Rejection, ResponseBody,
     refusal::overrule,
+    rejection::Style,
     run::{Failed, IsFinal},
     slot::Proof,
 };
@@ -358,7 +359,7 @@ async fn refused(operation: Option<Operation>, refusal: Response, ending: Ending
     if let Some(operation) = operation
         && let Some(rejection) = overrule(operation, refusal.status()).await
     {
-        return rejection.into_response();
+        return rejection.unlogged(&Style::default());
     }
     Proof::of(ending).carried_by(refusal)
 }

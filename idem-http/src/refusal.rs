@@ -19,7 +19,7 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
     Some(block(operation, cause).await)
 }
 
-/// Lists the operation for operators, and returns the answer for its caller.
+/// Lists the operation for operators, and returns the answer for its caller. The engine logs the cause.
 pub(crate) async fn block(operation: Operation, cause: String) -> Rejection {
     operation.block(&cause).await;
     Rejection::Misconfigured(cause.into())

@@ -101,6 +101,7 @@ impl Idempotency {
             let (mut parts, mut body) = request.into_parts();
             let id = match self.settings.admit(&parts, &mut body).await {
                 Ok(Admitted::Keyed(id)) => id,
+                Ok(Admitted::Blocked(rejection)) => return Ok(rejection.unlogged(style)),
                 Ok(Admitted::Unkeyed(operation)) => {
                     if operation.is_some() {
                         is_inner = true;
@@ -111,7 +112,7 @@ impl Idempotency {
                         Ok(response) => Ok(response.map(ResponseBody::untouched)),
                         Err(Failed::Service(error)) => Err(error),
                         Err(Failed::NotStarted(error)) => Ok(Rejection::of(&error).response(style)),
-                        Err(Failed::Blocked(rejection)) => Ok(rejection.response(style)),
+                        Err(Failed::Blocked(rejection)) => Ok(rejection.unlogged(style)),
                     };
                 }
                 Err(rejection) => {
@@ -189,7 +190,7 @@ impl Idempotency {
             Err(RunError::Work(Failed::NotStarted(error)) | RunError::Engine(error)) => {
                 Ok(Rejection::of(&error).unlogged(&settings.style))
             }
-            Err(RunError::Work(Failed::Blocked(rejection))) => Err(rejection),
+            Err(RunError::Work(Failed::Blocked(rejection))) => Ok(rejection.unlogged(&settings.style)),
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })
     }
@@ -198,6 +199,8 @@ impl Idempotency {
 /// The decision about a request before anything is claimed.
 enum Admitted {
     Keyed(KeyId),
+    /// A worker's request may differ from its client's.
+    Blocked(Rejection),
     /// The request has no key or is not covered, or a layer or a worker further out has claimed it.
     Unkeyed(Option<Operation>),
 }
@@ -227,7 +230,7 @@ impl Settings {
             if let Some(rebuilt) = &slot.from_worker
                 && let Some(cause) = rebuilt.difference(self, parts, operation.id().scope())
             {
-                return Err(refusal::block(operation, cause.to_owned()).await);
+                return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
             }
             return Ok(Admitted::Unkeyed(Some(operation)));
         }
