@@ -10,6 +10,9 @@
 
 // The first definition of a link counts, so those of links.md replace the paths at the end of each page.
 #[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/accepted.md")]
+pub mod accepted {}
+#[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/alerts.md")]
 pub mod alerts {}
 #[doc = include_str!("links.md")]
@@ -24,6 +27,9 @@ pub mod client {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/delivery.md")]
 pub mod delivery {}
+#[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/errors.md")]
+pub mod errors {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/in_doubt.md")]
 pub mod in_doubt {}
@@ -45,3 +51,6 @@ pub mod resume {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/rows.md")]
 pub mod rows {}
+#[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/webhooks.md")]
+pub mod webhooks {}

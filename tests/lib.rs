@@ -7,12 +7,16 @@ mod snippets {
     struct Readme;
     #[doc = include_str!("../docs/guides/batches.md")]
     struct Batches;
+    #[doc = include_str!("../docs/guides/accepted.md")]
+    struct Accepted;
     #[doc = include_str!("../docs/guides/charge.md")]
     struct Charge;
     #[doc = include_str!("../docs/guides/client.md")]
     struct Client;
     #[doc = include_str!("../docs/guides/delivery.md")]
     struct Delivery;
+    #[doc = include_str!("../docs/guides/errors.md")]
+    struct Errors;
     #[doc = include_str!("../docs/guides/in_doubt.md")]
     struct InDoubt;
     #[doc = include_str!("../docs/guides/keys.md")]
@@ -25,4 +29,6 @@ mod snippets {
     struct Queue;
     #[doc = include_str!("../docs/guides/rows.md")]
     struct Rows;
+    #[doc = include_str!("../docs/guides/webhooks.md")]
+    struct Webhooks;
 }
