@@ -30,6 +30,7 @@
 //! | work without HTTP, such as a queue | [`guide::queue`], [`Engine::run`], [`KeyId`], [`Fingerprint`] |
 //! | tasks that run beside the server | [`worker`] |
 //! | decisions by hand | [`admin`] |
+//! | tests of your handlers | [`testing`] |
 //! | a store of your own | [`KeyStore`], [`store`], [`conformance`] |
 //! | clients | [`guide::client`], [`client`] |
 //!
@@ -46,6 +47,7 @@
 //! | `client-sqlite`, `client` | [`client`]: keys on disk before they are sent, and the right retries |
 //! | `client-postgres` | the same with its journal in Postgres; links no SQLite |
 //! | `conformance` | [`conformance`]: the test suite for every store |
+//! | `testing` | [`testing`]: crash tests for your handlers |
 //! | `full` | all of them |
 //!
 //! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the
@@ -62,6 +64,8 @@ pub use idem_core::*;
 pub use idem_client as client;
 #[cfg(feature = "conformance")]
 pub use idem_conformance as conformance;
+#[cfg(feature = "testing")]
+pub use idem_conformance::testing;
 #[cfg(feature = "axum")]
 pub use idem_http::Reply;
 #[cfg(feature = "http")]

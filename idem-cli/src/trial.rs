@@ -90,14 +90,7 @@ impl Harness for Trial {
 
     #[expect(clippy::expect_used, reason = "a case fails by panicking")]
     async fn elapse(&self, by: Duration) {
-        let (table, by) = (&self.table, format!("interval '{} microseconds'", by.as_micros()));
-        let sql = format!(
-            "UPDATE {table} SET claimed_at = claimed_at - {by}, lease_until = lease_until - {by},
-               repeat_until = CASE WHEN isfinite(repeat_until) THEN repeat_until - {by} ELSE repeat_until END,
-               created_at = created_at - {by}, ended_at = ended_at - {by}, expires_at = expires_at - {by};
-             UPDATE {table}_late SET looked_until = looked_until - {by}, written_at = written_at - {by}"
-        );
-        sqlx::raw_sql(AssertSqlSafe(sql)).execute(self.store.pool()).await.expect("time passes");
+        idem_conformance::__elapse(self.store.pool(), &self.table, by).await.expect("time passes");
     }
 }
 

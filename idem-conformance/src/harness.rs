@@ -1,5 +1,10 @@
 //! The trait that the author of a store implements: it starts a store and lets time pass.
 
+#[cfg(feature = "memory")]
+pub(crate) mod memory;
+#[cfg(feature = "postgres")]
+pub(crate) mod postgres;
+
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;

@@ -88,6 +88,9 @@ mod seed;
 mod step;
 mod suite;
 mod tally;
+#[cfg(feature = "testing")]
+#[expect(clippy::future_not_send, reason = "a test runs in one task, so its values need not be `Send`")]
+pub mod testing;
 #[expect(
     clippy::expect_used,
     reason = "a case fails by panicking when the answer is not the one that it needs"
@@ -97,6 +100,13 @@ pub mod transactions;
 pub use async_trait::async_trait;
 pub use fault::{Call, Delayed, Faulty, Held};
 pub use harness::Harness;
+#[cfg(feature = "memory")]
+pub use harness::memory::MemoryHarness;
+#[cfg(feature = "postgres")]
+pub use harness::postgres::PostgresHarness;
+#[cfg(feature = "postgres")]
+#[doc(hidden)]
+pub use harness::postgres::elapse as __elapse;
 #[doc(hidden)]
 pub use suite::run_alone as __run_alone;
 pub use suite::{Case, cases, run_case};

@@ -2,6 +2,8 @@
 
 use std::{
     fmt,
+    panic::AssertUnwindSafe,
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -11,7 +13,7 @@ use crate::{
     Fingerprint, KeyId, StoredResponse,
     error::Invalid,
     fingerprint::Fingerprints,
-    store::{RecoveryPoint, StoredRequest},
+    store::{RecoveryPoint, StoredRequest, probe::Probe},
 };
 
 /// The maximum for a lease or a retention: ten years. No clock of a store can overflow.
@@ -163,12 +165,20 @@ pub struct Claim {
     origin: Origin,
     checkpoint: u64,
     point: Option<RecoveryPoint>,
+    pub(crate) probe: Option<AssertUnwindSafe<Arc<dyn Probe>>>,
 }
 
 impl Claim {
     /// Creates a claim. For stores: pass the fingerprint *of the record*.
     pub fn new(id: KeyId, fence: Fence, fingerprint: Fingerprint, origin: Origin) -> Self {
-        Self { id, fence, fingerprint, origin, checkpoint: 0, point: None }
+        Self { id, fence, fingerprint, origin, checkpoint: 0, point: None, probe: None }
+    }
+
+    /// Lets a crash test watch the run of this claim. Not a stable interface.
+    #[doc(hidden)]
+    pub fn probed(mut self, probe: Arc<dyn Probe>) -> Self {
+        self.probe = Some(AssertUnwindSafe(probe));
+        self
     }
 
     /// Adds the number of the operation's last checkpoint, and the recovery point if there is one. For stores.

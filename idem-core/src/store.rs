@@ -1,5 +1,7 @@
 //! What an author of a store needs: the requests, the answers, and the rules as pure functions.
 
+#[doc(hidden)]
+pub mod probe;
 pub mod state;
 pub mod transaction;
 

@@ -26,7 +26,7 @@ use crate::{
     run::Run,
     settle::{catch_panic, settle_claim},
     shield::shield,
-    store::{ClaimOutcome, ClaimRequest, OperationId, Origin},
+    store::{ClaimOutcome, ClaimRequest, OperationId, Origin, probe},
 };
 
 /// The time for a retry if the claim was lost or the lease is not known.
@@ -122,6 +122,7 @@ impl<E: Send + 'static> Begin<E> {
             if let Some(group) = group {
                 group.run_ended();
             }
+            probe::left(&run, &answer);
             answer
         };
         #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
@@ -206,10 +207,12 @@ async fn run_work<E: Send + 'static>(
     has_client: bool,
     work: Work<E>,
 ) -> Result<Answer, RunError<E>> {
+    probe::starting(&run.claim).await;
     let operation = Operation::of(Arc::clone(run));
     let work = AssertUnwindSafe(run.as_current(async move { work(operation).await })).catch_unwind();
     let returned = tokio::select! {
         biased;
+        () = probe::killed(&run.claim) => return Ok(IN_PROGRESS),
         returned = work => match returned {
             Ok(Ok(ending)) => Returned::Ended(ending),
             Ok(Err(error)) => Returned::Failed(error),

@@ -18,7 +18,7 @@ use crate::{
     run::{Progress, ProgressGuard, Run, Stage},
     settle::{catch_panic, settle_claim},
     shield::shield,
-    store::{Claim, ClaimOutcome, RecoveryPoint, Repeat},
+    store::{Claim, ClaimOutcome, RecoveryPoint, Repeat, probe},
 };
 
 const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same key";
@@ -89,7 +89,7 @@ impl InTransaction {
             return Err(self.run.noted(invalid.into()));
         }
         let kept = self.run.kept(response);
-        let commit = commit(kept.stored.clone());
+        let commit = probe::commit(self.claim(), None, commit(kept.stored.clone()));
         let (run, mut progress) = self.committing()?;
         let owner = Arc::clone(&run);
         let committing = async move {
@@ -207,7 +207,7 @@ impl InStep {
         journal.skip_to(point.checkpoint());
         next.pass(&self.name);
         let (number, repeat) = (point.checkpoint(), next.repeat());
-        let commit = commit(point, repeat);
+        let commit = probe::commit(self.claim(), Some(&self.name), commit(point, repeat));
         let (run, mut progress) = self.inner.committing()?;
         let committing = async move {
             match catch_panic("commit", commit).await {

@@ -2,7 +2,7 @@
 
 use idem_conformance::linear;
 
-use crate::harness::Memory;
+use crate::Memory;
 
 const HISTORIES: u64 = 400;
 

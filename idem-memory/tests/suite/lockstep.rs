@@ -2,7 +2,7 @@
 
 use idem_conformance::lockstep;
 
-use crate::harness::Memory;
+use crate::Memory;
 
 const WALKS: u64 = 300;
 const STEPS: usize = 60;

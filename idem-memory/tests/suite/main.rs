@@ -1,13 +1,11 @@
 //! The reference store against the whole suite, as it is and through a wrapper.
 
-mod harness;
 mod linear;
 mod lockstep;
 
 use std::{sync::Arc, time::Duration};
 
-use harness::Memory;
-use idem_conformance::{Faulty, Harness, async_trait};
+use idem_conformance::{Faulty, Harness, MemoryHarness as Memory, async_trait};
 use idem_core::admin::Admin;
 
 mod bare {

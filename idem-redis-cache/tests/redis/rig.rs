@@ -1,8 +1,6 @@
 //! Stores with hints in front of them, for any fault of Redis. The test moves their time.
 
 pub(crate) mod faults;
-#[path = "../../../idem-memory/tests/suite/harness.rs"]
-pub(crate) mod memory;
 pub(crate) mod postgres;
 pub(crate) mod retrying;
 

@@ -5,10 +5,9 @@ use std::env;
 use crate::rig::{
     Layered,
     faults::{Absent, Evicting, Flapping, Flushed, Full, Healthy, WrongReplies},
-    memory::Memory,
     postgres::Postgres,
 };
-use idem_conformance::{Harness, cases, linear, lockstep, run_case};
+use idem_conformance::{Harness, MemoryHarness as Memory, cases, linear, lockstep, run_case};
 
 /// Each case runs in one of these states of Redis. With `IDEM_REDIS_STATES=all` it runs in all of them, which takes some minutes.
 macro_rules! redis_is {

@@ -2,39 +2,32 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_conformance::{Harness, async_trait};
+use idem_conformance::{Harness, PostgresHarness, async_trait};
 use idem_core::admin::Admin;
-use idem_postgres::{PostgresStore, Settings};
-use idem_test_support::{Database, elapse, postgres};
+use idem_test_support::postgres;
 
-pub(crate) struct Postgres {
-    database: Database,
-    store: PostgresStore,
-}
+/// The published harness, on the server of these tests.
+pub(crate) struct Postgres(PostgresHarness);
 
 #[async_trait]
 impl Harness for Postgres {
     async fn start() -> Self {
-        let database = postgres().database().await;
-        let store = PostgresStore::with(database.pool(20).await, Settings::new()).await.expect("a store");
-        store.migrate().await.expect("an empty database takes the table");
-        Self { database, store }
+        Self(PostgresHarness::connect(&postgres().url()).await.expect("a store"))
     }
 
     fn store(&self) -> Arc<dyn Admin> {
-        Arc::new(self.store.clone())
+        self.0.store()
     }
 
     async fn second(&self) -> Arc<dyn Admin> {
-        Arc::new(PostgresStore::with(self.database.pool(4).await, Settings::new()).await.expect("a store"))
+        self.0.second().await
     }
 
     async fn emptied(self) -> Self {
-        sqlx::query("DELETE FROM idempotency_key").execute(self.store.pool()).await.expect("rows go");
-        self
+        Self(self.0.emptied().await)
     }
 
     async fn elapse(&self, by: Duration) {
-        elapse(self.store.pool(), "idempotency_key", by).await;
+        self.0.elapse(by).await;
     }
 }

@@ -2,17 +2,21 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_conformance::{Harness, async_trait};
+use async_trait::async_trait;
 use idem_core::admin::Admin;
 use idem_memory::{ManualClock, MemoryStore};
 
-pub(crate) struct Memory {
+use crate::Harness;
+
+/// A [`MemoryStore`] on a clock that only the test moves.
+#[derive(Debug)]
+pub struct MemoryHarness {
     clock: ManualClock,
     store: MemoryStore,
 }
 
 #[async_trait]
-impl Harness for Memory {
+impl Harness for MemoryHarness {
     async fn start() -> Self {
         let clock = ManualClock::new();
         Self { store: MemoryStore::with_clock(clock.clone()), clock }

@@ -1,0 +1,104 @@
+//! Crash tests for your handlers.
+//!
+//! [`crash_test`] runs your test once to find the points of a request: the claim, each mark, call, result and
+//! step, and the commit of the answer. Then it runs the test again for each fault at each point.
+//!
+//! ```
+//! # #[cfg(feature = "memory")] {
+//! use std::time::Duration;
+//! use idem_conformance::testing::{Harness, MemoryHarness, crash_test};
+//! use idem_core::{Effect, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse};
+//!
+//! # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
+//! crash_test(MemoryHarness::start().await, async |trial| {
+//!     let (engine, policy, bank) = (trial.engine(), Policy::default(), trial.provider("bank"));
+//!     let id = KeyId::new(Scope::new("payouts")?, "message-1".parse()?);
+//!     let _answer = trial.run(|| {
+//!         let (bank, same) = (bank.clone(), Fingerprint::of("payouts").finish());
+//!         engine.run(id.clone(), same, &policy, async move |mut op: Operation| {
+//!             let a_day = Effect::keyed(Duration::from_hours(24));
+//!             let paid = op.effect("pay", a_day, async |key| Ok(bank.call(key, "5 EUR").await?)).await?;
+//!             op.complete(StoredResponse::json(200, &paid)?).await
+//!         })
+//!     }).await?;
+//!     assert_eq!(bank.ledger(), ["5 EUR"]);
+//!     Ok(())
+//! }).await;
+//! # }); }
+//! # Ok::<_, std::io::Error>(())
+//! ```
+//!
+//! For a router, use [`Trial::send`]. The guide `idem::guide::testing` lists the faults and the limits.
+
+mod client;
+mod plan;
+mod provider;
+mod stage;
+mod store;
+mod trial;
+
+use std::panic::AssertUnwindSafe;
+
+use futures_util::FutureExt as _;
+use idem_core::BoxError;
+
+pub use crate::Harness;
+#[cfg(feature = "memory")]
+pub use crate::MemoryHarness;
+#[cfg(feature = "postgres")]
+pub use crate::PostgresHarness;
+use plan::Plan;
+pub use provider::{Provider, ProviderError};
+use stage::{Seen, Stage};
+pub use trial::Trial;
+
+/// Runs `test` without a fault, and then once for each fault. Returns the number of faults that it survived.
+///
+/// Each [`Trial`] begins with an empty store. So `test` creates its tables, providers and application, sends
+/// one request through the trial, and asserts what has to be true afterwards.
+///
+/// # Panics
+/// With the story of the first trial that fails: if `test` panics or returns an error, if the request never
+/// reaches [`Trial::engine`], if no retry can finish the operation, if a replay differs from the answer, or
+/// if a [`Provider`] does something twice or gets two inputs under one key.
+///
+/// # Cancel safety
+/// Dropping the future ends the test without a verdict.
+pub async fn crash_test<H: Harness>(
+    harness: H,
+    mut test: impl AsyncFnMut(&Trial<H>) -> Result<(), BoxError>,
+) -> usize {
+    let (mut harness, usual) = play(harness, Stage::new(None, Vec::new()), &mut test).await;
+    let (mut faults, mut settled) = (0, 0);
+    for plan in Plan::all(&usual.points, usual.has_worker) {
+        let seen;
+        (harness, seen) = play(harness, Stage::new(Some(plan), usual.ledger.clone()), &mut test).await;
+        faults += usize::from(seen.fault.is_some());
+        settled += seen.settled;
+    }
+    assert!(
+        settled > 0 || !(usual.has_worker && usual.stores_request),
+        "the worker took up the stored request in none of {faults} trials; give it the name of the route"
+    );
+    faults
+}
+
+async fn play<H: Harness>(
+    harness: H,
+    stage: Stage,
+    test: &mut impl AsyncFnMut(&Trial<H>) -> Result<(), BoxError>,
+) -> (H, Seen) {
+    let trial = Trial::new(harness.emptied().await, stage.clone());
+    let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
+        Ok(Ok(())) => None,
+        Ok(Err(error)) => Some(format!("the test returned an error: {error}")),
+        Err(panic) => {
+            let message = panic.downcast_ref::<String>().map(String::as_str);
+            Some(message.or_else(|| panic.downcast_ref().copied()).unwrap_or("the test panicked").to_owned())
+        }
+    };
+    match stage.verdict(verdict) {
+        Ok(seen) => (trial.harness, seen),
+        Err(story) => panic!("{story}"),
+    }
+}

@@ -1,0 +1,161 @@
+//! A fake of another system, which keeps a ledger of what it has done.
+
+use std::fmt::{self, Display};
+
+use super::{
+    plan::{Point, Side},
+    stage::{Stage, State, Stop, Turn},
+};
+
+/// A fake of a payment provider or another system. [`Trial::provider`](super::Trial::provider) creates one.
+///
+/// Call it where your code would call the real one. By default it recognises a repeated key. The test fails if
+/// a key comes again with another input, or if an input is carried out again that the trial without a fault
+/// did not repeat. Clones share the ledger.
+#[derive(Clone)]
+pub struct Provider {
+    stage: Stage,
+    name: String,
+    has_keys: bool,
+    allows_repeats: bool,
+}
+
+/// The error of a [`Provider`]. Turn it into what the client of the real provider returns in this case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProviderError {
+    /// Nothing was done, as after a refused connection.
+    #[error("the provider refused the call")]
+    Refused,
+    /// No reply came, so the caller cannot know what was done.
+    #[error("the provider did not reply")]
+    TimedOut,
+}
+
+/// A call that was carried out.
+#[derive(Clone)]
+pub(super) struct Entry {
+    provider: String,
+    key: String,
+    input: String,
+    id: String,
+    /// Whether the record said that an effect may have started.
+    is_marked: bool,
+}
+
+impl Provider {
+    pub(super) fn new(stage: Stage, name: String) -> Self {
+        Self { stage, name, has_keys: true, allows_repeats: false }
+    }
+
+    /// Carries out every call. The key is then only a reference for [`find`](Self::find), and may be empty.
+    #[must_use]
+    pub fn without_keys(self) -> Self {
+        Self { has_keys: false, ..self }
+    }
+
+    /// Does not fail the test if a retry has an input carried out again. For `Effect::repeatable`.
+    #[must_use]
+    pub fn allow_repeats(self) -> Self {
+        Self { allows_repeats: true, ..self }
+    }
+
+    /// Adds `input` to the ledger and returns the id of the entry, such as `bank_1`. A repeated key gets the
+    /// first id and adds nothing.
+    ///
+    /// # Errors
+    /// Each [`ProviderError`] in one trial. `Refused` also for a known key with another input.
+    ///
+    /// # Cancel safety
+    /// A dropped call may be in the ledger.
+    pub async fn call(
+        &self,
+        key: impl Display + Send,
+        input: impl Display + Send,
+    ) -> Result<String, ProviderError> {
+        let (stage, key, input) = (&self.stage, key.to_string(), input.to_string());
+        let error = |stop| match stop {
+            Stop::Failed(Side::Before) => ProviderError::Refused,
+            Stop::Failed(Side::After) | Stop::Killed => ProviderError::TimedOut,
+        };
+        // A real call lets concurrent ones start.
+        tokio::task::yield_now().await;
+        let name = format!("the call {}({input:?})", self.name);
+        let plan = stage.reach(Point::Call);
+        stage.pass(plan, Side::Before, &name).await.map_err(error)?;
+        let id = stage.change(|state| self.book(state, &name, key, input));
+        stage.pass(plan, Side::After, &name).await.map_err(error)?;
+        id
+    }
+
+    /// Returns the id of the first entry with this key, for a look-up.
+    pub fn find(&self, key: impl Display) -> Option<String> {
+        let key = key.to_string();
+        self.stage.read(|state| Some(self.own(&state.seen.ledger).find(|entry| entry.key == key)?.id.clone()))
+    }
+
+    /// Returns the inputs that were carried out, the oldest first.
+    pub fn ledger(&self) -> Vec<String> {
+        self.stage.read(|state| self.own(&state.seen.ledger).map(|entry| entry.input.clone()).collect())
+    }
+
+    fn own<'a>(&self, ledger: &'a [Entry]) -> impl Iterator<Item = &'a Entry> {
+        ledger.iter().filter(|entry| entry.provider == self.name)
+    }
+
+    fn book(
+        &self,
+        state: &mut State,
+        call: &str,
+        key: String,
+        input: String,
+    ) -> Result<String, ProviderError> {
+        let name = &self.name;
+        let known = self.own(&state.seen.ledger).find(|entry| self.has_keys && entry.key == key).cloned();
+        if let Some(Entry { input: first, id, .. }) = known {
+            state.note(&format!("{call}: the key of {id}"));
+            if first == input {
+                return Ok(id);
+            }
+            state.blame(format!("{name} got another input under the same key: {first:?}, then {input:?}"));
+            return Err(ProviderError::Refused);
+        }
+        if let Some(why) = self.twice(state, &input) {
+            state.blame(format!("{name} did {input:?} twice: {why}"));
+        }
+        let id = format!("{name}_{}", self.own(&state.seen.ledger).count() + 1);
+        state.note(&format!("{call}: done as {id}"));
+        let is_marked = state.journals.values().flatten().any(|(_, is_done)| !is_done);
+        state.seen.ledger.push(Entry { provider: name.clone(), key, input, id: id.clone(), is_marked });
+        Ok(id)
+    }
+
+    /// Returns the likely cause if one more entry with this input is one too many.
+    fn twice(&self, state: &State, input: &str) -> Option<&'static str> {
+        let turn = state.turn.filter(|_| !self.allows_repeats)?;
+        let same = |ledger| self.own(ledger).filter(|entry| entry.input == input);
+        let earlier = same(&state.seen.ledger).last()?;
+        if turn == Turn::Replay {
+            return Some("the call is outside the operation, so a replay makes it too");
+        }
+        if state.plan.is_none() || same(&state.seen.ledger).count() < same(&state.usual).count() {
+            return None;
+        }
+        Some(match (earlier.is_marked, self.has_keys) {
+            (false, _) => "the call is outside an effect, or in a repeatable one",
+            (true, true) => {
+                "the second call had another key; pass on the key of an effect with a stable name"
+            }
+            (true, false) => {
+                "it has no keys, so the effect has to be `at_most_once`, and a call that may have arrived \
+                 must not be repeated or reported as not done"
+            }
+        })
+    }
+}
+
+impl fmt::Debug for Provider {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Provider").field("name", &self.name).finish_non_exhaustive()
+    }
+}

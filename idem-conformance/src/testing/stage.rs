@@ -1,0 +1,236 @@
+//! What the store, the providers and the client of one trial share: the fault, and the story so far.
+
+use std::{
+    collections::{HashMap, HashSet},
+    mem,
+    panic::resume_unwind,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use idem_core::{KeyId, store::Fence};
+use tokio::sync::watch;
+
+use super::{
+    plan::{Fault, Plan, Point, Side},
+    provider::Entry,
+};
+
+/// A longer story loses its middle.
+const MAX_LINES: usize = 60;
+
+#[derive(Clone)]
+pub(super) struct Stage(watch::Sender<State>);
+
+/// What a trial leaves for the later ones.
+#[derive(Default)]
+pub(super) struct Seen {
+    /// The points of the first request.
+    pub(super) points: Vec<Point>,
+    pub(super) ledger: Vec<Entry>,
+    /// The fault in words, once it has happened.
+    pub(super) fault: Option<String>,
+    pub(super) has_worker: bool,
+    pub(super) stores_request: bool,
+    /// How often the worker settled or finished something.
+    pub(super) settled: usize,
+}
+
+/// Who acts. Between the turns, the test may use the engine and the providers without faults.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    Request,
+    Retry,
+    Worker,
+    Replay,
+}
+
+impl Turn {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Request => "request",
+            Self::Retry => "retry",
+            Self::Worker => "worker",
+            Self::Replay => "replay",
+        }
+    }
+}
+
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(super) struct State {
+    pub(super) plan: Option<Plan>,
+    /// The ledger of the trial without a fault.
+    pub(super) usual: Vec<Entry>,
+    pub(super) seen: Seen,
+    pub(super) lines: Vec<String>,
+    mistake: Option<String>,
+    pub(super) turn: Option<Turn>,
+    /// The fault to which the client has to react.
+    pub(super) striking: Option<Fault>,
+    pub(super) has_begun: bool,
+    pub(super) has_ended: bool,
+    pub(super) has_client: bool,
+    pub(super) is_in_doubt: bool,
+    /// The key of the request.
+    pub(super) id: Option<KeyId>,
+    pub(super) lease: Duration,
+    /// The claims that the store has answered in this turn.
+    pub(super) claims: usize,
+    /// The status and the body of the first definite answer.
+    pub(super) answer: Option<(u16, Bytes)>,
+    /// Why the last run failed.
+    pub(super) failure: Option<String>,
+    /// For each key, its effects and steps, and whether they have a result.
+    pub(super) journals: HashMap<KeyId, HashMap<String, bool>>,
+    pub(super) running: HashSet<Fence>,
+    pub(super) killed: HashSet<Fence>,
+    /// Handlers that have neither returned nor been dropped.
+    pub(super) handlers: usize,
+    /// Calls of the store that have not returned.
+    pub(super) writes: usize,
+}
+
+impl State {
+    pub(super) fn note(&mut self, line: &str) {
+        if self.turn.is_some() {
+            self.lines.push(format!("    {line}"));
+        }
+    }
+
+    /// Keeps the first mistake, since later ones tend to follow from it.
+    pub(super) fn blame(&mut self, mistake: impl Into<String>) {
+        self.mistake.get_or_insert(mistake.into());
+    }
+
+    /// Returns why a trial without a mistake has proved nothing.
+    fn gap(&self) -> Option<&'static str> {
+        if !self.has_ended {
+            return Some("the test finished no request; call `Trial::send` or `Trial::run`");
+        }
+        // Concurrent effects share their checkpoints, so the number of those may vary.
+        let is_missed = self.seen.fault.is_none() && self.plan?.point != Point::Checkpoint;
+        is_missed.then_some("the request did less than in the first trial; create all state inside the test")
+    }
+}
+
+/// Why a point does not go on.
+#[derive(Clone, Copy)]
+pub(super) enum Stop {
+    Killed,
+    Failed(Side),
+}
+
+impl Stage {
+    pub(super) fn new(plan: Option<Plan>, usual: Vec<Entry>) -> Self {
+        Self(watch::Sender::new(State { plan, usual, ..State::default() }))
+    }
+
+    pub(super) fn read<T>(&self, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.0.borrow())
+    }
+
+    #[expect(clippy::expect_used, reason = "`send_modify` always calls its closure")]
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let mut result = None;
+        self.0.send_modify(|state| result = Some(change(state)));
+        result.expect("the closure has run")
+    }
+
+    pub(super) async fn until(&self, holds: impl FnMut(&State) -> bool + Send) {
+        // `self` owns the sender, so the channel stays open.
+        drop(self.0.subscribe().wait_for(holds).await);
+    }
+
+    /// Raises a counter for the life of the returned value.
+    pub(super) fn count(&self, counter: fn(&mut State) -> &mut usize) -> Counted<'_> {
+        self.change(|state| *counter(state) += 1);
+        Counted { stage: self, counter }
+    }
+
+    /// Counts a point, and returns the plan if it is about this one.
+    pub(super) fn reach(&self, point: Point) -> Option<Plan> {
+        self.change(|state| {
+            state.turn.filter(|turn| *turn == Turn::Request && state.seen.fault.is_none())?;
+            let skip = state.seen.points.iter().filter(|earlier| **earlier == point).count();
+            state.seen.points.push(point);
+            state.plan.filter(|plan| (plan.point, plan.skip) == (point, skip))
+        })
+    }
+
+    /// Passes one side of a point, with the fault that is planned there.
+    pub(super) async fn pass(&self, plan: Option<Plan>, side: Side, name: &str) -> Result<(), Stop> {
+        if let Some(plan) = plan.filter(|plan| plan.side == side) {
+            self.change(|state| {
+                state.note(&format!("-- {}", plan.tell(name)));
+                state.seen.fault = Some(plan.tell(name));
+                state.striking = Some(plan.fault).filter(|fault| *fault != Fault::Error);
+                if plan.fault == Fault::Kill {
+                    state.killed.clone_from(&state.running);
+                }
+            });
+            match plan.fault {
+                Fault::Error => return Err(Stop::Failed(side)),
+                Fault::HangUp | Fault::Duplicate => {
+                    self.until(|state| !state.has_client || state.striking.is_none()).await;
+                }
+                Fault::Kill => {
+                    self.until(is_dead).await;
+                    return Err(Stop::Killed);
+                }
+            }
+        }
+        if self.read(|state| state.striking == Some(Fault::Kill)) {
+            self.until(is_dead).await;
+            return Err(Stop::Killed);
+        }
+        Ok(())
+    }
+
+    /// Ends the trial. The panic hook stays quiet, because the story follows.
+    pub(super) fn fail(&self, mistake: impl Into<String>) -> ! {
+        self.change(|state| state.blame(mistake));
+        resume_unwind(Box::new(()))
+    }
+
+    pub(super) fn stop_at_mistake(&self) {
+        if let Some(mistake) = self.read(|state| state.mistake.clone()) {
+            self.fail(mistake);
+        }
+    }
+
+    /// Returns what the trial saw, or its story. `own` is the complaint of the test itself.
+    pub(super) fn verdict(&self, own: Option<String>) -> Result<Seen, String> {
+        self.change(|state| {
+            let doubt = if state.is_in_doubt { "the operation is in doubt; " } else { "" };
+            let own = own.map(|own| format!("{doubt}{own}"));
+            let Some(mistake) = state.mistake.take().or(own).or_else(|| state.gap().map(Into::into)) else {
+                return Ok(mem::take(&mut state.seen));
+            };
+            let lines = &mut state.lines;
+            if lines.len() > MAX_LINES {
+                let gap = format!("    ({} more lines)", lines.len() - MAX_LINES);
+                lines.splice(MAX_LINES / 4..lines.len() - MAX_LINES * 3 / 4, [gap]);
+            }
+            let fault = state.seen.fault.as_deref().unwrap_or("without a fault");
+            let worker = if state.seen.settled > 0 { "; the worker took over" } else { "" };
+            Err(format!("{fault}{worker}; {mistake}\n\n{}\n", lines.join("\n")))
+        })
+    }
+}
+
+/// Whether the code of a killed process is gone, so that it cannot react to an error.
+fn is_dead(state: &State) -> bool {
+    state.striking.is_none() || (!state.has_client && state.handlers == 0)
+}
+
+pub(super) struct Counted<'a> {
+    stage: &'a Stage,
+    counter: fn(&mut State) -> &mut usize,
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.stage.change(|state| *(self.counter)(state) -= 1);
+    }
+}

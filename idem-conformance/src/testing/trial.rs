@@ -1,0 +1,117 @@
+//! What a test uses during one trial.
+
+use std::{fmt, future::poll_fn, sync::OnceLock, time::Duration};
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body::Body;
+use http_body_util::BodyExt as _;
+use idem_core::{BoxError, Engine, worker::Worker};
+use tower::Service;
+
+use super::{Harness, Provider, client::Returned, stage::Stage, store::Watched};
+
+/// One run of a test, with an empty store and at most one fault.
+///
+/// A trial follows one request. Send requests that only prepare the test to your application directly.
+///
+/// # Panics
+/// A method that finds a mistake ends the trial, and [`crash_test`](super::crash_test) tells its story.
+///
+/// # Cancel safety
+/// A trial whose [`send`](Self::send) or [`run`](Self::run) is dropped fails.
+pub struct Trial<H> {
+    pub(super) harness: H,
+    pub(super) stage: Stage,
+    pub(super) worker: OnceLock<Worker>,
+}
+
+impl<H: Harness> Trial<H> {
+    pub(super) fn new(harness: H, stage: Stage) -> Self {
+        Self { harness, stage, worker: OnceLock::new() }
+    }
+
+    /// Returns the harness, which has the store and lets time pass.
+    pub fn harness(&self) -> &H {
+        &self.harness
+    }
+
+    /// Creates an engine over the store of the harness. Your application has to use it.
+    pub fn engine(&self) -> Engine {
+        Engine::new(Watched { store: self.harness.store(), stage: self.stage.clone() })
+    }
+
+    /// Returns the fake provider with this name, whose ledger is empty at the start of the trial.
+    pub fn provider(&self, name: impl Into<String>) -> Provider {
+        Provider::new(self.stage.clone(), name.into())
+    }
+
+    /// Lets this worker look up doubts, and adds trials in which it comes before the client's retry.
+    ///
+    /// Call it once, before the request is finished. The worker runs without its grace and without its tasks.
+    pub fn worker(&self, worker: Worker) {
+        if self.stage.read(|state| state.has_ended) || self.worker.set(worker.grace(Duration::ZERO)).is_err()
+        {
+            self.stage.fail("a trial takes one worker, before `send` or `run`");
+        }
+        self.stage.change(|state| state.seen.has_worker = true);
+    }
+
+    /// Sends a request with the fault of this trial, retries it up to three times, and returns the last answer.
+    /// Then it checks that a replay gets the same status and body.
+    ///
+    /// `app` is an axum router or another tower service. For a router, the body can be a `String`.
+    pub async fn send<S, B, C>(&self, app: &S, request: &Request<B>) -> Response<Bytes>
+    where
+        S: Service<Request<B>, Response = Response<C>, Error: Into<BoxError>> + Clone,
+        B: Clone,
+        C: Body<Error: Into<BoxError>>,
+    {
+        let answer = self.finish(&|| exchange(app.clone(), request.clone())).await;
+        answer.unwrap_or_else(|error| self.stage.fail(format!("the service failed: {error}")))
+    }
+
+    /// Sends a request with the fault of this trial, and does not retry. Change the world or the version of
+    /// your application, and then call [`send`](Self::send), which only retries.
+    pub async fn send_once<S, B, C>(&self, app: &S, request: &Request<B>)
+    where
+        S: Service<Request<B>, Response = Response<C>, Error: Into<BoxError>> + Clone,
+        B: Clone,
+        C: Body<Error: Into<BoxError>>,
+    {
+        self.begin(&|| exchange(app.clone(), request.clone())).await;
+    }
+
+    /// Like [`send`](Self::send), for code that calls `Engine::run`. Each call of `deliver` is one delivery.
+    /// Returns the value of the last one before the replay. The values are not compared.
+    pub async fn run<F: Future<Output: fmt::Debug>>(&self, deliver: impl Fn() -> F) -> F::Output {
+        self.finish(&|| async { Returned(deliver().await) }).await.0
+    }
+
+    /// Like [`send_once`](Self::send_once), before [`run`](Self::run).
+    pub async fn run_once<F: Future<Output: fmt::Debug>>(&self, deliver: impl Fn() -> F) {
+        self.begin(&|| async { Returned(deliver().await) }).await;
+    }
+
+    /// Returns whether the last retry found the operation in doubt. That is the right end for work that runs
+    /// at most once and has no look-up.
+    pub fn is_in_doubt(&self) -> bool {
+        self.stage.read(|state| state.is_in_doubt)
+    }
+}
+
+impl<H> fmt::Debug for Trial<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Trial").field("plan", &self.stage.read(|state| state.plan)).finish_non_exhaustive()
+    }
+}
+
+async fn exchange<S, B, C>(mut app: S, request: Request<B>) -> Result<Response<Bytes>, BoxError>
+where
+    S: Service<Request<B>, Response = Response<C>, Error: Into<BoxError>>,
+    C: Body<Error: Into<BoxError>>,
+{
+    poll_fn(|context| app.poll_ready(context)).await.map_err(Into::into)?;
+    let (parts, body) = app.call(request).await.map_err(Into::into)?.into_parts();
+    Ok(Response::from_parts(parts, body.collect().await.map_err(Into::into)?.to_bytes()))
+}

@@ -1,0 +1,18 @@
+//! Handlers under `idem::testing`: a gallery of wrong ones with their corrections, and those of the manual.
+//!
+//! `--nocapture` shows the stories.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::disallowed_methods,
+    clippy::future_not_send,
+    reason = "a test's helpers fail like the test itself, and it owns its tasks"
+)]
+
+mod calls;
+mod harnesses;
+mod kit;
+mod requests;
+mod rig;
+mod rows;
