@@ -14,7 +14,7 @@ use std::{
 use uuid::Uuid;
 
 use crate::{
-    process::{children, free_port, poll, signal, wait, wait_gone},
+    process::{children, free_port, poll, signal, wait, wait_gone, wait_stopped},
     watchdog::Watchdog,
 };
 
@@ -26,6 +26,8 @@ const PORTS_TO_TRY: u32 = 5;
 /// The errors of the server programs when a port is in use, in lower case. The second one comes from a cluster node whose second
 /// port, 10000 higher, would be too high.
 const TAKEN: [&str; 2] = ["address already in use", "port number too high"];
+/// The error of Postgres while any process still has the memory of the killed server.
+const MEMORY_IN_USE: &str = "pre-existing shared memory block";
 
 /// The differences between the server programs.
 pub trait Program: Debug + Send + Sized + 'static {
@@ -101,7 +103,6 @@ impl<P: Program> Daemon<P> {
         let mut daemon =
             Self { program, folder: folder.into(), port: free_port()?, running: None, _watchdog: watchdog };
         daemon.program.prepare(folder)?;
-        let is_taken = |said: &str| TAKEN.iter().any(|text| said.to_ascii_lowercase().contains(text));
         for _ in 1..PORTS_TO_TRY {
             match daemon.start() {
                 Err(error) if is_taken(&error.to_string()) => daemon.port = free_port()?,
@@ -122,8 +123,18 @@ impl<P: Program> Daemon<P> {
         String::from_utf8_lossy(&log).into_owned()
     }
 
+    /// Starts the server on its port and data, as soon as other processes have let go of both.
+    pub(crate) fn start_again(&mut self) -> io::Result<()> {
+        let is_held = |said: &str| said.contains(MEMORY_IN_USE) || is_taken(said);
+        let outcome = poll(STOP_WITHIN, || match self.start() {
+            Err(error) if is_held(&error.to_string()) => None,
+            outcome => Some(outcome),
+        });
+        outcome.unwrap_or_else(|| self.start())
+    }
+
     /// Starts the server if it does not run. Returns when the server accepts clients.
-    pub(crate) fn start(&mut self) -> io::Result<()> {
+    fn start(&mut self) -> io::Result<()> {
         if self.running.is_some() {
             return Ok(());
         }
@@ -165,6 +176,7 @@ impl<P: Program> Daemon<P> {
         let pid = child.id();
         // The server is stopped first, so it starts no child that is missing in this list.
         signal("STOP", &[pid]);
+        wait_stopped(pid, STOP_WITHIN);
         let mut all = children(pid);
         all.push(pid);
         signal("KILL", &all);
@@ -184,6 +196,10 @@ impl<P: Program> Drop for Daemon<P> {
         self.end(self.program.last_signal());
         drop(fs::remove_dir_all(&self.folder));
     }
+}
+
+fn is_taken(said: &str) -> bool {
+    TAKEN.iter().any(|text| said.to_ascii_lowercase().contains(text))
 }
 
 /// Only the program in `variable`, if it is set. Otherwise the first of `names` on `PATH` or in the usual `folders`.

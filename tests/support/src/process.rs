@@ -68,6 +68,11 @@ pub(crate) fn wait_gone(pids: &[u32], bound: Duration) {
     poll(bound, || (!pids.iter().any(|pid| runs(*pid))).then_some(()));
 }
 
+/// Waits until `SIGSTOP` has taken effect, for at most `bound`. A process first finishes a fork it has begun.
+pub(crate) fn wait_stopped(pid: u32, bound: Duration) {
+    poll(bound, || status(pid).is_none_or(|(state, _)| matches!(state, 'T' | 't' | 'Z')).then_some(()));
+}
+
 /// A free loopback port. Another process may take it before it is used, so callers must be ready to try again.
 pub(crate) fn free_port() -> io::Result<u16> {
     Ok(net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())

@@ -73,7 +73,7 @@ impl<P: Program> Server<P> {
     ///
     /// Panics if the server does not start, with its log.
     pub async fn start(&self) {
-        let started = self.act("start", Daemon::start).await;
+        let started = self.act("start", Daemon::start_again).await;
         started.unwrap_or_else(|error| panic!("cannot start {} again: {error}", P::NAME));
     }
 

@@ -83,6 +83,29 @@ async fn committed_rows_and_the_address_survive_a_kill() {
 }
 
 #[tokio::test]
+async fn a_server_starts_again_once_a_process_that_outlived_it_has_ended() {
+    let server = Postgres::builder().start().await;
+    let mut connection = PgConnection::connect_with(&server.options()).await.unwrap();
+    let pids = r"SELECT pg_backend_pid()::text, split_part(pg_read_file('postmaster.pid'), E'\n', 1)";
+    let (child, parent): (String, String) = sqlx::query_as(pids).fetch_one(&mut connection).await.unwrap();
+    let signal = |name: &str, pid: &str| {
+        assert!(
+            Command::new("sh").args(["-c", r#"kill -s "$0" "$1""#, name, pid]).status().unwrap().success()
+        );
+    };
+    signal("STOP", &child);
+    signal("KILL", &parent);
+    server.stop().await;
+    // The log cannot be read during a start. If the first try comes later than this, the test passes too.
+    let outlive = async {
+        tokio::task::spawn_blocking(|| thread::sleep(Duration::from_secs(1))).await.unwrap();
+        signal("KILL", &child);
+    };
+    tokio::join!(server.start(), outlive);
+    assert_eq!(setting(&server, "fsync").await, "off");
+}
+
+#[tokio::test]
 async fn a_dropped_server_is_gone() {
     let server = Postgres::builder().start().await;
     let addr = server.addr();
