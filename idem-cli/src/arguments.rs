@@ -134,6 +134,9 @@ pub(crate) enum Command {
         /// Only print the SQL, for a person who applies it
         #[arg(long)]
         print: bool,
+        /// Leave out BEGIN and COMMIT, for a tool that runs the SQL in its own transaction
+        #[arg(long, requires = "print")]
+        no_transaction: bool,
     },
     /// Delete ended keys and messages whose retention is over
     Sweep,

@@ -127,7 +127,9 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
         Some(Command::Console { listen, decide }) => serve::console(desk().await?, listen, decide).await,
         Some(Command::Check) => tables::check(&connect(&database).await?).await,
-        Some(Command::Migrate { print }) => tables::migrate(&database, print).await,
+        Some(Command::Migrate { print, no_transaction }) => {
+            tables::migrate(&database, print, no_transaction).await
+        }
         Some(Command::Sweep) => tables::sweep(&store(&database).await?).await,
         Some(Command::Conformance) => trial::conformance(&database).await,
         Some(Command::Bench { each }) => trial::bench(&database, each.into()).await,
@@ -143,10 +145,10 @@ async fn run(arguments: Arguments) -> Output {
     }
 }
 
-/// Connects, and refuses tables of another version. A role that may only read can look.
+/// Connects, and refuses tables that this version cannot use. A role that may only read can look.
 async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
     let store = connect(database).await?;
-    if store.migration().await?.is_empty() {
+    if !store.needs_migration().await? {
         return Ok(store);
     }
     let (place, _) = store.place().await?;

@@ -27,16 +27,22 @@ fn advice(warning: Warning) -> &'static str {
         Warning::InboxForgetsTooEarly => {
             "a late delivery would count as new; set inbox_retention above redelivery_horizon"
         }
+        Warning::MigrationPending => "the store works, but without its newest features; run `idem migrate`",
         _ => "see the documentation of `idem_postgres::Warning`",
     }
 }
 
-pub(crate) async fn migrate(database: &Database, print: bool) -> Output {
+pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bool) -> Output {
     let store = connect(database).await?;
     if print {
-        return Ok((store.migration().await?, 0));
+        let sql = store.migration().await?;
+        let inner = sql.strip_prefix("BEGIN;\n").and_then(|rest| rest.strip_suffix("COMMIT;\n"));
+        return Ok((inner.filter(|_| no_transaction).unwrap_or(&sql).to_owned(), 0));
     }
     store.migrate().await?;
+    if !store.migration().await?.is_empty() {
+        return Err("this role may not change the tables: connect as their owner, or use --print".into());
+    }
     Ok(("The tables are up to date.\n".to_owned(), 0))
 }
 

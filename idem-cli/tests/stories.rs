@@ -405,10 +405,16 @@ async fn a_person_can_create_the_tables_from_printed_sql() {
     );
     let sql = idem(&["migrate", "--print"]).await.text;
     let pool = database.pool(1).await;
+    let inner = idem(&["migrate", "--print", "--no-transaction"]).await.text;
+    assert_eq!(format!("BEGIN;\n{inner}COMMIT;\n"), sql);
     sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(&pool).await.expect("it is complete");
     assert_eq!(idem(&["migrate", "--print"]).await.text, "", "nothing is left to do");
     assert_eq!(idem(&["doubts"]).await.text, "No operation waits for a decision.\n");
     assert_eq!(idem(&["sweep"]).await.text, "0 rows deleted.\n");
+
+    let pending = "DELETE FROM idempotency_key_migration WHERE version > 1";
+    sqlx::raw_sql(pending).execute(&pool).await.expect("the later migrations are pending");
+    assert_eq!(idem(&["doubts"]).await.code, 0);
 
     let newer = "INSERT INTO idempotency_key_migration (version, oldest_code) VALUES (999, 999)";
     sqlx::raw_sql(newer).execute(&pool).await.expect("a later version has migrated");

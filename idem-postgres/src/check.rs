@@ -6,7 +6,7 @@ use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 use crate::{
     call::Call,
     error::after_sending,
-    migrate::{Applied, TOO_NEW, VERSION},
+    migrate::{Applied, VERSION},
     row::Columns,
     store::PostgresStore,
 };
@@ -64,6 +64,9 @@ pub enum Warning {
     /// [`Settings::inbox_retention`]: crate::Settings::inbox_retention
     /// [`Settings::redelivery_horizon`]: crate::Settings::redelivery_horizon
     InboxForgetsTooEarly,
+    /// A migration is pending. The store works, except for the features that the migration adds. Call
+    /// [`PostgresStore::migrate`], or apply [`PostgresStore::migration`].
+    MigrationPending,
 }
 
 /// The tested versions of Postgres.
@@ -120,8 +123,8 @@ impl PostgresStore {
             (when(!is("unicode")?), "the encoding is not UTF8: create the database with ENCODING 'UTF8'"),
             (when(server_version < OLDEST), "the server is older than Postgres 14: upgrade it"),
             (these(grants), "this role lacks rights"),
-            (when(applied.tables < VERSION), "the tables are missing or of an older version: call migrate"),
-            (when(applied.oldest_code > VERSION), TOO_NEW),
+            (applied.unknown_to(VERSION), ""),
+            (applied.too_old().map(str::to_owned), ""),
             (
                 these(names("filtered")?),
                 "row level security hides rows from this role: disable it, or give the role BYPASSRLS",
@@ -154,6 +157,9 @@ impl PostgresStore {
         }
         if self.settings.inbox_retention < self.settings.redelivery_horizon {
             warnings.push(Warning::InboxForgetsTooEarly);
+        }
+        if applied.tables < VERSION {
+            warnings.push(Warning::MigrationPending);
         }
         Ok(Checked { server_version, warnings })
     }

@@ -38,7 +38,13 @@ const LOCK_TIMEOUT: &str = "100ms";
 const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
 
-pub(crate) const TOO_NEW: &str = "the tables were changed for a newer version of idem-postgres: update it";
+/// The oldest tables that this code works with. The migrations after them may wait.
+const OLDEST_TABLES: usize = 1;
+
+/// Takes the place of the first migration for the tables of 7dc7878. It alone rewrites a table.
+const CONVERSION: &str = include_str!("migrate/from_7dc7878.sql");
+/// 7dc7878 had its own numbers, and no `oldest_code`.
+const LEGACY_VERSION: usize = 4;
 
 impl PostgresStore {
     /// Creates the tables, or updates them to the version that this code needs. Call it at every start, from any number of
@@ -50,6 +56,10 @@ impl PostgresStore {
     /// Requests are served meanwhile. If another session uses a table, such as a backup, or if another process migrates, the call
     /// tries again for about a minute, and holds no connection between two attempts. Processes of an older version can go on and
     /// restart, unless a migration says that they cannot work with the new tables.
+    ///
+    /// If this role may not apply a migration that the store [works without](Self::needs_migration), the call
+    /// logs a warning and succeeds. Tables of idem 7dc7878 are converted, and locked meanwhile: stop its
+    /// processes first, as `docs/upgrading.md` describes.
     ///
     /// # Errors
     /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing was changed. `Invalid`
@@ -63,20 +73,33 @@ impl PostgresStore {
     /// # Errors
     /// `Unavailable` if there is no connection. `Invalid` if the tables need a newer version of this code.
     pub async fn migration(&self) -> Result<String, StoreError> {
+        let applied = self.applied().await?;
+        if applied.tables >= VERSION {
+            return Ok(String::new());
+        }
+        let script = script(&self.settings, &MIGRATIONS, applied);
+        Ok(format!("BEGIN;\n{}{script}COMMIT;\n", create_log(&self.settings.beside(LOG))))
+    }
+
+    /// Returns whether the tables are missing, or too old for this code. It only reads.
+    ///
+    /// It is `false` if the store works without the migrations that are pending.
+    ///
+    /// # Errors
+    /// As for [`migration`](Self::migration).
+    pub async fn needs_migration(&self) -> Result<bool, StoreError> {
+        Ok(self.applied().await?.too_old().is_some())
+    }
+
+    /// Reads the versions, and refuses those that this code does not know.
+    async fn applied(&self) -> Result<Applied, StoreError> {
         let failed = |failure: Failure| failure.into_error("migrate");
         let mut connection = self.sessions.connect().await.map_err(failed)?;
         let log = self.settings.beside(LOG);
         let applied =
             Applied::read(&mut connection, &log).await.map_err(|error| failed(after_sending(error)))?;
         drop(connection.close().await);
-        if applied.oldest_code > VERSION {
-            return Err(StoreError::new(StoreErrorKind::Invalid, "migrate").because(TOO_NEW));
-        }
-        if applied.tables >= VERSION {
-            return Ok(String::new());
-        }
-        let script = script(&self.settings, &MIGRATIONS, applied.tables);
-        Ok(format!("BEGIN;\n{}{script}COMMIT;\n", create_log(&log)))
+        applied.known_to(VERSION).map(|()| applied)
     }
 
     async fn migrate_by(&self, migrations: &[Migration], attempts: usize) -> Result<(), StoreError> {
@@ -89,10 +112,14 @@ impl PostgresStore {
                 tokio::time::sleep(PAUSE).await;
             }
             match self.try_to_migrate(migrations).await {
-                Ok(Some(applied)) if applied.oldest_code > migrations.len() => {
-                    return Err(StoreError::new(StoreErrorKind::Invalid, "migrate").because(TOO_NEW));
+                Ok(Some(applied)) => return applied.known_to(migrations.len()),
+                // A service whose tables a person migrates must still start.
+                Err(Failure::Is(_, error))
+                    if is_denied(&error) && self.needs_migration().await.is_ok_and(|it| !it) =>
+                {
+                    tracing::warn!(%error, "a migration is pending, and this role may not apply it: run `idem migrate`");
+                    return Ok(());
                 }
-                Ok(Some(_)) => return Ok(()),
                 Ok(None) | Err(Failure::Locked(_) | Failure::Again(_)) => {}
                 Err(failure) => return Err(failure.into_error("migrate")),
             }
@@ -121,7 +148,7 @@ async fn migrate(
     let log = settings.beside(LOG);
     let mut transaction = connection.begin_with(BEGIN).await?;
     let applied = Applied::read(&mut transaction, &log).await?;
-    if applied.tables >= migrations.len() {
+    if applied.tables >= migrations.len() || applied.unknown_to(migrations.len()).is_some() {
         transaction.commit().await?;
         return Ok(Some(applied));
     }
@@ -135,11 +162,15 @@ async fn migrate(
     transaction.execute(sqlx::raw_sql(AssertSqlSafe(create))).await?;
     // Another process may have migrated before this one got the lock.
     let applied = Applied::read(&mut transaction, &log).await?;
-    let script = script(settings, migrations, applied.tables);
+    let script = script(settings, migrations, applied);
     transaction.execute(sqlx::raw_sql(AssertSqlSafe(script))).await?;
     let applied = Applied::read(&mut transaction, &log).await?;
     transaction.commit().await?;
     Ok(Some(applied))
+}
+
+fn is_denied(error: &sqlx::Error) -> bool {
+    error.as_database_error().is_some_and(|answer| answer.code().as_deref() == Some("42501"))
 }
 
 fn create_log(log: &str) -> String {
@@ -155,10 +186,11 @@ fn create_log(log: &str) -> String {
 }
 
 /// The migrations after the version `applied`, each with its entry in the log.
-fn script(settings: &Settings, migrations: &[Migration], applied: usize) -> String {
-    let missing = migrations.iter().enumerate().skip(applied).map(|(before, migration)| {
-        let sql = migration
-            .sql
+fn script(settings: &Settings, migrations: &[Migration], applied: Applied) -> String {
+    let missing = migrations.iter().enumerate().skip(applied.tables).map(|(before, migration)| {
+        let sql = if before == 0 && applied.legacy.is_some() { CONVERSION } else { migration.sql };
+        let sql = sql
+            .replace("{log}", &settings.beside(LOG))
             .replace("{table}", &settings.qualified())
             .replace("{part}", &settings.beside("part"))
             .replace("{late}", &settings.beside("late"))
@@ -181,20 +213,57 @@ pub(crate) struct Applied {
     /// The version of the tables.
     pub(crate) tables: usize,
     /// The oldest version of this code that works with them.
-    pub(crate) oldest_code: usize,
+    oldest_code: usize,
+    /// The last number in a log without `oldest_code`. Both versions are 0 then.
+    legacy: Option<usize>,
 }
 
 impl Applied {
     /// The statement that reads it from the table with this quoted name.
     pub(crate) fn sql(log: &str) -> String {
         format!(
-            "SELECT coalesce(max(version), 0) AS tables, coalesce(max(oldest_code), 0) AS oldest_code FROM {log}"
+            "SELECT coalesce(max(version), 0) AS tables, max((to_jsonb(m) ->> 'oldest_code')::int) AS oldest_code
+             FROM {log} m"
         )
     }
 
     pub(crate) fn of(row: &PgRow) -> Result<Self, sqlx::Error> {
-        let version = |name| Ok::<_, sqlx::Error>(usize::try_from(row.try_get::<i32, _>(name)?).unwrap_or(0));
-        Ok(Self { tables: version("tables")?, oldest_code: version("oldest_code")? })
+        let version = |number: i32| usize::try_from(number).unwrap_or(0);
+        let tables = version(row.try_get("tables")?);
+        Ok(match row.try_get("oldest_code")? {
+            Some(oldest_code) => Self { tables, oldest_code: version(oldest_code), legacy: None },
+            None => Self { legacy: (tables > 0).then_some(tables), ..Self::default() },
+        })
+    }
+
+    /// Why code of this version can neither use nor migrate the tables.
+    pub(crate) fn unknown_to(self, code: usize) -> Option<String> {
+        let Self { tables, oldest_code, legacy } = self;
+        if let Some(legacy) = legacy.filter(|legacy| *legacy != LEGACY_VERSION) {
+            return Some(format!(
+                "the tables have the unknown version {legacy} without oldest_code; this code has version {code}, \
+                 and converts only version {LEGACY_VERSION} of such tables, which idem 7dc7878 creates"
+            ));
+        }
+        (oldest_code > code).then(|| {
+            format!(
+                "the tables were changed for a newer version of idem-postgres: update it. They have version \
+                 {tables} and need code of version {oldest_code}; this code has version {code}"
+            )
+        })
+    }
+
+    fn known_to(self, code: usize) -> Result<(), StoreError> {
+        let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, "migrate").because(reason));
+        self.unknown_to(code).map_or(Ok(()), refused)
+    }
+
+    /// Why this code cannot use the tables before they are migrated.
+    pub(crate) fn too_old(self) -> Option<&'static str> {
+        if self.legacy.is_some() {
+            return Some("the tables are those of idem 7dc7878: stop its processes, then call migrate");
+        }
+        (self.tables < OLDEST_TABLES).then_some("the tables are missing or of an older version: call migrate")
     }
 
     async fn read(connection: &mut PgConnection, log: &str) -> Result<Self, sqlx::Error> {
