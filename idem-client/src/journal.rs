@@ -7,10 +7,12 @@ use idem_core::error::StoreError;
 
 mod bytes;
 mod entry;
+mod import;
 #[cfg(any(feature = "sqlite", feature = "postgres"))]
 mod sql;
 
 pub use entry::{Entry, LockOutcome, Progress};
+pub use import::import_log;
 #[cfg(feature = "postgres")]
 pub use sql::PostgresJournal;
 #[cfg(feature = "sqlite")]

@@ -53,7 +53,11 @@ impl Core {
         *request.headers_mut() = draft.headers.clone();
         (self.each_attempt)(&mut request).map_err(|error| SendError::new(Failed::Unsendable, error))?;
         let headers = request.headers_mut();
-        let (name, key) = intent.key_header.clone();
+        let (name, key) = if intent.key_header.1.is_empty() {
+            self.host_of(&draft.uri).written(&intent.key)
+        } else {
+            intent.key_header.clone()
+        };
         if headers.contains_key(&name) {
             let error = "`each_attempt` sets a key: add the key to the request that is recorded";
             return Err(SendError::new(Failed::Unsendable, error));

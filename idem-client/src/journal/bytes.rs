@@ -13,7 +13,11 @@ use crate::{
     clock::{from_millis, to_millis},
 };
 
+pub(super) mod legacy;
+
 const V1: u8 = 1;
+/// Like [`V1`], with an empty key header. Code that would send it empty does not know this format.
+const WITHOUT_HEADER: u8 = 0;
 
 /// The fields of an [`Entry`] in their order. Times are in milliseconds since 1970.
 #[derive(Serialize, Deserialize)]
@@ -53,18 +57,22 @@ impl Entry {
         let line = |(name, value): (&HeaderName, &HeaderValue)| {
             (name.to_string(), Bytes::copy_from_slice(value.as_bytes()))
         };
-        encode(&EntryV1 {
-            name: self.name.clone(),
-            key: self.key.as_str().to_owned(),
-            key_header: line((&self.key_header.0, &self.key_header.1)),
-            method: draft.method.to_string(),
-            uri: draft.uri.to_string(),
-            headers: draft.headers.iter().map(line).collect(),
-            body: draft.body.clone(),
-            horizon: u64::try_from(self.horizon.as_millis()).unwrap_or(u64::MAX),
-            recorded_at: to_millis(self.recorded_at),
-            progress: ProgressV1::of(&self.progress),
-        })
+        let format = if self.key_header.1.is_empty() { WITHOUT_HEADER } else { V1 };
+        encode(
+            format,
+            &EntryV1 {
+                name: self.name.clone(),
+                key: self.key.as_str().to_owned(),
+                key_header: line((&self.key_header.0, &self.key_header.1)),
+                method: draft.method.to_string(),
+                uri: draft.uri.to_string(),
+                headers: draft.headers.iter().map(line).collect(),
+                body: draft.body.clone(),
+                horizon: u64::try_from(self.horizon.as_millis()).unwrap_or(u64::MAX),
+                recorded_at: to_millis(self.recorded_at),
+                progress: ProgressV1::of(&self.progress),
+            },
+        )
     }
 
     /// The inverse of [`Entry::encode`].
@@ -72,7 +80,10 @@ impl Entry {
     /// # Errors
     /// If the bytes have a later version, are cut short or are not an entry. A journal reports that as `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
-        let entry: EntryV1 = decode(bytes)?;
+        decode(bytes).and_then(Self::from_v1).or_else(|error| legacy::entry(bytes).map_err(|_| error))
+    }
+
+    fn from_v1(entry: EntryV1) -> Result<Self, BoxError> {
         let mut headers = HeaderMap::with_capacity(entry.headers.len());
         for (name, value) in entry.headers {
             headers.append(HeaderName::try_from(name)?, HeaderValue::from_maybe_shared(value)?);
@@ -126,20 +137,21 @@ impl ProgressV1 {
     }
 }
 
-fn encode(value: &impl Serialize) -> Vec<u8> {
+fn encode(format: u8, value: &impl Serialize) -> Vec<u8> {
     #[expect(clippy::expect_used, reason = "it grows as it needs, and every length is known")]
-    postcard::to_extend(value, vec![V1]).expect("an encoding")
+    postcard::to_extend(value, vec![format]).expect("an encoding")
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {
     match bytes.split_first() {
-        Some((&V1, rest)) => match postcard::take_from_bytes(rest)? {
+        Some((&(V1 | WITHOUT_HEADER), rest)) => match postcard::take_from_bytes(rest)? {
             (value, []) => Ok(value),
             (_, more) => Err(format!("{} bytes too many", more.len()).into()),
         },
-        Some((version, _)) => {
-            Err(format!("a later version of this library wrote it, in format {version}").into())
-        }
+        Some((version, _)) => Err(format!(
+            "a later version of this library wrote it, in format {version}; this one reads up to format {V1}"
+        )
+        .into()),
         None => Err("the entry is empty".into()),
     }
 }
@@ -174,6 +186,7 @@ mod tests {
         assert!(Entry::decode(&[&bytes[..], &[0]].concat()).is_err());
         let error = Entry::decode(&[&[2], &bytes[1..]].concat()).expect_err("another version");
         assert!(error.to_string().contains("later version"), "{error}");
+        assert!(error.to_string().contains("format 2; this one reads up to format 1"), "{error}");
     }
 
     #[test]

@@ -11,6 +11,7 @@ use idem_core::{
 use super::{Entry, Journal};
 use crate::clock::to_millis;
 
+mod layout;
 #[cfg(feature = "postgres")]
 mod postgres;
 #[cfg(feature = "sqlite")]
@@ -22,9 +23,10 @@ pub use postgres::PostgresJournal;
 pub use sqlite::SqliteJournal;
 
 /// `entry` holds everything. The other columns are for the statements. `answered_at` is in milliseconds since 1970, and 0 in an entry
-/// without an answer.
+/// without an answer. `format_1` stays empty: see [`layout`].
 const CREATE: &str = "CREATE TABLE IF NOT EXISTS idem_intent (
-    name text PRIMARY KEY, key text NOT NULL, version bigint NOT NULL, answered_at bigint NOT NULL, entry {bytes} NOT NULL);
+    name text PRIMARY KEY, key text NOT NULL, version bigint NOT NULL, answered_at bigint NOT NULL, entry {bytes} NOT NULL,
+    format_1 boolean);
     CREATE INDEX IF NOT EXISTS idem_intent_answered_at ON idem_intent (answered_at, name)";
 
 const ADD: &str = "INSERT INTO idem_intent (name, key, version, answered_at, entry)

@@ -8,7 +8,10 @@ use sqlx::{AssertSqlSafe, PgPool, Row as _, postgres::PgArguments, query::Query}
 
 use tokio::time::Instant;
 
-use super::{CREATE, Database, Value};
+use super::{
+    CREATE, Database, Value,
+    layout::{CONVERT, Layout},
+};
 use crate::clock::{from_millis, whole};
 
 /// A journal in a table of Postgres, for any number of processes and machines.
@@ -56,11 +59,11 @@ impl PostgresJournal {
         }
     }
 
-    /// Opens the journal in this schema, and creates the table if it is missing.
+    /// Opens the journal in this schema, and creates the table if it is missing. Converts a table of 7dc7878.
     ///
     /// # Errors
     /// `Unavailable` if the database does not answer, or refuses a statement. `Invalid` if row level security hides intents from
-    /// this role, since their names would get new keys.
+    /// this role, since their names would get new keys, or if the table has an unknown or newer format.
     pub async fn open_in(pool: PgPool, schema: &str) -> Result<Self, StoreError> {
         let table = format!("\"{}\".idem_intent", schema.replace('"', "\"\""));
         let sql = "SELECT to_regclass($1) IS NOT NULL, coalesce(row_security_active(to_regclass($1)), false),
@@ -81,11 +84,26 @@ impl PostgresJournal {
                 create().execute(&journal.pool).await.map_err(failed)?;
             }
         }
+        if journal.layout().await? == Layout::Legacy {
+            // One message is one transaction. It fails if another process has converted the table first.
+            let create = CREATE.replace("{bytes}", "bytea");
+            let sql = journal.named(&format!("SET LOCAL lock_timeout = '10s'; {CONVERT}; {create}"));
+            if let Err(error) = sqlx::raw_sql(sql).execute(&journal.pool).await
+                && journal.layout().await? == Layout::Legacy
+            {
+                return Err(failed(error));
+            }
+        }
         Ok(Self(journal))
     }
 }
 
 impl Postgres {
+    async fn layout(&self) -> Result<Layout, StoreError> {
+        let sql = "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1)";
+        Layout::of(&sqlx::query_scalar(sql).bind(&self.table).fetch_all(&self.pool).await.map_err(failed)?)
+    }
+
     /// The statement as Postgres reads it, with the full name of the table.
     fn named(&self, sql: &str) -> AssertSqlSafe<String> {
         AssertSqlSafe(sql.replace('?', "$").replace(" idem_intent ", &format!(" {} ", self.table)))

@@ -19,7 +19,10 @@ use rusqlite::{
 };
 use tokio::{sync::oneshot, task::spawn_blocking};
 
-use super::{CREATE, Database, Value};
+use super::{
+    CREATE, Database, Value,
+    layout::{CONVERT, Layout},
+};
 use crate::clock;
 
 /// A journal in a file of `SQLite`, which is compiled in.
@@ -85,11 +88,11 @@ const LONGEST_WAIT: Duration = Duration::from_secs(4);
 type Rows = (usize, Vec<Vec<u8>>);
 
 impl SqliteJournal {
-    /// Opens the journal, or creates it in an existing folder.
+    /// Opens the journal, or creates it in an existing folder. Converts a database of 7dc7878.
     ///
     /// # Errors
     /// `Unavailable` if the file cannot be used. `Corrupt` if it is there and holds no journal, for example because it was emptied:
-    /// every name would get a new key.
+    /// every name would get a new key. `Invalid` if its table has an unknown or newer format.
     pub async fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let path = path.as_ref().to_path_buf();
         let opened = spawn_blocking(move || {
@@ -149,15 +152,46 @@ impl Drop for Server {
 fn open(path: &Path) -> Result<Connection, StoreError> {
     let refused = |kind, reason: String| StoreError::new(kind, "open").because(reason);
     match open_existing(path) {
-        Ok(Some(connection)) => Ok(connection),
+        Ok(Some(mut connection)) => convert(&mut connection).map(|()| connection),
         Ok(None) => Err(refused(
             StoreErrorKind::Corrupt,
             "the file has no journal of intents, or was emptied: restore it. \
              Delete it only if none of its operations can have happened"
                 .to_owned(),
         )),
+        Err(error) if is_no_database(&error) => Err(refused(
+            StoreErrorKind::Unavailable,
+            format!(
+                "the file cannot be used: {error}. For the log of a FileJournal, see journal::import_log"
+            ),
+        )),
         Err(error) => Err(refused(StoreErrorKind::Unavailable, format!("the file cannot be used: {error}"))),
     }
+}
+
+fn is_no_database(error: &BoxError) -> bool {
+    error.downcast_ref().and_then(rusqlite::Error::sqlite_error_code) == Some(ffi::ErrorCode::NotADatabase)
+}
+
+/// Converts a table of 7dc7878, and refuses one of an unknown format.
+fn convert(connection: &mut Connection) -> Result<(), StoreError> {
+    let unusable = |error| failed(StoreErrorKind::Unavailable, error);
+    let columns = |connection: &Connection| -> rusqlite::Result<Vec<String>> {
+        let mut names = connection.prepare("SELECT name FROM pragma_table_info('idem_intent')")?;
+        names.query_map([], |row| row.get(0))?.collect()
+    };
+    if Layout::of(&columns(connection).map_err(unusable)?)? == Layout::Current {
+        return Ok(());
+    }
+    let transaction =
+        connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(unusable)?;
+    // Another process may have had the lock first.
+    if Layout::of(&columns(&transaction).map_err(unusable)?)? == Layout::Legacy {
+        let create = CREATE.replace("{bytes}", "blob");
+        let sql = format!("DROP INDEX IF EXISTS idem_intent_noted_at; {CONVERT}; {create}");
+        transaction.execute_batch(&sql).map_err(unusable)?;
+    }
+    transaction.commit().map_err(unusable)
 }
 
 /// Opens the file, and creates it if there is none. `None` if it is no journal.
