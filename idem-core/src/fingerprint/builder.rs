@@ -8,6 +8,8 @@ use sha2::{Digest, Sha256};
 use super::{Fingerprint, Fingerprints};
 use crate::canonical::{canonical_json, canonical_pairs};
 
+mod legacy;
+
 /// The version that [`FingerprintBuilder::finish`] writes.
 const VERSION: u8 = 1;
 
