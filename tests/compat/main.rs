@@ -13,6 +13,8 @@
 mod api;
 mod client;
 mod history;
+#[path = "7dc7878/mod.rs"]
+mod legacy;
 mod names;
 mod release;
 mod shop;
