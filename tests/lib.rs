@@ -31,4 +31,6 @@ mod snippets {
     struct Rows;
     #[doc = include_str!("../docs/guides/webhooks.md")]
     struct Webhooks;
+    #[doc = include_str!("../docs/upgrading.md")]
+    struct Upgrading;
 }
