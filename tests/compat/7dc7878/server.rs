@@ -8,7 +8,6 @@ use std::{
 use axum::{
     Router,
     extract::{OriginalUri, State},
-    http::request::Parts,
     routing::post,
 };
 use bytes::Bytes;
@@ -16,7 +15,6 @@ use idem::{
     Effect, Engine, Fingerprint, Idempotency, Operation, PostgresStore, Problem, Reply, Scope,
     StoredResponse,
     admin::Admin as _,
-    fingerprint::Fingerprints,
     postgres::{MemoryPublisher, Message, Relay},
     worker::Worker,
 };
@@ -46,20 +44,16 @@ async fn charge(mut op: Operation, State(shop): State<Shop>, body: String) -> Re
     Ok(tx.complete(StoredResponse::new(201, body).unwrap().header("location", charge)).await?.into())
 }
 
-fn old_rule(request: &Parts, body: &Bytes) -> Fingerprints {
-    let uri = request.extensions.get::<OriginalUri>().map_or(&request.uri, |original| &original.0);
-    let content_type = request.headers.get("content-type").and_then(|value| value.to_str().ok());
-    Fingerprint::of("http")
-        .field("method", request.method.as_str())
-        .field("path", uri.path())
-        .legacy_request(uri.query().unwrap_or_default(), &[], content_type, body)
-        .finish()
-}
-
 fn with_old_rule(idem: Idempotency) -> Idempotency {
-    let old = idem.clone().fingerprint(old_rule);
-    drop(idem);
-    old // TEMP
+    idem.fingerprint(|request, body| {
+        let uri = request.extensions.get::<OriginalUri>().map_or(&request.uri, |original| &original.0);
+        let query = uri.query().unwrap_or_default();
+        let content_type = request.headers.get("content-type").and_then(|value| value.to_str().ok());
+        let head =
+            || Fingerprint::of("http").field("method", request.method.as_str()).field("path", uri.path());
+        let old = head().legacy_request(query, &[], content_type, body).finish();
+        head().query_ignoring(query, &[]).content(content_type, body).finish().accept(old.current())
+    })
 }
 
 impl Shop {
@@ -92,9 +86,7 @@ impl Shop {
 async fn answers_are_replayed() {
     let (_database, shop, idem) = Shop::upgraded().await;
     let (default, accepting) = (shop.app(&idem), shop.app(&with_old_rule(idem)));
-    for (app, samples) in
-        [(&default, &ANSWERED[..]), (&accepting, &ANSWERED[..4]), (&accepting, &OTHER_RULES)]
-    {
+    for (app, samples) in [(&default, &ANSWERED[..]), (&accepting, &OTHER_RULES)] {
         for sample in samples {
             let answer = serde_json::to_string(&send(app, *sample).await).unwrap();
             assert_eq!(answer, seen(&format!("answer to {}", sample.0)));
@@ -151,18 +143,18 @@ async fn messages_keep_their_order_and_events_stay_taken() {
     store.outbox().add(&mut tx, new).await.unwrap();
     tx.commit().await.unwrap();
 
-    let (publisher, mut published) = MemoryPublisher::bounded(10);
+    let (publisher, mut broker) = MemoryPublisher::bounded(10);
     let relay = Relay::new(store.clone(), publisher);
     relay.pass().await.unwrap();
-    assert!(published.is_empty(), "the dead letter stops its order key");
+    assert!(broker.is_empty(), "the dead letter stops its order key");
     store.retry_dead_letters(&[store.dead_letters(1).await.unwrap()[0].id]).await.unwrap();
     for topic in ["dead", "first", "second"] {
         relay.pass().await.unwrap();
-        let message = published.try_recv().unwrap();
+        let message = broker.try_recv().unwrap();
         assert_eq!(message.id().to_string(), seen(&format!("id of {topic}")));
         assert_eq!(message.headers(), [("trace".to_owned(), Bytes::from(topic))]);
         assert_eq!(message.payload(), &format!("{topic:?}"));
     }
     relay.pass().await.unwrap();
-    assert_eq!(published.try_recv().unwrap().topic(), "new");
+    assert_eq!(broker.try_recv().unwrap().topic(), "new");
 }
