@@ -110,6 +110,14 @@ async fn run(arguments: Arguments) -> Output {
             if database.demo { Desk::new(Demo::start().await?) } else { Desk::new(store(&database).await?) };
         Ok::<_, BoxError>(desk.longest_call(database.longest_call.into()))
     };
+    let desk_for = async |(name, mut version): (String, String)| {
+        let desk = desk().await?;
+        if database.demo {
+            // Each process makes up new operations, so no version that was shown before can match.
+            version = desk.find_one(&name).await?.version();
+        }
+        Ok::<_, BoxError>((desk, (name, version)))
+    };
     match command {
         None => look::overview(&desk().await?, &shell::idem(&database), json, check).await,
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
@@ -119,10 +127,12 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
         Some(Command::Settle { seen, happened, not_done, any_shape, decided }) => {
-            decide::settle(&desk().await?, &seen, happened, not_done, any_shape, &decided).await
+            let (desk, seen) = desk_for(seen).await?;
+            decide::settle(&desk, &seen, happened, not_done, any_shape, &decided).await
         }
         Some(Command::Answer { seen, status, body, content_type, decided }) => {
-            decide::answer(&desk().await?, &seen, status, &body, &content_type, &decided).await
+            let (desk, seen) = desk_for(seen).await?;
+            decide::answer(&desk, &seen, status, &body, &content_type, &decided).await
         }
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
         Some(Command::Console { listen, decide }) => serve::console(desk().await?, listen, decide).await,

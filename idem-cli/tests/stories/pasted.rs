@@ -82,3 +82,11 @@ async fn an_answer_works_as_printed() {
     assert!(world.paste("sh", &format!("STATUS=201 BODY='[1, 2]'; {answer} --yes")).await);
     assert_eq!(world.run("whole", work).await.as_deref(), Some("[1, 2]"));
 }
+
+#[tokio::test]
+async fn a_command_of_the_demo_works_as_printed() {
+    let world = World::new().await;
+    let shown = world.idem(&["--demo", "show", "order-1041"]).await.text;
+    let line = shown.lines().find(|line| line.contains("--not-done")).expect("a command");
+    assert!(world.paste("sh", &format!("{line} --yes")).await);
+}
