@@ -52,5 +52,8 @@ pub mod resume {}
 #[doc = include_str!("../docs/guides/rows.md")]
 pub mod rows {}
 #[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/testing.md")]
+pub mod testing {}
+#[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/webhooks.md")]
 pub mod webhooks {}

@@ -30,7 +30,7 @@
 //! | work without HTTP, such as a queue | [`guide::queue`], [`Engine::run`], [`KeyId`], [`Fingerprint`] |
 //! | tasks that run beside the server | [`worker`] |
 //! | decisions by hand | [`admin`] |
-//! | tests of your handlers | [`testing`] |
+//! | tests of your handlers | [`guide::testing`], [`testing`] |
 //! | a store of your own | [`KeyStore`], [`store`], [`conformance`] |
 //! | clients | [`guide::client`], [`client`] |
 //!
@@ -45,7 +45,7 @@
 //! | `http` | [`http`]: the tower layer |
 //! | `axum` | wrappers for the handlers of axum 0.8 |
 //! | `client-sqlite`, `client` | [`client`]: keys on disk before they are sent, and the right retries |
-//! | `client-postgres` | the same with its journal in Postgres; links no SQLite |
+//! | `client-postgres` | the same with its journal in Postgres; links no `libsqlite3` |
 //! | `conformance` | [`conformance`]: the test suite for every store |
 //! | `testing` | [`testing`]: crash tests for your handlers |
 //! | `full` | all of them |

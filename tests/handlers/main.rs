@@ -13,6 +13,7 @@
 mod calls;
 mod harnesses;
 mod kit;
+mod manual;
 mod requests;
 mod rig;
 mod rows;

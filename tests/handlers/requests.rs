@@ -42,7 +42,8 @@ async fn pay_from_shop(
 
 #[tokio::test]
 async fn a_scope_from_a_header_that_the_worker_does_not_get() {
-    exhibit(memory, "killed after the claim; the worker …", async |trial, is_wrong| {
+    let story = "killed after the claim; the worker cannot finish the operation: …another scope";
+    exhibit(memory, story, async |trial, is_wrong| {
         let idem = Idempotency::new(trial.engine(), |request| Scope::new(shop(&request.headers)).ok());
         pay_from_shop(trial, idem, !is_wrong, "payouts").await
     })

@@ -1,0 +1,171 @@
+//! The pages whose handlers need Postgres.
+
+use std::time::Duration;
+
+use axum::{
+    Json, Router,
+    extract::State,
+    response::{IntoResponse, Response},
+    routing::post,
+};
+use http::{Request, StatusCode};
+use idem::{
+    BoxError, Effect, Engine, Fingerprint, Idempotency, KeyId, Operation, Policy, PostgresStore, Problem,
+    Reply, Scope, StoredResponse,
+    engine::Answer,
+    postgres::Message,
+    store::Key,
+    testing::{Harness, PostgresHarness, Provider, Trial, crash_test},
+};
+use tokio::time::Instant;
+
+use super::{call as charge_card, call as pay, install};
+use crate::rig::{self, app, idem, memory, number, postgres, request, tables};
+
+const MESSAGES: &str = "SELECT count(*) FROM idempotency_key_outbox";
+
+mod readme {
+    use super::*;
+
+    include!("copies/readme.rs");
+    include!("copies/testing.rs");
+
+    fn shop(engine: Engine, store: PostgresStore, bank: Provider) -> Router {
+        install(bank);
+        let idem = Idempotency::new(engine, |_| Scope::new(42).ok());
+        Router::new().route("/charges", post(idem.resumable(charge))).with_state(store)
+    }
+
+    #[tokio::test]
+    async fn a_book_is_paid_once() {
+        idem_test_support::postgres(); // its start is not measured
+        let begun = Instant::now();
+        let faults = crash_test(postgres().await, buy_a_book).await;
+        println!("{faults} faults in {:.2?}, with creating and dropping the database", begun.elapsed());
+        assert_eq!(faults, 21);
+    }
+
+    #[tokio::test]
+    async fn a_deploy_may_add_an_effect_at_the_end() {
+        crash_test(memory().await, async |trial| {
+            let bank = trial.provider("bank");
+            let new = app(trial, &bank, async |mut op, bank| {
+                rig::pay(&mut op, "charge", &bank, "5 EUR").await?;
+                rig::pay(&mut op, "fee", &bank, "1 EUR").await?;
+                rig::end(op, 201).await
+            });
+            deploy(trial, &app(trial, &bank, rig::charge), &new, &request("{}")).await;
+            Ok(())
+        })
+        .await;
+    }
+}
+
+mod accepted {
+    use super::*;
+
+    include!("copies/accepted.rs");
+
+    #[tokio::test]
+    async fn a_payout_is_accepted_once() {
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE payout (id bigserial, cents bigint)").await;
+            let app = app(trial, &store, |op, store| accept_payout(op, State(store), Json(500)));
+            assert_eq!(trial.send(&app, &request("{}")).await.status(), 202);
+            assert_eq!(number(&store, "SELECT count(*) FROM payout").await, 1);
+            assert_eq!(number(&store, MESSAGES).await, 1);
+            Ok(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn its_job_pays_once() {
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE payout AS SELECT 7 AS id, '' AS receipt").await;
+            let (bank, engine) = (install(trial.provider("bank")), trial.engine());
+            assert!(trial.run(|| run_payout(&engine, store.clone(), "message-1", b"[7,500]")).await?);
+            assert_eq!(bank.ledger(), ["500"]);
+            assert_eq!(number(&store, "SELECT count(*) FROM payout WHERE receipt = 'bank_1'").await, 1);
+            Ok(())
+        })
+        .await;
+    }
+}
+
+mod errors {
+    use super::*;
+
+    include!("copies/errors.rs");
+
+    #[tokio::test]
+    async fn a_wallet_is_debited_once_or_not_at_all() {
+        for (cents, status, payouts, left) in [("500", 201, 1, 0), ("501", 402, 0, 500)] {
+            crash_test(postgres().await, async |trial| {
+                let store =
+                    tables(trial, "CREATE TABLE wallet AS SELECT '42' AS account, 500::bigint AS cents")
+                        .await;
+                let bank = install(trial.provider("bank"));
+                let app: Router =
+                    Router::new().route("/", post(idem(trial).resumable(withdraw))).with_state(store.clone());
+                assert_eq!(trial.send(&app, &request(cents)).await.status(), status);
+                assert_eq!(bank.ledger().len(), payouts);
+                assert_eq!(number(&store, "SELECT cents FROM wallet").await, left);
+                Ok(())
+            })
+            .await;
+        }
+    }
+}
+
+mod migrate {
+    use super::*;
+
+    include!("copies/migrate.rs");
+
+    #[tokio::test]
+    async fn only_an_old_key_gets_the_old_answer() {
+        const OLD: &str = "CREATE TABLE my_idempotency_key AS
+            SELECT '42' AS account, 'order-1' AS key, 200 AS status, 'old'::bytea AS body";
+        for (key, body) in [("order-1", "old"), ("order-2", r#""new""#)] {
+            crash_test(postgres().await, async |trial| {
+                let app = app(trial, &tables(trial, OLD).await, |op, store| {
+                    charge(op, State(store), Json("new".into()))
+                });
+                let mut request = request("{}");
+                request.headers_mut().insert("idempotency-key", key.parse()?);
+                assert_eq!(trial.send(&app, &request).await.body(), body);
+                Ok(())
+            })
+            .await;
+        }
+    }
+}
+
+mod rows {
+    use idem::Error;
+
+    use super::*;
+
+    include!("copies/rows.rs");
+
+    #[tokio::test]
+    async fn a_reservation_an_order_and_its_event_are_written_once() {
+        const TABLES: &str = "CREATE TABLE orders (id bigserial, item text);
+            CREATE TABLE reservation (id bigserial, item text)";
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, TABLES).await;
+            let app = app(trial, &store, async |mut op, store| {
+                reserve(&mut op, &store, "a book".to_owned()).await?;
+                order(op, State(store), Json("a book".to_owned())).await
+            });
+            let answer = trial.send(&app, &request("{}")).await;
+            assert_eq!(*answer.body(), number(&store, "SELECT id FROM orders").await.to_string());
+            for count in ["SELECT count(*) FROM orders", "SELECT count(*) FROM reservation", MESSAGES] {
+                assert_eq!(number(&store, count).await, 1, "{count}");
+            }
+            Ok(())
+        })
+        .await;
+    }
+}
