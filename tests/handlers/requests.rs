@@ -6,7 +6,7 @@ use idem::{
     Fingerprint, Idempotency, KeyId, Operation, Policy, Scope, StoredResponse,
     engine::Answer,
     store::{Key, OperationId},
-    testing::{Harness as _, MemoryHarness, Provider, Trial},
+    testing::{Harness as _, MemoryHarness, Provider, Trial, crash_test},
     worker::Worker,
 };
 
@@ -44,8 +44,19 @@ async fn pay_from_shop(
 async fn a_scope_from_a_header_that_the_worker_does_not_get() {
     let story = "killed after the claim; the worker cannot finish the operation: …another scope";
     exhibit(memory, story, async |trial, is_wrong| {
-        let idem = Idempotency::new(trial.engine(), |request| Scope::new(shop(&request.headers)).ok());
+        let id = |shop: &str| ["own", "seven"].iter().position(|known| *known == shop);
+        let idem =
+            Idempotency::new(trial.engine(), move |request| Scope::new(id(shop(&request.headers))?).ok());
         pay_from_shop(trial, idem, !is_wrong, "payouts").await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_header_whose_text_is_in_the_scope_is_no_mistake() {
+    crash_test(memory().await, async |trial| {
+        let idem = Idempotency::new(trial.engine(), |request| Scope::new(shop(&request.headers)).ok());
+        pay_from_shop(trial, idem, false, "payouts").await
     })
     .await;
 }
