@@ -2,7 +2,7 @@
 
 use crate::{
     machine::Settled,
-    model::Model,
+    model::{Handler, Model},
     owner::Number,
     rule::Rule,
     world::{At, Reconciler, World},
@@ -144,7 +144,10 @@ impl Model {
             }
             At::ReleaseLease if self.effects.len() > 1 && !attempt.passed.contains(&true) => {
                 // Once the lease may be released, no more calls are made.
-                if !attempt.unknown || self.breaks(Rule::ReleaseIsLast) {
+                let may_call = !attempt.unknown || self.breaks(Rule::ReleaseIsLast);
+                // Nor after another input, even if the handler ignores the error.
+                let is_blocked = self.bounds.handler == Handler::OtherInput && attempt.ran == 0;
+                if may_call && (!is_blocked || self.breaks(Rule::InputBlocksRun)) {
                     actions.push(Action::GoPast(number));
                 }
             }

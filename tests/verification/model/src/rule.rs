@@ -138,6 +138,7 @@ rules! {
     DoubtAtOnce,
     ResultKeepsMarks,
     InputCompared,
+    InputBlocksRun,
     UnstoredIsDoubt,
     FindingReopens,
 }

@@ -73,6 +73,10 @@ pub(super) const ALL: &[Mutant] = &[
     mutant("a resumed run goes on with another input", &[Rule::InputCompared])
         .on(&[AtMostOnce, AtMostOnce])
         .handler(Handler::OtherInput),
+    mutant("a handler that ignores the error of another input goes on", &[Rule::InputBlocksRun])
+        .on(&[AtMostOnce, AtMostOnce])
+        .handler(Handler::OtherInput)
+        .failures(1),
     mutant("a call whose result cannot be stored may be repeated", &[Rule::UnstoredIsDoubt])
         .on(&[Keyed])
         .handler(Handler::UnstorableResult),
