@@ -9,8 +9,8 @@ use crate::{
     admin::Decision,
     engine::ProviderKey,
     error::Invalid,
-    journal::{Entry, Journal, value::encode},
-    store::Record,
+    journal::{Entry, Journal, MAX_RESULT, value::encode},
+    store::{Record, RecoveryPoint},
 };
 
 /// The effects of an operation in doubt. Each of them may have happened, and is settled separately.
@@ -137,14 +137,22 @@ impl<'a> Doubt<'a> {
     /// Returns the decision that lets the next request continue the operation.
     ///
     /// # Errors
-    /// [`Invalid`] if an effect is not settled yet.
+    /// [`Invalid`] if an effect is not settled yet, or if the results are too large together.
     pub fn resume(mut self) -> Result<Decision, Invalid> {
         if self.journal.open().is_some() {
             let left = self.journal.open_names().count();
             return Err(Invalid::new("effects in doubt", "all settled").seen(left));
         }
-        let point = self.journal.point("settled");
-        point.map(Decision::Resume).map_err(|_| Invalid::new("results", "at most 67108864 bytes in total"))
+        // The store may hold no long point. A run leaves room in it for small findings, but not for any size.
+        let before = self.seen.point.as_ref().map_or(0, |point| point.data().len());
+        let most = match before {
+            ..=RecoveryPoint::MAX_DATA => RecoveryPoint::MAX_DATA.max(before + MAX_RESULT),
+            _ => RecoveryPoint::MAX_LONG_DATA,
+        };
+        let point = self.journal.point("settled").ok().filter(|point| point.data().len() <= most);
+        point
+            .map(Decision::Resume)
+            .ok_or_else(|| Invalid::new("results", format!("at most {most} bytes in total")))
     }
 
     fn check(&self, effect: &str) -> Result<(), Invalid> {

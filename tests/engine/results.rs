@@ -63,6 +63,7 @@ async fn ordinary_values_survive() {
     survives((None::<u8>, Some("null".to_owned()), (), u128::MAX)).await;
     survives((0..50).map(|n| (n, (0..n).collect::<HashSet<u8>>())).collect::<HashMap<_, _>>()).await;
     survives(Untagged::Declined { id: 1 }).await;
+    survives((1..500).map(|cents| f64::from(cents) / 100.0 * 1.19).collect::<Vec<_>>()).await;
     survives("x".repeat(17_000)).await;
 }
 
@@ -141,4 +142,20 @@ async fn the_own_error_of_a_call_comes_back() {
         Ok(answer(402, "no"))
     });
     assert!(executed(&ran.await, "no"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_finding_cannot_outgrow_a_store_without_long_points() {
+    let (rig, large) = (Rig::new(), || "x".repeat(220_000));
+    let ran = rig.run(resumable(), async move |mut op: Operation| {
+        for name in ["a", "b", "c", "d"] {
+            op.record(name, large()).await?;
+        }
+        let _: String = op.effect("charge", ONCE, async |_| Err(Fault::unknown("lost"))).await?;
+        Ok(answer(201, "paid"))
+    });
+    assert_eq!(work_error(&ran.await), Some(ErrorKind::EffectUnknown));
+    let seen = rig.record().await;
+    let resume = |finding: &str| Doubt::of(&seen)?.happened("charge", finding)?.resume();
+    assert!(resume(&large()).is_err() && resume("ch_1").is_ok());
 }
