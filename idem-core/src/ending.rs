@@ -89,7 +89,11 @@ impl End {
     /// Returns the name in metrics.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Self::Complete(kept) if kept.sent.as_ref() == Some(&kept.stored) => "completed",
+            Self::Complete(kept)
+                if kept.sent.as_ref().is_some_and(|sent| sent.body() == kept.stored.body()) =>
+            {
+                "completed"
+            }
             Self::Complete(_) => "not_kept",
             Self::Free => "freed",
             Self::Fail => "failed",

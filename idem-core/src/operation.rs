@@ -110,8 +110,8 @@ impl Operation {
     /// # impl Gateway { async fn charge(&self, _: u64, _: &str) -> Result<String, GatewayError> { Ok("ch_1".into()) } }
     ///
     /// async fn pay(mut op: Operation, gateway: Gateway) -> Result<idem_core::engine::Completed, BoxError> {
-    ///     let day = Effect::keyed(Duration::from_hours(24));
-    ///     let charge: Option<String> = op.effect("charge", day, async |key| {
+    ///     let keyed = Effect::keyed(Duration::from_hours(6));
+    ///     let charge: Option<String> = op.effect("charge", keyed, async |key| {
     ///         match gateway.charge(500, &key.hex()).await {
     ///             Ok(id) => Ok(Some(id)),
     ///             Err(GatewayError::Declined) => Ok(None),                               // a definite refusal is a result

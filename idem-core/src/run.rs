@@ -184,11 +184,13 @@ impl Run {
 
     /// Splits an answer into a stored and a sent part. Replaces a stored part that is too large.
     pub(crate) fn kept(&self, answer: StoredResponse) -> Kept {
-        let answer = answer.retain_headers(|name| !StoredResponse::never_stores(name));
-        if answer.size() > self.policy.max_response_bytes() {
-            return Kept { stored: StoredResponse::not_kept(answer.status()), sent: Some(answer) };
+        // `Retry-After` counts from now, so only this caller gets it.
+        let sent = answer.retain_headers(|name| name == "retry-after" || !StoredResponse::never_stores(name));
+        let stored = sent.clone().retain_headers(|name| name != "retry-after");
+        if stored.size() > self.policy.max_response_bytes() {
+            return Kept { stored: StoredResponse::not_kept(sent.status()), sent: Some(sent) };
         }
-        Kept { stored: answer.clone(), sent: Some(answer) }
+        Kept { stored, sent: Some(sent) }
     }
 
     /// Writes the end of the run.

@@ -63,7 +63,12 @@ impl Admin for PostgresStore {
                 };
             }
         }
-        Ok(swept + self.sweep_parts(limit.saturating_sub(swept)).await?)
+        swept += self.sweep_parts(limit.saturating_sub(swept)).await?;
+        // Once for each pass of a worker, which ends with a batch that is not full.
+        if swept < limit {
+            outbox::measure(self).await;
+        }
+        Ok(swept)
     }
 
     /// Reads the operations that took longer than a minute when they were last swept, and all that began after this minute. So it

@@ -154,6 +154,14 @@ pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, Stor
     admin::delete(store, &store.outbox.sql.sweep, limit).await
 }
 
+/// Sets the gauges, because an alert has to see late messages when no relay runs.
+pub(crate) async fn measure(store: &PostgresStore) {
+    match store.outbox_depth().await {
+        Ok(depth) => crate::relay::event::depth(depth),
+        Err(error) => tracing::warn!(%error, "measuring the outbox failed; trying again later"),
+    }
+}
+
 impl MessageCounter {
     /// Adds a message of an operation, with an id that is derived from the operation.
     pub(crate) async fn emit(

@@ -2,7 +2,7 @@
 
 mod batch;
 mod claim;
-mod event;
+pub(crate) mod event;
 mod health;
 mod wake;
 

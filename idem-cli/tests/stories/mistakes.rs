@@ -149,3 +149,19 @@ async fn the_demo_starts_without_warnings() {
     let said = idem("", &["--demo"]).await;
     assert!(said.error.is_empty() && said.text.contains("1 waits for its client"), "{said:?}");
 }
+
+#[tokio::test]
+async fn late_messages_are_measured_without_a_relay() {
+    let metrics =
+        metrics_exporter_prometheus::PrometheusBuilder::new().install_recorder().expect("the only one");
+    let world = World::new().await;
+    let mut tx = world.pool.begin().await.expect("a transaction");
+    world.store.outbox().add_all(&mut tx, Message::json("paid", &1).ok()).await.expect("added");
+    let age = "UPDATE idempotency_key_outbox SET created_at = now() - interval '1 hour'";
+    sqlx::raw_sql(age).execute(&mut *tx).await.expect("an hour has passed");
+    tx.commit().await.expect("committed");
+    idem::worker::Worker::new(&world.store).pass().await.expect("a pass");
+    let page = metrics.render();
+    let oldest = page.lines().find_map(|line| line.strip_prefix("idem_outbox_oldest_seconds ")?.parse().ok());
+    assert!(oldest >= Some(3600.0), "{page}");
+}

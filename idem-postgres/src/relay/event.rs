@@ -28,7 +28,7 @@ pub(super) fn failed(id: MessageId, tries: u32, error: &str) {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "gauges of bounded counts")]
-pub(super) fn depth(depth: Depth) {
+pub(crate) fn depth(depth: Depth) {
     gauge!("idem_outbox_waiting").set(depth.waiting as f64);
     gauge!("idem_outbox_dead").set(depth.dead as f64);
     gauge!("idem_outbox_oldest_seconds").set(depth.oldest.as_secs_f64());
