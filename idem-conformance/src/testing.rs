@@ -16,8 +16,8 @@
 //!     let _answer = trial.run(|| {
 //!         let (bank, same) = (bank.clone(), Fingerprint::of("payouts").finish());
 //!         engine.run(id.clone(), same, &policy, async move |mut op: Operation| {
-//!             let a_day = Effect::keyed(Duration::from_hours(24));
-//!             let paid = op.effect("pay", a_day, async |key| Ok(bank.call(key, "5 EUR").await?)).await?;
+//!             let keyed = Effect::keyed(Duration::from_hours(6));
+//!             let paid = op.effect("pay", keyed, async |key| Ok(bank.call(key, "5 EUR").await?)).await?;
 //!             op.complete(StoredResponse::json(200, &paid)?).await
 //!         })
 //!     }).await?;

@@ -59,7 +59,7 @@ async fn charge(
         .await?;
 
     let charge: Charge = op
-        .effect("charge", Effect::keyed(Duration::from_hours(24)), async |key| {
+        .effect("charge", Effect::keyed(Duration::from_hours(6)), async |key| {
             Ok(shop.gateway.charge(&order, Some(&key.hex())).await?)
         })
         .await?;
