@@ -43,7 +43,7 @@ pub struct Note {
     pub was_done: bool,
     /// The Rust type of the result, once a result could not be read or stored.
     pub expected_type: Option<String>,
-    /// The shapes of the results that handlers got in other operations, for the first three open effects.
+    /// The shapes of the results that handlers got in other operations or items, for the first three open effects.
     pub expected_shape: Option<String>,
 }
 

@@ -17,6 +17,11 @@ use crate::{
 impl Desk {
     /// The last results that calls of an effect returned in the same route, if they can be read in time.
     pub(crate) async fn last_results(&self, case: &Case, effect: &str) -> Option<Vec<Value>> {
+        let siblings = siblings(case, effect);
+        // Two effects with similar names need not be a batch.
+        if siblings.len() >= 3 {
+            return Some(siblings);
+        }
         let mut results = Vec::new();
         for record in self.search_briefly(&Wanted::With { effect, like: &case.record }).await? {
             let recorded = Recorded::of(&record).unwrap_or_default().into_iter().find(|it| it.name == effect);
@@ -30,6 +35,15 @@ impl Desk {
         }
         Some(results)
     }
+}
+
+/// The results of the other items of a batch: effects of this operation whose names have the same first word.
+fn siblings(case: &Case, effect: &str) -> Vec<Value> {
+    let first_word = |name: &str| name.split(|it: char| !it.is_alphabetic()).next().map(str::to_owned);
+    let (notes, word) = (Notes::of(&case.record), first_word(effect));
+    let recorded = Recorded::of(&case.record).unwrap_or_default().into_iter();
+    let items = recorded.filter(|it| first_word(&it.name) == word && !notes.is_finding(&it.name));
+    items.filter_map(|it| serde_json::from_str(&it.result?).ok()).take(200).collect()
 }
 
 /// The shapes of these results, such as `"Declined" or {"Paid": {"id": string}}`.

@@ -169,7 +169,7 @@ impl Operation {
     ///
     /// async fn pay_all(op: &mut Operation, payouts: HashMap<String, u64>) -> Result<Vec<String>, Error> {
     ///     let list = payouts.into_iter().map(|(payee, cents)| {
-    ///         (EffectName::from(format!("pay {payee}")).input(&cents), (payee, cents))
+    ///         (EffectName::from(format!("pay {payee}")).input(&(&payee, cents)), (payee, cents))
     ///     });
     ///     let keyed = Effect::keyed(Duration::from_hours(6));
     ///     op.effects(list, keyed, 8, async |(payee, cents), key| Ok(pay(&payee, cents, &key.hex()).await?)).await

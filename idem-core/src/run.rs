@@ -64,8 +64,8 @@ pub(crate) struct Progress {
     pub(crate) dropped_transaction: bool,
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
-    /// An effect whose finding did not decode, and the type that was asked for.
-    pub(crate) reopen: Option<(String, &'static str)>,
+    /// The effects whose findings did not decode, each with the type that was asked for.
+    pub(crate) reopen: Vec<(String, &'static str)>,
 }
 
 /// The stage of a run.
@@ -130,7 +130,7 @@ impl Run {
                 refused: None,
                 dropped_transaction: false,
                 is_blocked: false,
-                reopen: None,
+                reopen: Vec::new(),
             })),
         })
     }

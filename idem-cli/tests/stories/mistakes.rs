@@ -165,3 +165,28 @@ async fn late_messages_are_measured_without_a_relay() {
     let oldest = page.lines().find_map(|line| line.strip_prefix("idem_outbox_oldest_seconds ")?.parse().ok());
     assert!(oldest >= Some(3600.0), "{page}");
 }
+
+#[tokio::test]
+async fn findings_for_a_batch_are_compared_with_its_other_items_and_reopened_together() {
+    let world = World::new().await;
+    let work = async |mut op: Operation| {
+        let (list, both) =
+            ((0..6).map(|payee| (format!("pay {payee}"), payee)), tokio::sync::Barrier::new(2));
+        let paid = op.effects(list, Effect::at_most_once(), 2, async |payee, _| {
+            if payee < 4 {
+                return Ok(Charged::Paid { id: "po_1".to_owned() });
+            }
+            both.wait().await;
+            Err(io::Error::other("timed out").into())
+        });
+        StoredResponse::json(201, &paid.await?.len())
+    };
+    for (result, more, code) in [("po_2", &[][..], 3), ("po_2", &["--any-shape"], 0), (PAID, &[], 0)] {
+        assert_eq!(world.run("batch", work).await, None);
+        let (seen, four, five) = (world.seen().await, format!("pay 4={result}"), format!("pay 5={result}"));
+        let settle = ["settle", &seen, "--happened", &four, "--happened", &five, "--why", "looked", "--yes"];
+        let said = world.idem(&[&settle, more].concat()).await;
+        assert_eq!(said.code, code, "{said:?}");
+    }
+    assert_eq!(world.run("batch", work).await.as_deref(), Some("6"));
+}

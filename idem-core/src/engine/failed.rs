@@ -59,10 +59,10 @@ fn as_error(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
 /// Writes the failure into the record if the operation needs an operator. The next checkpoint removes it.
 pub(super) async fn block(run: &Run, progress: &mut Progress, failure: Failure) {
     // Not before the end of the run, because the work may ask for the finding again with another type.
-    if let Some((effect, expected)) = progress.reopen.take()
-        && progress.journal.entry(&effect).is_some_and(Entry::is_finding)
-    {
-        progress.journal.doubt(&effect, expected, false);
+    for (effect, expected) in progress.reopen.drain(..) {
+        if progress.journal.entry(&effect).is_some_and(Entry::is_finding) {
+            progress.journal.doubt(&effect, expected, false);
+        }
     }
     // A provider or a store that is down comes back by itself.
     let is_own = matches!(failure.kind, None | Some(ErrorKind::RolledBack));

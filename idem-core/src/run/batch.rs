@@ -87,10 +87,14 @@ impl Run {
                 EntryState::Nothing
             };
             results.push(match state {
-                EntryState::Result(json) => Some(replay(&mut progress, label.name, &json).map_err(failed)?),
-                EntryState::Open(_) | EntryState::Nothing => None,
+                EntryState::Result(json) => {
+                    replay(&mut progress, label.name, &json).map(Some).map_err(failed)
+                }
+                EntryState::Open(_) | EntryState::Nothing => Ok(None),
             });
         }
+        // Only now, so that one run reopens all wrong findings.
+        let results = results.into_iter().collect::<Result<_, _>>()?;
         if !new.is_empty() {
             progress.journal.admit(&new, self.limits())?;
         }

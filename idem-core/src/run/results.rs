@@ -107,7 +107,7 @@ pub(super) fn replay<T: DeserializeOwned>(
     event::undecodable();
     let expected = type_name::<T>();
     let (what, next) = if progress.journal.entry(name).is_some_and(Entry::is_finding) {
-        progress.reopen = Some((name.to_owned(), expected));
+        progress.reopen.push((name.to_owned(), expected));
         ("finding", "the effect is in doubt again")
     } else {
         ("recorded result", "deploy a type that also reads the old form")
