@@ -290,7 +290,12 @@ impl Idempotency {
     /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
     #[must_use]
     pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
-        self.set(|settings| settings.fingerprint.pepper = Some(secret.into()))
+        let secret = secret.into();
+        // Not refused, because records may exist that were written with it.
+        if secret.len() < 16 {
+            tracing::warn!("the pepper has fewer than 16 bytes and can be guessed; use 32 random bytes");
+        }
+        self.set(|settings| settings.fingerprint.pepper = Some(secret))
     }
 
     /// Sets the size limit for the body of a request with a key, in bytes; default [`Self::MAX_REQUEST`]. A larger body gets 413.

@@ -226,3 +226,11 @@ async fn an_operator_learns_the_route_of_a_handler_in_doubt() {
     let record = bench.record("key").await.expect("there");
     assert_eq!(record.route().as_deref(), Some("POST /v1/payouts/{id}"), "without the id of a customer");
 }
+
+#[test]
+fn a_pepper_that_can_be_guessed_is_reported() {
+    for (bytes, warns) in [(0, true), (15, true), (16, false)] {
+        let text = logged(async { drop(Bench::new().idem().pepper(vec![7; bytes])) });
+        assert_eq!(text.contains(" WARN "), warns, "{text}");
+    }
+}
