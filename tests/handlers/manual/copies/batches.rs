@@ -2,7 +2,7 @@
 
 async fn pay_all(mut op: Operation, Json(payouts): Json<BTreeMap<String, u64>>) -> Result<Reply, Problem> {
     let list = payouts.iter().map(|(payee, &cents)| {
-        let name = EffectName::from(format!("pay {payee}")).input(&cents);
+        let name = EffectName::from(format!("pay {payee}")).input(&(payee, cents));
         (name.reference(format!("{cents} cents")), (payee, cents))
     });
     let keyed = Effect::keyed(Duration::from_hours(6));
