@@ -5,7 +5,7 @@ use idem_schedules::{check, select, spawn, task::yield_now};
 use super::{AT_ONCE, LONG, Rig, answer, executed, pay, replayed};
 use crate::{
     Operation,
-    engine::{Answer, Ending},
+    engine::{Ending, RunError},
     error::ErrorKind,
     store::State,
 };
@@ -67,13 +67,14 @@ fn an_operation_in_another_task_ends_like_its_run_or_not_at_all() {
         });
         let ran = ran.await.unwrap();
         let left = left.recv().expect("the work started").await.unwrap();
+        let answers = usize::from(left.is_ok());
         match (left, &ran) {
             (Ok(_), ran) => assert!(executed(ran), "{ran:?}"),
-            (Err(error), Ok(Answer::Executed(sent))) => {
-                assert_eq!((error.kind(), sent), (ErrorKind::ClaimLost, &answer(200, "done")));
+            (Err(error), Err(RunError::Engine(run))) => {
+                assert_eq!((error.kind(), run.kind()), (ErrorKind::ClaimLost, ErrorKind::Invalid));
             }
             both => panic!("{both:?}"),
         }
-        assert_eq!(rig.count("complete"), 1, "one run ends once");
+        assert_eq!(rig.count("complete"), answers, "only the task with the operation stores an answer");
     });
 }
