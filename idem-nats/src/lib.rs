@@ -1,0 +1,1 @@
+//! A publisher for idem's outbox: NATS JetStream.

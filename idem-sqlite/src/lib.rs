@@ -1,0 +1,1 @@
+//! The embedded idempotency-key store: keys, transactions, outbox and inbox in one SQLite file.
