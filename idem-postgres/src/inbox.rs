@@ -19,9 +19,7 @@ use idem_core::{
 use sqlx::{Postgres, Transaction};
 
 use crate::{
-    admin,
-    error::after_sending,
-    row::{Columns, micros},
+    connection::{Columns, after_sending, delete, micros},
     settings::Settings,
     store::PostgresStore,
 };
@@ -183,7 +181,7 @@ impl PostgresStore {
 
 /// Deletes at most `limit` markers whose retention is over.
 pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
-    admin::delete(store, &store.inbox.sql.sweep, limit).await
+    delete(store, &store.inbox.sql.sweep, limit).await
 }
 
 /// Postgres' type `text` holds every character except U+0000.

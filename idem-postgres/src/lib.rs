@@ -26,42 +26,29 @@
 #[cfg(test)]
 extern crate self as idem_postgres;
 
-mod admin;
-mod call;
-mod check;
-mod claim;
-mod error;
-mod group;
+mod connection;
 mod inbox;
 #[cfg(feature = "jetstream")]
 mod jetstream;
+mod keys;
 mod message;
-mod migrate;
-mod operation_tx;
 mod outbox;
-mod parts;
 mod publisher;
 mod relay;
-mod row;
 mod schema;
 mod search;
-mod sessions;
 mod settings;
-mod sql;
-mod step;
 mod store;
-mod transaction;
 
-pub use check::{Checked, Warning};
 pub use inbox::Inbox;
 #[cfg(feature = "jetstream")]
 pub use jetstream::JetStream;
+pub use keys::{OperationTx, StepTx};
 pub use message::{MAX_MESSAGE, Message, MessageId};
-pub use operation_tx::OperationTx;
 pub use outbox::{DeadLetter, Depth, Outbox};
 pub use publisher::{MemoryPublisher, Outgoing, Publisher};
 pub use relay::{Relay, RelayReport};
+pub use schema::{Checked, Warning};
 pub use search::Wanted;
 pub use settings::Settings;
-pub use step::StepTx;
 pub use store::PostgresStore;

@@ -20,8 +20,7 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    admin,
-    error::after_sending,
+    connection::{after_sending, delete},
     message::{Message, MessageCounter, MessageId},
     settings::Settings,
     store::PostgresStore,
@@ -151,7 +150,7 @@ impl PostgresStore {
 
 /// Deletes at most `limit` published messages whose retention is over.
 pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
-    admin::delete(store, &store.outbox.sql.sweep, limit).await
+    delete(store, &store.outbox.sql.sweep, limit).await
 }
 
 /// Sets the gauges, because an alert has to see late messages when no relay runs.

@@ -1,47 +1,8 @@
-//! Finds the schema of the store's tables. It is settled once, so that a later change of the search path cannot hide the tables.
+//! Finds, creates and checks the tables.
 
-use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::postgres::PgRow;
-use tokio::time::Instant;
+mod check;
+mod find;
+mod migrate;
 
-use crate::{
-    error::Failure,
-    migrate::LOG,
-    row::Columns,
-    sessions::{Sessions, Turn},
-    settings::Settings,
-};
-
-/// `$1` is the name of the log of migrations. It is in every schema that has tables of a store.
-const FIND: &str = "
-SELECT current_schema()::text AS first, current_schemas(false)::text[] AS path,
-  ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-        WHERE c.relname = $1 AND has_schema_privilege(n.oid, 'USAGE') ORDER BY 1) AS found";
-
-/// Returns the settings with the only schema that has the tables, if it is in the search path. If no schema has them, takes the first
-/// schema of the search path. A schema that the operator has named is not looked for.
-pub(crate) async fn settled(sessions: &Sessions, settings: Settings) -> Result<Settings, StoreError> {
-    if settings.schema.is_some() {
-        return Ok(settings);
-    }
-    let rows = found(sessions, &settings).await.map_err(|failure| failure.into_error("connect"))?;
-    let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "connect"))?;
-    let columns = Columns::of(row, "connect");
-    let (found, path): (Vec<String>, Vec<String>) = (columns.value("found")?, columns.value("path")?);
-    let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, "connect").because(reason));
-    match (found.as_slice(), columns.value::<Option<String>>("first")?) {
-        ([], Some(first)) => Ok(settings.found_in(first)),
-        ([], None) => refused("the search path has no schema that this role may use: create one".to_owned()),
-        ([only], _) if path.contains(only) => Ok(settings.found_in(only.clone())),
-        _ => refused(format!(
-            "there are tables of a store in {found:?}, and the search path is {path:?}: \
-             name the schema of this store with Settings::schema",
-        )),
-    }
-}
-
-async fn found(sessions: &Sessions, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
-    let log = format!("{}_{LOG}", settings.table);
-    let mut session = sessions.enter(Turn::Other, Instant::now()).await?;
-    session.send(sqlx::query(FIND).bind(log), Instant::now() + settings.call_timeout).await
-}
+pub use check::{Checked, Warning};
+pub(crate) use find::settled;

@@ -13,9 +13,8 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    call::{Bound, Call},
-    row::{Columns, micros},
-    sql::RECORD,
+    connection::{Bound, Call, Columns, micros},
+    keys::sql::RECORD,
     store::PostgresStore,
 };
 

@@ -6,7 +6,10 @@ use idem_core::{error::StoreError, store::OperationId};
 use sqlx::SqlStr;
 use uuid::Uuid;
 
-use crate::{MessageId, PostgresStore, call::Call, row::Columns};
+use crate::{
+    MessageId, PostgresStore,
+    connection::{Call, Columns},
+};
 
 /// [`PostgresStore::outbox_depth`] counts up to this number.
 const COUNTED: i64 = 100_000;

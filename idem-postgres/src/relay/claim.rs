@@ -11,8 +11,7 @@ use uuid::Uuid;
 use super::{Relay, batch::Failure};
 use crate::{
     MessageId, Outgoing,
-    call::{Bound, Call},
-    row::{Columns, micros},
+    connection::{Bound, Call, Columns, micros},
 };
 
 const OPERATION: &str = "relay";

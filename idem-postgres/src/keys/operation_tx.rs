@@ -10,9 +10,12 @@ use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::tran
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
 
 use crate::{
+    keys::{
+        store::{completed, fenced},
+        transaction::Open,
+    },
     message::{Message, MessageCounter, MessageId},
-    store::{PostgresStore, completed, fenced},
-    transaction::Open,
+    store::PostgresStore,
 };
 
 /// The transaction that ends an operation. Its first statement checks the fence, and its last one writes the answer.

@@ -11,9 +11,7 @@ use sqlx::{SqlStr, postgres::PgRow};
 use uuid::Uuid;
 
 use crate::{
-    call::{ATTEMPTS, Bound, Call},
-    error::Failure,
-    row::{Columns, bigint, micros},
+    connection::{ATTEMPTS, Bound, Call, Columns, Failure, bigint, micros},
     store::PostgresStore,
 };
 

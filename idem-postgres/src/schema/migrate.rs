@@ -9,10 +9,9 @@ use sqlx::{
 };
 
 use crate::{
-    error::{Failure, after_sending},
+    connection::{BEGIN, Failure, after_sending},
     settings::Settings,
     store::PostgresStore,
-    transaction::BEGIN,
 };
 
 /// A change of the tables. Requests wait while it runs, so it must not read or rewrite a whole table.
@@ -25,8 +24,8 @@ struct Migration {
 
 /// The migrations in order; number `n` is at `n - 1`. One that was released is never changed.
 const MIGRATIONS: [Migration; 2] = [
-    Migration { sql: include_str!("../migrations/0001_tables.sql"), oldest_code: 1 },
-    Migration { sql: include_str!("../migrations/0002_parts.sql"), oldest_code: 1 },
+    Migration { sql: include_str!("../../migrations/0001_tables.sql"), oldest_code: 1 },
+    Migration { sql: include_str!("../../migrations/0002_parts.sql"), oldest_code: 1 },
 ];
 
 /// The version of this code, which is the version of the tables that it creates.

@@ -11,10 +11,8 @@ use uuid::Uuid;
 
 use super::Row;
 use crate::{
-    call::Bound,
-    claim::{Found, judge},
-    row::{Columns, bigint, micros},
-    sessions::Turn,
+    connection::{Bound, Columns, Turn, bigint, micros},
+    keys::claim::{Found, judge},
 };
 
 /// The size of a row without its texts and bytes.

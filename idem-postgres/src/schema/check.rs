@@ -4,10 +4,8 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use crate::{
-    call::Call,
-    error::after_sending,
-    migrate::{Applied, VERSION},
-    row::Columns,
+    connection::{Call, Columns, after_sending},
+    schema::migrate::{Applied, VERSION},
     store::PostgresStore,
 };
 

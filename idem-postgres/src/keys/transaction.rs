@@ -18,17 +18,13 @@ use tokio::{
 };
 
 use crate::{
-    call::Bound,
-    error::{Failure, after_sending},
-    row::Columns,
-    store::{PostgresStore, fenced},
+    connection::{BEGIN, Bound, Columns, Failure, after_sending},
+    keys::store::fenced,
+    store::PostgresStore,
 };
 
 /// Counts the savepoints of a connection.
 type Manager = <Postgres as Database>::TransactionManager;
-
-/// At a higher isolation level, a statement that waited for a row would not see its newest version.
-pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 /// The names of the calls in errors.
 const BEGINNING: &str = "begin";

@@ -2,7 +2,7 @@
 
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
-use crate::sql::{RECORD, Sql};
+use crate::keys::sql::{RECORD, Sql};
 
 pub(crate) struct PartSql {
     pub(crate) checkpoint: SqlStr,

@@ -1,65 +1,20 @@
 //! Converts rows. A row that no store could have written is corrupt.
 
-use std::time::{Duration, SystemTime};
-
 use bytes::Bytes;
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
     admin::{Decided, LoggedDecision},
-    error::{StoreError, StoreErrorKind},
+    error::StoreError,
     store::{
         AttemptId, Claim, Fence, Key, OperationId, Origin, Record, RecoveryPoint, RepeatUntil, State,
         StoredRequest,
     },
 };
-use sqlx::{Decode, Postgres, Row as _, Type, postgres::PgRow};
 use uuid::Uuid;
 
-/// One row of an answer, read by name.
-pub(crate) struct Columns<'r> {
-    row: &'r PgRow,
-    operation: &'static str,
-}
+use crate::connection::{Columns, since_1970};
 
-impl<'r> Columns<'r> {
-    pub(crate) fn of(row: &'r PgRow, operation: &'static str) -> Self {
-        Self { row, operation }
-    }
-
-    pub(crate) fn value<T: Decode<'r, Postgres> + Type<Postgres>>(
-        &self,
-        name: &'static str,
-    ) -> Result<T, StoreError> {
-        self.row.try_get(name).map_err(|error| self.corrupt(name).with_source(error))
-    }
-
-    pub(crate) fn corrupt(&self, what: &'static str) -> StoreError {
-        // The operator finds the row by it.
-        let reason = match self.row.try_get::<Uuid, _>("operation") {
-            Ok(operation) => format!("{what}; operation={operation}"),
-            Err(_) => what.to_owned(),
-        };
-        StoreError::new(StoreErrorKind::Corrupt, self.operation).because(reason)
-    }
-
-    pub(crate) fn count(&self, name: &'static str) -> Result<u64, StoreError> {
-        u64::try_from(self.value::<i64>(name)?).map_err(|_| self.corrupt(name))
-    }
-
-    pub(crate) fn time(&self, name: &'static str) -> Result<SystemTime, StoreError> {
-        since_1970(self.value(name)?).ok_or_else(|| self.corrupt(name))
-    }
-
-    /// A span in microseconds, and never zero.
-    pub(crate) fn span(&self, name: &'static str) -> Result<Duration, StoreError> {
-        Ok(self.elapsed(name)?.max(Duration::from_micros(1)))
-    }
-
-    /// A span in microseconds, which may be zero.
-    pub(crate) fn elapsed(&self, name: &'static str) -> Result<Duration, StoreError> {
-        Ok(Duration::from_micros(u64::try_from(self.value::<i64>(name)?).unwrap_or(0)))
-    }
-
+impl Columns<'_> {
     pub(crate) fn fence(&self) -> Result<Fence, StoreError> {
         Ok(Fence { operation: self.operation_id()?, token: self.count("token")? })
     }
@@ -187,37 +142,5 @@ impl<'r> Columns<'r> {
             created_at: self.time("created_at")?,
             expires_at: self.time("expires_at")?,
         })
-    }
-}
-
-fn since_1970(micros: i64) -> Option<SystemTime> {
-    let span = Duration::from_micros(micros.unsigned_abs());
-    if micros < 0 {
-        SystemTime::UNIX_EPOCH.checked_sub(span)
-    } else {
-        SystemTime::UNIX_EPOCH.checked_add(span)
-    }
-}
-
-/// A span in microseconds, rounded up so that it is never too short. Callers have checked that it is at most ten years.
-pub(crate) fn micros(span: Duration) -> i64 {
-    i64::try_from(span.as_nanos().div_ceil(1000)).unwrap_or(i64::MAX)
-}
-
-/// A count for a `bigint` column. A count that is too large becomes -1, which matches no row.
-pub(crate) fn bigint(count: u64) -> i64 {
-    i64::try_from(count).unwrap_or(-1)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn spans_are_rounded_up_to_what_postgres_keeps() {
-        assert_eq!(micros(Duration::from_nanos(1)), 1);
-        assert_eq!(micros(Duration::from_millis(1)), 1000);
-        assert_eq!(micros(Duration::MAX), i64::MAX);
-        assert_eq!((bigint(7), bigint(u64::MAX)), (7, -1));
     }
 }

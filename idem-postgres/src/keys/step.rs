@@ -18,11 +18,14 @@ use serde::{Serialize, de::DeserializeOwned};
 use sqlx::postgres::PgConnection;
 
 use crate::{
+    keys::{
+        parts::Split,
+        store::{checkpointed, fenced},
+        transaction::Open,
+    },
     message::{Message, MessageCounter, MessageId},
     outbox::Outbox,
-    parts::Split,
-    store::{PostgresStore, checkpointed, fenced},
-    transaction::Open,
+    store::PostgresStore,
 };
 
 /// The open transaction of a step. It is a connection that cannot commit and cannot end the operation.

@@ -8,7 +8,7 @@ mod locks;
 mod mutations;
 mod overtaken;
 #[expect(dead_code, reason = "the other tests use the rest of it")]
-#[path = "../../tests/postgres/rig.rs"]
+#[path = "../../../tests/postgres/rig.rs"]
 mod rig;
 mod sweeps;
 

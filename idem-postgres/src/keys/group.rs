@@ -19,9 +19,7 @@ use sqlx::{SqlStr, postgres::PgRow};
 use tokio::{runtime::Handle, sync::oneshot, time::Instant};
 
 use crate::{
-    call::Bound,
-    error::Failure,
-    sessions::{Session, Sessions, Turn},
+    connection::{Bound, Failure, Session, Sessions, Turn},
     settings::Settings,
 };
 pub(crate) use rows::{End, Mark, Seek, repetition};

@@ -1,7 +1,5 @@
 //! The store's own connections, and the order in which calls get them.
 
-mod opening;
-
 use std::{
     collections::BTreeMap,
     mem,
@@ -22,12 +20,11 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
+use super::opening::{Opener, Own};
 use crate::{
-    call::Bound,
-    error::{Failure, after_sending},
+    connection::{Bound, Failure, after_sending},
     settings::Settings,
 };
-use opening::{Opener, Own};
 
 /// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
 const USUAL: usize = 2;
@@ -126,6 +123,10 @@ impl Sessions {
         let state = shared.state();
         let is_next = state.waiting.is_empty() && (state.opening > 0 || state.open < shared.usual());
         state.idle.is_empty() && !is_next
+    }
+
+    pub(crate) fn call_timeout(&self) -> Duration {
+        self.0.call_timeout
     }
 
     pub(crate) fn always_group(&self) {

@@ -10,7 +10,7 @@ use sqlx::{
 };
 use tokio::time::Instant;
 
-use crate::{error::Failure, sessions::Turn, store::PostgresStore};
+use crate::connection::{Columns, Failure, Sessions, Turn};
 
 /// How often a statement is sent if it meets conflicts or its row changes. Then the caller gets an error.
 pub(crate) const ATTEMPTS: usize = 16;
@@ -18,9 +18,14 @@ pub(crate) const ATTEMPTS: usize = 16;
 /// A statement with its values.
 pub(crate) type Bound<'q> = Query<'q, Postgres, PgArguments>;
 
+/// What has connections of its own.
+pub(crate) trait Connected: Sync {
+    fn sessions(&self) -> &Sessions;
+}
+
 /// One call, which may send several statements.
 pub(crate) struct Call<'s> {
-    store: &'s PostgresStore,
+    sessions: &'s Sessions,
     operation: &'static str,
     since: Instant,
     /// Set when the first statement is sent.
@@ -28,8 +33,8 @@ pub(crate) struct Call<'s> {
 }
 
 impl<'s> Call<'s> {
-    pub(crate) fn start(store: &'s PostgresStore, operation: &'static str) -> Self {
-        Self { store, operation, since: Instant::now(), until: OnceLock::new() }
+    pub(crate) fn start(store: &'s impl Connected, operation: &'static str) -> Self {
+        Self { sessions: store.sessions(), operation, since: Instant::now(), until: OnceLock::new() }
     }
 
     /// Sends one statement, and sends it again after a conflict of transactions.
@@ -53,8 +58,18 @@ impl<'s> Call<'s> {
         sql: &SqlStr,
         bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
     ) -> Result<Vec<PgRow>, Failure> {
-        let mut session = self.store.sessions.enter(Turn::of(self.operation), self.since).await?;
-        let until = *self.until.get_or_init(|| Instant::now() + self.store.settings.call_timeout);
+        let mut session = self.sessions.enter(Turn::of(self.operation), self.since).await?;
+        let until = *self.until.get_or_init(|| Instant::now() + self.sessions.call_timeout());
         session.send(bind(sqlx::query(sql.clone())), until).await
     }
+}
+
+/// Sends a statement that deletes at most `$1` rows, and returns how many it deleted.
+pub(crate) async fn delete(store: &impl Connected, sql: &SqlStr, limit: u64) -> Result<u64, StoreError> {
+    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
+    let rows = Call::start(store, "sweep").answer(sql, |query| query.bind(limit)).await?;
+    rows.first().map_or(Ok(0), |row| {
+        let swept: i64 = Columns::of(row, "sweep").value("swept")?;
+        Ok(swept.unsigned_abs())
+    })
 }

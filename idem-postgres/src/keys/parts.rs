@@ -19,12 +19,10 @@ use sqlx::SqlSafeStr as _;
 use tracing::warn;
 
 use crate::{
-    admin::delete,
-    call::{Bound, Call},
-    row::Columns,
+    connection::{Bound, Call, Columns, delete},
+    keys::{sql::Sql, store::checkpointed},
     settings::Settings,
-    sql::Sql,
-    store::{PostgresStore, checkpointed},
+    store::PostgresStore,
 };
 use sql::{ALLOWED, PartSql};
 

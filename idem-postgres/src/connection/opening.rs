@@ -16,7 +16,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout};
 
-use crate::{error::Failure, settings::Settings};
+use crate::{connection::Failure, settings::Settings};
 
 /// The settings of a direct connection.
 ///

@@ -10,15 +10,14 @@ use idem_core::{
     store::{AttemptId, Record, state::check_resolve},
 };
 use metrics::counter;
-use sqlx::SqlStr;
 use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    call::Call,
-    inbox, outbox,
-    parts::Split,
-    row::{Columns, bigint, micros},
+    connection::{Call, Columns, bigint, delete, micros},
+    inbox,
+    keys::parts::Split,
+    outbox,
     store::PostgresStore,
 };
 
@@ -180,14 +179,4 @@ async fn flag_late(store: &PostgresStore) -> Result<(), StoreError> {
         }
     }
     Ok(())
-}
-
-/// Sends a statement that deletes at most `$1` rows, and returns how many it deleted.
-pub(crate) async fn delete(store: &PostgresStore, sql: &SqlStr, limit: u64) -> Result<u64, StoreError> {
-    let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    let rows = Call::start(store, "sweep").answer(sql, |query| query.bind(limit)).await?;
-    rows.first().map_or(Ok(0), |row| {
-        let swept: i64 = Columns::of(row, "sweep").value("swept")?;
-        Ok(swept.unsigned_abs())
-    })
 }

@@ -6,7 +6,7 @@ use idem_test_support::postgres;
 use sqlx::{AssertSqlSafe, PgConnection, Row as _};
 
 use super::mutant::Mutant;
-use crate::{PostgresStore, Settings, sql::Sql};
+use crate::{PostgresStore, Settings, keys::sql::Sql};
 
 /// Leaves out mutants without a MATERIALIZED that have the same plan as the shipped statement: their WITH is computed once in any
 /// case. Other mutants may behave differently with the same plan.

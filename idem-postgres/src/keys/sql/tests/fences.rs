@@ -7,7 +7,7 @@ use idem_core::{
 use sqlx::{AssertSqlSafe, PgPool, Postgres, Row as _, SqlSafeStr, Transaction, postgres::PgRow};
 
 use super::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id};
-use crate::{PostgresStore, store::fenced};
+use crate::{PostgresStore, keys::store::fenced};
 
 const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 /// A transaction in which the application has set a limit.

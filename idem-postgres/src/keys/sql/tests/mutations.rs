@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 pub(super) use mutant::open;
 
-const KILLERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/tests/mutations/killers.txt");
+const KILLERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/keys/sql/tests/mutations/killers.txt");
 const COMMAND: &str = "IDEM_WRITE_MUTATIONS=1 cargo test -p idem-postgres --lib mutations -- --ignored";
 const HELP: &str = "This finds a test for each new mutation, if there is one. A mutant that passes all tests needs a new test, or a \
     reason in EQUIVALENT:";

@@ -17,8 +17,10 @@ use sqlx::{AssertSqlSafe, PgPool, SqlSafeStr as _, SqlStr};
 use super::find::mutations;
 use crate::{
     PostgresStore, Settings,
-    group::Groups,
-    sql::{JUDGE, RECORD, Sql},
+    keys::{
+        group::Groups,
+        sql::{JUDGE, RECORD, Sql},
+    },
 };
 
 /// One change of one statement, or of a text that several statements share.
@@ -94,7 +96,7 @@ thread_local! {
 }
 
 /// Opens the store for every test of the parent module.
-pub(in crate::sql::tests) async fn open(pool: PgPool, settings: Settings) -> PostgresStore {
+pub(in crate::keys::sql::tests) async fn open(pool: PgPool, settings: Settings) -> PostgresStore {
     mutated(PostgresStore::with(pool, settings).await.expect("a store"))
 }
 

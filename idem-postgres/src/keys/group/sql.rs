@@ -6,7 +6,7 @@
 
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
-use crate::sql::{BEGUN, JUDGE};
+use crate::keys::sql::{BEGUN, JUDGE};
 
 fn sql(template: &str, table: &str) -> SqlStr {
     let text = template

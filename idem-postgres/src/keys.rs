@@ -1,0 +1,15 @@
+//! The records of keys: claims, fenced writes, the transactions of handlers, and the calls of operators.
+
+mod admin;
+mod claim;
+pub(crate) mod group;
+mod operation_tx;
+pub(crate) mod parts;
+mod row;
+pub(crate) mod sql;
+mod step;
+mod store;
+mod transaction;
+
+pub use operation_tx::OperationTx;
+pub use step::StepTx;
