@@ -25,6 +25,7 @@
 extern crate idem_schedules_std as std;
 
 mod clock;
+mod room;
 #[cfg(test)]
 #[cfg(idem_schedules)]
 mod schedules;

@@ -2,10 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
 
@@ -13,7 +10,7 @@ use async_trait::async_trait;
 use idem_core::{
     KeyId, KeyStore, StoredResponse,
     admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
-    error::{StoreError, StoreErrorKind},
+    error::StoreError,
     store::{
         AttemptId, Claim, ClaimOutcome, ClaimRequest, Command, OperationId, Record, RecoveryPoint, Repeat,
         Transition, state,
@@ -23,6 +20,7 @@ use idem_core::{
 use crate::{
     clock::{Clock, ManualClock},
     planted,
+    room::{Full, Room},
     shard::Shards,
 };
 
@@ -31,8 +29,9 @@ pub const MAX_RECORDS: usize = 1 << 20;
 
 /// A store in the memory of the process. Clones share the records.
 ///
-/// The default limit is [`MAX_RECORDS`]. A full store refuses new keys with `Unavailable`, and never deletes a record in progress
-/// or within its retention. A sweep makes room.
+/// A store that has reached [`max_records`](Self::max_records) or [`max_bytes`](Self::max_bytes) deletes
+/// expired records to make room. If there are none, it refuses new keys with `Unavailable`. It never deletes
+/// a record in progress or within its retention.
 ///
 /// # Cancel safety
 ///
@@ -40,11 +39,10 @@ pub const MAX_RECORDS: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub struct MemoryStore {
     shards: Arc<Shards>,
-    count: Arc<AtomicUsize>,
+    room: Room,
     /// The log of decisions. Each entry is added under the lock of its record.
     log: Arc<Mutex<HashMap<KeyId, Vec<LoggedDecision>>>>,
     clock: Clock,
-    max_records: usize,
 }
 
 impl MemoryStore {
@@ -59,42 +57,56 @@ impl MemoryStore {
     }
 
     fn on(clock: Clock) -> Self {
-        Self {
-            shards: Arc::new(Shards::new()),
-            count: Arc::default(),
-            log: Arc::default(),
-            clock,
-            max_records: MAX_RECORDS,
-        }
+        Self { shards: Arc::new(Shards::new()), room: Room::new(), log: Arc::default(), clock }
     }
 
     /// Limits the number of records. The default is [`MAX_RECORDS`].
     #[must_use]
     pub fn max_records(mut self, records: usize) -> Self {
-        self.max_records = records;
+        self.room.max_records = records;
         self
     }
 
-    /// Runs the one atomic step of a method.
+    /// Limits the bytes of all scopes, keys, stored requests, journals and answers. The default is 1 GiB.
+    ///
+    /// Only new operations are refused, so those in progress can exceed the limit by what they still write.
+    /// The fixed size of each record and the log of decisions are not counted.
+    #[must_use]
+    pub fn max_bytes(mut self, bytes: usize) -> Self {
+        self.room.max_bytes = bytes;
+        self
+    }
+
+    /// Runs the one atomic step of a method, and makes room for it if necessary.
     fn step<A>(
         &self,
         id: &KeyId,
-        decide: impl FnOnce(Option<&Record>, SystemTime) -> Transition<A>,
+        decide: impl Fn(Option<&Record>, SystemTime) -> Transition<A>,
     ) -> Result<A, StoreError> {
+        loop {
+            if let Ok(answer) = self.try_step(id, &decide) {
+                return answer;
+            }
+            if !self.shards.make_room(self.clock.now(), &self.room) {
+                // Another caller may have swept in the meantime.
+                return self.try_step(id, &decide)?;
+            }
+        }
+    }
+
+    fn try_step<A>(
+        &self,
+        id: &KeyId,
+        decide: impl FnOnce(Option<&Record>, SystemTime) -> Transition<A>,
+    ) -> Result<Result<A, StoreError>, Full> {
         let earlier = planted("torn step").then(|| self.shards.with(id, |records| records.get(id).cloned()));
         self.shards.with(id, |records| {
-            let record = records.get_mut(id);
-            let seen = earlier.as_ref().map_or(record.as_deref(), Option::as_ref);
+            let seen = earlier.as_ref().map_or(records.get(id), Option::as_ref);
             let transition = decide(seen, self.clock.now());
-            match (transition.write, record) {
-                (None, _) => {}
-                (Some(write), Some(record)) => *record = write,
-                (Some(write), None) => {
-                    self.reserve()?;
-                    records.insert(id.clone(), write);
-                }
+            if let Some(write) = transition.write {
+                records.put(write, &self.room)?;
             }
-            transition.answer
+            Ok(transition.answer)
         })
     }
 
@@ -104,20 +116,6 @@ impl MemoryStore {
 
     fn log(&self) -> MutexGuard<'_, HashMap<KeyId, Vec<LoggedDecision>>> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Reserves room for one more record.
-    fn reserve(&self) -> Result<(), StoreError> {
-        let room = planted("count, then add") && self.count.load(Ordering::Relaxed) < self.max_records;
-        self.count
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |count| {
-                (room || count < self.max_records).then_some(count + 1)
-            })
-            .map(|_| ())
-            .map_err(|count| {
-                StoreError::new(StoreErrorKind::Unavailable, "claim")
-                    .because(format!("the store is full; sweep it or raise max_records; seen={count}"))
-            })
     }
 }
 
@@ -176,17 +174,7 @@ impl Admin for MemoryStore {
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
         let (now, limit) = (self.clock.now(), limit as usize);
         let mut swept = 0;
-        self.shards.each(|records| {
-            records.retain(|_, record| {
-                let goes = swept < limit && (record.is_expired(now) || planted("delete without a look"));
-                swept += usize::from(goes);
-                !goes
-            });
-        });
-        if planted("count written back") {
-            self.count.store(self.count.load(Ordering::Relaxed), Ordering::Relaxed);
-        }
-        self.count.fetch_sub(swept, Ordering::Relaxed);
+        self.shards.each(|records| swept += records.sweep(now, limit - swept, &self.room));
         Ok(swept as u64)
     }
 

@@ -1,7 +1,11 @@
 //! The reference store against the whole suite, as it is and through a wrapper.
 
+#[cfg(test)]
+mod encoding;
 mod linear;
 mod lockstep;
+#[cfg(test)]
+mod room;
 
 use std::{sync::Arc, time::Duration};
 
