@@ -258,6 +258,10 @@ impl KeyStore for Faulty {
         self.store.max_recovery_data()
     }
 
+    fn identity(&self) -> Option<String> {
+        self.store.identity()
+    }
+
     async fn ended(&self, claim: &Claim) {
         let now = async {
             self.store.ended(claim).await;

@@ -113,6 +113,14 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     fn max_recovery_data(&self) -> usize {
         RecoveryPoint::MAX_DATA
     }
+
+    /// Returns a text that tells this store from others, such as its address and table, without a password.
+    ///
+    /// A cache uses it to keep the entries of two stores apart, so it should be the same in all processes of
+    /// a service. No guarantee rests on it. The default is `None`. A wrapper forwards the call.
+    fn identity(&self) -> Option<String> {
+        None
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -151,5 +159,8 @@ impl<S: KeyStore + ?Sized> KeyStore for Arc<S> {
     }
     fn max_recovery_data(&self) -> usize {
         (**self).max_recovery_data()
+    }
+    fn identity(&self) -> Option<String> {
+        (**self).identity()
     }
 }

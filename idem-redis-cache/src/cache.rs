@@ -44,6 +44,7 @@ pub struct NegativeCache<S> {
 impl<S: KeyStore> NegativeCache<S> {
     /// Puts these hints in front of `store`.
     pub fn new(store: S, hints: Hints) -> Self {
+        let hints = hints.of_store(store.identity().as_deref());
         Self { store, hints, duplicates: Arc::new(Duplicates::new()) }
     }
 
@@ -142,6 +143,10 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
 
     fn max_recovery_data(&self) -> usize {
         self.store.max_recovery_data()
+    }
+
+    fn identity(&self) -> Option<String> {
+        self.store.identity()
     }
 
     async fn ended(&self, claim: &Claim) {

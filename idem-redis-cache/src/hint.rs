@@ -24,6 +24,12 @@ pub(crate) fn name(prefix: &str, id: &KeyId) -> String {
     format!("{prefix}:{}", digest("idem hint name 1", &[prefix.as_bytes()], id))
 }
 
+/// The prefix of one store's hints. A digest, so that Redis does not learn the store's address.
+pub(crate) fn prefix_of(prefix: &str, identity: &str) -> String {
+    let digest = Sha256::new_with_prefix("idem hint store 1").chain_update(identity).finalize();
+    format!("{prefix}:{:016x}", digest.iter().take(8).fold(0, |sum, byte| sum << 8 | u64::from(*byte)))
+}
+
 /// Stands for the request in Redis, so that readers of Redis do not learn what was requested.
 ///
 /// A fingerprint alone is not enough: a reader could guess a short body and check the guess. The client's key is the salt, and

@@ -38,6 +38,7 @@ pub struct Hints {
     link: Arc<Link>,
     scripts: Arc<Scripts>,
     prefix: Arc<str>,
+    has_default_prefix: bool,
     call_timeout: Duration,
     longest_lease: Duration,
     always: bool,
@@ -110,6 +111,7 @@ impl Hints {
             link: Arc::new(Link::new(server)),
             scripts: Arc::new(scripts),
             prefix: "idem".into(),
+            has_default_prefix: true,
             call_timeout: Duration::from_millis(20),
             longest_lease: Duration::from_mins(15),
             always: false,
@@ -118,7 +120,11 @@ impl Hints {
         }
     }
 
-    /// The beginning of all hint names, before a colon; default `idem`. Stores that share a Redis need different prefixes.
+    /// The beginning of all hint names, before a colon. Stores that share a Redis need different prefixes.
+    ///
+    /// The default is `idem`, followed by a digest of the store's [identity](idem_core::KeyStore::identity)
+    /// if it has one. A prefix that you set is used as it is. Set one if your processes reach one database
+    /// under different addresses, or different databases under one address.
     ///
     /// # Errors
     /// [`Invalid`] unless it has 1 to 64 characters of `a-z A-Z 0-9 _ - :`.
@@ -128,6 +134,7 @@ impl Hints {
             return Err(Invalid::new("prefix", "1 to 64 of a-z, A-Z, 0-9, _, - and :").seen(prefix.len()));
         }
         self.prefix = prefix.into();
+        self.has_default_prefix = false;
         Ok(self)
     }
 
@@ -180,12 +187,20 @@ impl Hints {
     /// Connects now. This is optional: otherwise the first calls go on without hints while the cache connects.
     ///
     /// # Errors
-    /// The reason why no Redis answers in time. The cache works without Redis, and tries to connect every 2 seconds.
+    /// The reason why no Redis answers in time, or why it takes no hints: it is full or a replica, or the
+    /// user lacks a right. The cache works without Redis, and tries to connect every 2 seconds.
     ///
     /// # Cancel safety
     /// A dropped call has connected or not.
     pub async fn connect(&self) -> Result<(), BoxError> {
-        Ok(self.link.connect(self.call_timeout).await?)
+        Ok(self.link.connect(&self.prefix, self.call_timeout).await?)
+    }
+
+    pub(crate) fn of_store(mut self, identity: Option<&str>) -> Self {
+        if let Some(identity) = identity.filter(|_| self.has_default_prefix) {
+            self.prefix = hint::prefix_of(&self.prefix, identity).into();
+        }
+        self
     }
 
     pub(crate) fn are_always_asked(&self) -> bool {
@@ -197,7 +212,8 @@ impl Hints {
         let name = hint::name(&self.prefix, &request.id);
         let look =
             async |mut connection| self.scripts.look.run(&mut connection, &name, millis(GOOD_FOR)).await;
-        let answer: Option<Option<(Vec<u8>, i64, bool)>> = self.link.call(self.call_timeout, look).await;
+        let answer: Option<Option<(Vec<u8>, i64, bool)>> =
+            self.link.call(&self.prefix, self.call_timeout, look).await;
         let Some(found) = answer else { return Seen::Nothing };
         let busy = found.and_then(|(value, left, again)| {
             let hint = Hint::parse(&value)?;
@@ -258,13 +274,13 @@ impl Hints {
             let mut command = redis::cmd("SET");
             command.arg(name).arg(value).arg("NX").arg("PX").arg(life);
             let write = async move |mut connection| command.exec_async(&mut connection).await;
-            self.link.call(self.call_timeout, write).await;
+            self.link.call(&self.prefix, self.call_timeout, write).await;
             return;
         }
         let replace = async |mut connection| {
             self.scripts.replace.run::<i64>(&mut connection, &name, (value, life)).await
         };
-        self.link.call(self.call_timeout, replace).await;
+        self.link.call(&self.prefix, self.call_timeout, replace).await;
     }
 
     /// Extends the hint of this claim after a renewal for `lease`, which was sent at `sent`.
@@ -278,7 +294,7 @@ impl Hints {
             let args = (hint::running(claim.fence()), life, millis(GOOD_FOR));
             self.scripts.extend.run::<i64>(&mut connection, &name, args).await
         };
-        self.link.call(self.call_timeout, extend).await;
+        self.link.call(&self.prefix, self.call_timeout, extend).await;
     }
 
     /// Removes the hint of this owner, if there may be one.
@@ -300,7 +316,7 @@ impl Hints {
         let forget = async |mut connection| {
             self.scripts.forget.run(&mut connection, &name, (hint::ended(fence), millis(stays))).await
         };
-        self.link.call(self.call_timeout, forget).await
+        self.link.call(&self.prefix, self.call_timeout, forget).await
     }
 
     /// The time to live of a hint in ms; `None` if the lease gets no hint. The hint ends before the lease, even if it needed the

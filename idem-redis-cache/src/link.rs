@@ -6,13 +6,15 @@ use std::{
     time::Duration,
 };
 
+use idem_core::store::AttemptId;
 use redis::{ErrorKind, RedisError, RedisResult, ServerErrorKind};
 use tokio::time::{Instant, timeout};
 
 use crate::{
     breaker::{Admission, Breaker, PAUSE},
     event,
-    server::{Connection, Server},
+    script::{self, Script},
+    server::{Connection, NO_TLS, Server},
 };
 
 pub(crate) struct Link {
@@ -38,13 +40,14 @@ impl Link {
     /// Makes a call if Redis is available, and waits for its answer no longer than `call_timeout`.
     pub(crate) async fn call<T, F>(
         self: &Arc<Self>,
+        prefix: &str,
         call_timeout: Duration,
         call: impl FnOnce(Connection) -> F + Send,
     ) -> Option<T>
     where
         F: Future<Output = RedisResult<T>> + Send,
     {
-        let Some((connection, number)) = self.connection(call_timeout) else {
+        let Some((connection, number)) = self.connection(prefix, call_timeout) else {
             event::skipped();
             return None;
         };
@@ -71,14 +74,14 @@ impl Link {
     }
 
     /// Connects now, even if another task does so too. A Redis that cannot answer within `call_timeout` counts as unavailable.
-    pub(crate) async fn connect(&self, call_timeout: Duration) -> RedisResult<()> {
-        // Every call needs scripts, so the check runs one. It has no key, so any node of a cluster can run it.
-        let mut probe = redis::cmd("EVAL");
-        probe.arg("return 1").arg(0);
+    pub(crate) async fn connect(&self, prefix: &str, call_timeout: Duration) -> RedisResult<()> {
+        let probe = Script::new(script::PROBE);
         let attempt = async {
             let mut connection = self.server.connect(PAUSE).await?;
             loop {
-                if let Ok(answer) = timeout(call_timeout, probe.exec_async(&mut connection)).await {
+                // A random name, so that one lost node of a cluster does not fail every check.
+                let name = format!("{prefix}:probe:{}", AttemptId::random());
+                if let Ok(answer) = timeout(call_timeout, probe.run(&mut connection, &name, 0)).await {
                     return answer.map(|()| connection);
                 }
             }
@@ -94,16 +97,16 @@ impl Link {
         Ok(())
     }
 
-    fn connection(self: &Arc<Self>, call_timeout: Duration) -> Option<(Connection, u64)> {
+    fn connection(self: &Arc<Self>, prefix: &str, call_timeout: Duration) -> Option<(Connection, u64)> {
         let mut state = self.state();
         match state.breaker.admit(Instant::now()) {
             Admission::Allow => state.connection.clone().map(|connection| (connection, state.number)),
             Admission::Skip => None,
             Admission::Probe => {
-                let link = Arc::clone(self);
+                let (link, prefix) = (Arc::clone(self), prefix.to_owned());
                 #[expect(clippy::disallowed_methods, reason = "the breaker allows one check at a time")]
                 tokio::spawn(async move {
-                    if let Err(error) = link.connect(call_timeout).await
+                    if let Err(error) = link.connect(&prefix, call_timeout).await
                         && !mem::replace(&mut link.state().warned, true)
                     {
                         event::opened(reason(&error));
@@ -133,10 +136,30 @@ fn reason(error: &RedisError) -> &'static str {
         ErrorKind::Server(ServerErrorKind::ClusterDown | ServerErrorKind::MasterDown) => {
             "the cluster is down"
         }
-        ErrorKind::Server(_) | ErrorKind::Extension => "Redis answered with an error",
+        ErrorKind::Server(_) | ErrorKind::Extension => {
+            refusal(&format!("{} {error}", error.code().unwrap_or_default()))
+        }
+        ErrorKind::InvalidClientConfig if error.to_string().contains(NO_TLS) => NO_TLS,
         ErrorKind::UnexpectedReturnType | ErrorKind::Parse => "Redis sent an unexpected answer",
         ErrorKind::AuthenticationFailed => "Redis refused the login",
         _ if error.is_timeout() => "no answer in time",
         _ => "no connection",
     }
+}
+
+/// Searches the text, because some versions give every error inside a script the code `ERR`.
+fn refusal(text: &str) -> &'static str {
+    const NO_RIGHT: &str = "NOPERM: the user's ACL lacks the prefix of the hints, or a command";
+    let known = [
+        ("NOPERM", NO_RIGHT),
+        ("ACL failure", NO_RIGHT),
+        ("user executing the script", NO_RIGHT),
+        ("NOAUTH", "NOAUTH: Redis needs a password"),
+        ("OOM ", "OOM: Redis has reached maxmemory"),
+        ("READONLY", "the server is a replica"),
+        ("MISCONF", "MISCONF: Redis cannot save its data, and refuses writes"),
+        ("NOREPLICAS", "NOREPLICAS: Redis has too few replicas for a write"),
+        ("MOVED", "MOVED: the server is a node of a cluster; use Hints::cluster"),
+    ];
+    known.iter().find(|(word, _)| text.contains(word)).map_or("Redis answered with an error", |(_, why)| why)
 }

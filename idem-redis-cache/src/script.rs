@@ -85,5 +85,14 @@ pub(crate) const FORGET: &str = "
     end
     return old and string.sub(old, 2, 2) == 'r' and 1 or 0";
 
+/// Runs every command that the other scripts need, and leaves nothing.
+pub(crate) const PROBE: &str = "
+    redis.call('SET', KEYS[1], '0', 'PX', 1000)
+    redis.call('GET', KEYS[1])
+    redis.call('PTTL', KEYS[1])
+    redis.call('SETRANGE', KEYS[1], 0, '1')
+    redis.call('PEXPIRE', KEYS[1], 1000)
+    return redis.call('DEL', KEYS[1])";
+
 #[cfg(test)]
 mod tests;

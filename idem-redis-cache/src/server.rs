@@ -1,13 +1,16 @@
 //! The address of Redis, and a connection to it.
 
-use std::time::Duration;
+use std::{panic::AssertUnwindSafe, time::Duration};
 
+use futures_util::FutureExt as _;
 use idem_core::error::Invalid;
 use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, Pipeline, RedisFuture, RedisResult, TlsMode, Value,
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ErrorKind, IntoConnectionInfo as _, Pipeline,
+    RedisFuture, RedisResult, TlsMode, Value,
     aio::{ConnectionLike, MultiplexedConnection},
     cluster::ClusterClient,
     cluster_async::ClusterConnection,
+    io::tcp::TcpSettings,
     sentinel::{SentinelClient, SentinelNodeConnectionInfo, SentinelServerType},
 };
 use tokio::sync::Mutex;
@@ -17,6 +20,8 @@ const QUEUE: usize = 1024;
 /// The time in which a node of a cluster has to accept a connection. The other nodes are available meanwhile.
 const NODE: Duration = Duration::from_millis(500);
 const URL: &str = "redis://[user:password@]host[:port][/database]; rediss:// needs a TLS feature of `redis`";
+pub(crate) const NO_TLS: &str = "the client panicked while connecting; for rediss:// with rustls, call \
+    CryptoProvider::install_default first";
 
 pub(crate) enum Server {
     One(Client),
@@ -39,7 +44,8 @@ impl Server {
             ConnectionAddr::Unix(_) | _ => return Err(Invalid::new("primary", URL)),
         };
         let login = named.get_connection_info().redis_settings().clone();
-        let node = SentinelNodeConnectionInfo::default().set_redis_connection_info(login);
+        let node =
+            SentinelNodeConnectionInfo::default().set_redis_connection_info(login).set_tcp_settings(tcp());
         let node = tls.into_iter().fold(node, SentinelNodeConnectionInfo::set_tls_mode);
         let sentinels = infos("sentinels", sentinels)?;
         SentinelClient::build(sentinels, name, Some(node), SentinelServerType::Master)
@@ -49,8 +55,11 @@ impl Server {
 
     pub(crate) fn cluster(nodes: &[&str]) -> Result<Self, Invalid> {
         // One retry is enough: the caller limits the time of a call, and a late call is useless.
-        let client =
-            ClusterClient::builder(infos("nodes", nodes)?).retries(1).connection_timeout(NODE).build();
+        let client = ClusterClient::builder(infos("nodes", nodes)?)
+            .tcp_settings(tcp())
+            .retries(1)
+            .connection_timeout(NODE)
+            .build();
         client.map(Self::Cluster).map_err(|_| Invalid::new("nodes", URL))
     }
 
@@ -59,7 +68,13 @@ impl Server {
         !matches!(self, Self::Cluster(_))
     }
 
+    /// rustls panics if the build has no crypto provider or two, and the application has not chosen one.
     pub(crate) async fn connect(&self, within: Duration) -> RedisResult<Connection> {
+        let connected = AssertUnwindSafe(self.dial(within)).catch_unwind().await;
+        connected.unwrap_or_else(|_| Err((ErrorKind::InvalidClientConfig, NO_TLS).into()))
+    }
+
+    async fn dial(&self, within: Duration) -> RedisResult<Connection> {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(within))
             .set_response_timeout(None)
@@ -85,7 +100,13 @@ fn infos(field: &'static str, urls: &[&str]) -> Result<Vec<redis::ConnectionInfo
 
 /// No error repeats the URL, because it may contain a password.
 fn open(field: &'static str, url: &str) -> Result<Client, Invalid> {
-    Client::open(url).map_err(|_| Invalid::new(field, URL))
+    let client = url.into_connection_info().and_then(|info| Client::open(info.set_tcp_settings(tcp())));
+    client.map_err(|_| Invalid::new(field, URL))
+}
+
+/// Calls share a connection, and Nagle's algorithm would hold each back until the one before is acknowledged.
+fn tcp() -> TcpSettings {
+    TcpSettings::default().set_nodelay(true)
 }
 
 /// One ordered connection, or one to each node of a cluster. Clones share it.
@@ -120,5 +141,14 @@ impl ConnectionLike for Connection {
             Self::One(connection) => connection.get_db(),
             Self::Cluster(connection) => connection.get_db(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn commands_are_sent_without_delay() {
+        let client = super::open("url", "redis://localhost").unwrap();
+        assert!(client.get_connection_info().tcp_settings().nodelay());
     }
 }

@@ -247,6 +247,10 @@ impl KeyStore for Waiting {
         self.store.max_recovery_data()
     }
 
+    fn identity(&self) -> Option<String> {
+        self.store.identity()
+    }
+
     async fn ended(&self, claim: &Claim) {
         self.wait(self.store.ended(claim)).await;
     }

@@ -95,6 +95,10 @@ impl KeyStore for Watched {
         self.store.max_recovery_data()
     }
 
+    fn identity(&self) -> Option<String> {
+        self.store.identity()
+    }
+
     async fn ended(&self, claim: &Claim) {
         self.store.ended(claim).await;
     }

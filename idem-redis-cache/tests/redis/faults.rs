@@ -2,6 +2,7 @@
 
 mod limits;
 mod owners;
+mod setup;
 mod slow;
 mod stale;
 

@@ -23,7 +23,7 @@ pub(crate) struct Question {
 }
 
 impl Question {
-    /// Returns `None` for a command without a key.
+    /// Returns `None` for a command without a key, and for the probe with which the cache connects.
     pub(crate) fn of(command: &Message) -> Option<Self> {
         let words = command.words();
         let name = String::from_utf8_lossy(words.first()?).to_ascii_uppercase();
@@ -36,7 +36,8 @@ impl Question {
         if at == 3 && words.get(2)? == "0" {
             return None;
         }
-        Some(Self { what, key: words.get(at)?.clone(), at })
+        let key = words.get(at).filter(|key| !String::from_utf8_lossy(key).contains(":probe:"))?;
+        Some(Self { what, key: key.clone(), at })
     }
 
     pub(crate) fn is_same_of_another_key(&self, other: &Self) -> bool {

@@ -1,0 +1,79 @@
+//! A Redis that takes no hints, and one that two stores share.
+
+use std::{fs, time::Duration};
+
+use idem_conformance::{Faulty, Harness as _};
+use idem_core::admin::Admin;
+use idem_memory::MemoryStore;
+use idem_redis_cache::{Hints, NegativeCache};
+use idem_test_support::Redis;
+use tokio::time::{interval, timeout};
+
+use super::{Arc, ask, behind, faults, is_spared, take, tell};
+use crate::rig::postgres::Postgres;
+
+fn hints(server: &Redis) -> Hints {
+    let hints = Hints::open(&server.url()).and_then(|hints| hints.call_timeout(Duration::from_secs(1)));
+    hints.and_then(|hints| hints.after(Duration::ZERO)).expect("in its limits").always_ask()
+}
+
+#[tokio::test]
+async fn a_redis_that_takes_no_hints_is_reported_with_its_reason() {
+    // With a single subscriber, tracing lets the thread of another test decide that a log line is unused.
+    let _second = tracing::Dispatch::new(tracing_subscriber::fmt().finish());
+    let primary = Redis::own().await;
+    for (fault, reason) in [
+        ("ACL SETUSER default resetkeys ~other:*", "NOPERM"),
+        ("ACL SETUSER default -setrange", "NOPERM"),
+        ("ACL SETUSER default -evalsha", "NOPERM"),
+        ("CONFIG SET maxmemory 1", "OOM"),
+        ("CONFIG SET min-replicas-to-write 1", "NOREPLICAS"),
+        ("CONFIG SET requirepass secret", "NOAUTH"),
+        (&format!("REPLICAOF {}", primary.addr().replace(':', " ")), "replica"),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let subscriber = tracing_subscriber::fmt().with_writer(file.reopen().unwrap()).finish();
+        let _logging = tracing::subscriber::set_default(subscriber);
+        let log = || fs::read_to_string(file.path()).unwrap();
+        // The replica must not be loading its data when it is asked.
+        let server = Redis::with(&[("masteruser", "nobody"), ("masterauth", "wrong")]).await;
+        tell(&mut faults::connect(&server.url()).await, fault).await;
+        assert!(hints(&server).connect().await.is_err(), "{fault}");
+        let cache = NegativeCache::new(Faulty::new(Arc::new(MemoryStore::new())), hints(&server));
+        let warned = async {
+            let mut often = interval(Duration::from_millis(5));
+            while log().is_empty() {
+                drop(ask(&cache, "key").await);
+                often.tick().await;
+            }
+        };
+        timeout(Duration::from_mins(1), warned).await.unwrap();
+        assert!(log().lines().count() == 1 && log().contains(reason), "{fault}: {}", log());
+    }
+}
+
+#[tokio::test]
+async fn the_documented_rights_are_enough() {
+    let server = Redis::own().await;
+    let rights = "resetkeys ~idem:* -@all +eval +evalsha +get +set +setrange +pttl +pexpire +del";
+    tell(&mut faults::connect(&server.url()).await, &format!("ACL SETUSER default {rights}")).await;
+    let (cache, store) = behind(hints(&server)).await;
+    let _running = take(&cache, "key").await;
+    // One reader a second asks the store.
+    assert!(is_spared(&cache, &store, "key").await || is_spared(&cache, &store, "key").await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn processes_share_hints_only_if_they_share_the_store() {
+    let (server, live, staging) = tokio::join!(Redis::own(), Postgres::start(), Postgres::start());
+    let hints = hints(&server);
+    hints.connect().await.unwrap();
+    let cache = |store: Arc<dyn Admin>| {
+        let store = Faulty::new(store);
+        (NegativeCache::new(store.clone(), hints.clone()), store)
+    };
+    let _running = take(&cache(live.store()).0, "key").await;
+    let (second, store) = cache(live.second().await);
+    assert!(is_spared(&second, &store, "key").await || is_spared(&second, &store, "key").await);
+    let _elsewhere = take(&cache(staging.store()).0, "key").await;
+}
