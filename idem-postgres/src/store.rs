@@ -107,13 +107,6 @@ impl Connected for PostgresStore {
     fn sessions(&self) -> &Sessions {
         &self.sessions
     }
-
-    fn identity(&self) -> Option<String> {
-        let to = self.pool.connect_options();
-        let host = to.get_socket().map_or(to.get_host().into(), |socket| socket.to_string_lossy());
-        let database = to.get_database().unwrap_or(to.get_username());
-        Some(format!("postgres {host}:{}/{database} {}", to.get_port(), self.settings.qualified()))
-    }
 }
 
 /// Shows the name of the table, and nothing of the server's address.

@@ -188,4 +188,11 @@ impl KeyStore for PostgresStore {
     fn max_recovery_data(&self) -> usize {
         self.parts.max_data()
     }
+
+    fn identity(&self) -> Option<String> {
+        let to = self.pool.connect_options();
+        let host = to.get_socket().map_or(to.get_host().into(), |socket| socket.to_string_lossy());
+        let database = to.get_database().unwrap_or(to.get_username());
+        Some(format!("postgres {host}:{}/{database} {}", to.get_port(), self.settings.qualified()))
+    }
 }
