@@ -19,13 +19,13 @@
 //! # Ok::<_, Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! The README has a whole server with Postgres. The [`guide`] answers the questions that come next.
+//! The README has a whole server. The [`guide`] answers the questions that come next.
 //!
 //! # Where to find what
 //!
 //! | for | look at |
 //! |---|---|
-//! | a first route | [`Engine`], [`Idempotency`], [`Scope`], [`PostgresStore`] |
+//! | a first route | [`Engine`], [`Idempotency`], [`Scope`], [`SqliteStore`] or [`PostgresStore`] |
 //! | a charge | [`Operation`], [`Effect`], [`Reply`], [`Problem`], [`StoredResponse`] |
 //! | work without HTTP, such as a queue | [`guide::queue`], [`Engine::run`], [`KeyId`], [`Fingerprint`] |
 //! | tasks that run beside the server | [`worker`] |
@@ -40,7 +40,9 @@
 //! |---|---|
 //! | `memory` (default) | [`memory`]: keys in this process, for tests and examples |
 //! | `postgres` | [`postgres`]: the store for production, transactions that end an operation, outbox, relay and inbox |
-//! | `jetstream` | a publisher that sends the outbox to NATS |
+//! | `sqlite` | [`sqlite`]: the same in one file, for one machine |
+//! | `nats` | [`nats`]: a publisher that sends any outbox to NATS JetStream |
+//! | `jetstream` | `nats` and `postgres` |
 //! | `redis-cache` | [`redis_cache`]: a Redis in front of any store, for many duplicates at once |
 //! | `http` | [`http`]: the tower layer |
 //! | `axum` | wrappers for the handlers of axum 0.8 |
@@ -72,7 +74,11 @@ pub use idem_http::Reply;
 pub use idem_http::{self as http, Idempotency, Problem};
 #[cfg(feature = "memory")]
 pub use idem_memory::{self as memory, MemoryStore};
+#[cfg(feature = "nats")]
+pub use idem_nats as nats;
 #[cfg(feature = "postgres")]
 pub use idem_postgres::{self as postgres, PostgresStore};
 #[cfg(feature = "redis-cache")]
 pub use idem_redis_cache as redis_cache;
+#[cfg(feature = "sqlite")]
+pub use idem_sqlite::{self as sqlite, SqliteStore};

@@ -6,7 +6,7 @@ const RUNBOOKS: &str = include_str!("../../docs/guides/alerts.md");
 /// The tables of metrics.
 const METRICS: [&str; 3] = [
     include_str!("../../idem-core/src/engine.rs"),
-    include_str!("../../idem-postgres/src/relay.rs"),
+    include_str!("../../idem-core/src/outbox/relay.rs"),
     include_str!("../../idem-http/src/lib.rs"),
 ];
 

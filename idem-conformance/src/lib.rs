@@ -53,7 +53,8 @@
 //! for an order of their calls that explains all answers.
 //!
 //! [`cases`] lists the cases. `docs/reference/contract.md` is generated from that list. [`transactions!`] has more
-//! cases, for stores whose transactions can carry an operation. [`Faulty`] loses, delays and fails the calls of any store. Use it
+//! cases, for stores whose transactions can carry an operation, and so have [`outbox!`], [`inbox!`] and
+//! [`search!`]. [`Faulty`] loses, delays and fails the calls of any store. Use it
 //! to test code that uses a store.
 
 #[expect(
@@ -71,6 +72,8 @@ mod bench;
 mod cases;
 mod fault;
 mod harness;
+#[expect(clippy::expect_used, reason = "a case fails by panicking")]
+pub mod inbox;
 mod judge;
 #[expect(
     clippy::expect_used,
@@ -84,6 +87,10 @@ pub mod linear;
     reason = "a walk is test code, and its own constants are valid"
 )]
 pub mod lockstep;
+#[expect(clippy::expect_used, reason = "a case fails by panicking")]
+pub mod outbox;
+#[expect(clippy::expect_used, reason = "a case fails by panicking")]
+pub mod search;
 mod seed;
 mod step;
 mod suite;
@@ -107,6 +114,8 @@ pub use harness::postgres::PostgresHarness;
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub use harness::postgres::elapse as __elapse;
+#[cfg(feature = "sqlite")]
+pub use harness::sqlite::SqliteHarness;
 #[doc(hidden)]
 pub use suite::run_alone as __run_alone;
 pub use suite::{Case, cases, run_case};

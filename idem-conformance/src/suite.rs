@@ -94,3 +94,39 @@ macro_rules! __tests {
         )+)+
     };
 }
+
+/// Makes the list of cases, the function that runs one of them, and the macro that makes a test of each. `$d` is a dollar sign.
+macro_rules! group {
+    (($d:tt) $group:ident, $bound:ident, $start:path; $($name:ident $promise:literal)+) => {
+        /// The cases: their names and promises.
+        pub const CASES: &[(&str, &str)] = &[$((stringify!($name), $promise),)+];
+
+        /// Runs one case against a fresh store. Needs a tokio runtime with more than one worker, because cases make calls at the
+        /// same time.
+        ///
+        /// # Panics
+        /// Panics if the store breaks the promise: the message has the case's name, its promise and what was seen. Also panics if
+        /// no case has this name.
+        pub async fn run_case<H: $bound>(name: &str) {
+            match name {
+                $(stringify!($name) => suite::judge(name, $promise, async { $name(&$start().await).await }).await,)+
+                _ => panic!("there is no case {name}; `CASES` lists them all"),
+            }
+        }
+
+        /// Makes one `#[test]` of every case in the module of this name, against this harness.
+        #[macro_export]
+        macro_rules! $group {
+            ($d harness:ty) => {
+                $(
+                    #[test]
+                    fn $name() {
+                        $d crate::__run_alone($d crate::$group::run_case::<$d harness>(stringify!($name)));
+                    }
+                )+
+            };
+        }
+    };
+}
+
+pub(crate) use group;

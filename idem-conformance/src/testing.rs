@@ -47,6 +47,8 @@ pub use crate::Harness;
 pub use crate::MemoryHarness;
 #[cfg(feature = "postgres")]
 pub use crate::PostgresHarness;
+#[cfg(feature = "sqlite")]
+pub use crate::SqliteHarness;
 use plan::Plan;
 pub use provider::{Provider, ProviderError};
 use stage::{Seen, Stage};

@@ -102,41 +102,7 @@ impl Written {
     }
 }
 
-/// Makes the list of cases, the function that runs one of them, and the macro that makes a test of each. `$d` is a dollar sign.
-macro_rules! cases {
-    (($d:tt) $($name:ident $promise:literal)+) => {
-        /// The cases: their names and promises.
-        pub const CASES: &[(&str, &str)] = &[$((stringify!($name), $promise),)+];
-
-        /// Runs one case against a fresh store. Needs a tokio runtime with more than one worker, because cases make calls at the
-        /// same time.
-        ///
-        /// # Panics
-        /// Panics if the store breaks the promise: the message has the case's name, its promise and what was seen. Also panics if
-        /// no case has this name.
-        pub async fn run_case<H: Transactions>(name: &str) {
-            match name {
-                $(stringify!($name) => suite::judge(name, $promise, async { $name(&Stage::<H>::set().await).await }).await,)+
-                _ => panic!("there is no case {name}; `CASES` lists them all"),
-            }
-        }
-
-        /// Makes one `#[test]` of every case, against the transactions of this [`Transactions`](crate::transactions::Transactions) harness.
-        #[macro_export]
-        macro_rules! transactions {
-            ($d harness:ty) => {
-                $(
-                    #[test]
-                    fn $name() {
-                        $d crate::__run_alone($d crate::transactions::run_case::<$d harness>(stringify!($name)));
-                    }
-                )+
-            };
-        }
-    };
-}
-
-cases! { ($)
+suite::group! { ($) transactions, Transactions, Stage::<H>::set;
     transaction_leaves_row_message_and_answer "a transaction that ends an operation commits row, message and answer together"
     transaction_that_is_rolled_back_leaves_nothing "a transaction that is rolled back leaves no row, no message and no answer"
     transaction_of_a_replaced_owner_is_lost "a former owner cannot begin a transaction, and writes nothing"

@@ -4,9 +4,9 @@ use std::fmt;
 
 use idem_core::{
     admin::{Notes, Recorded, Stuck},
+    outbox::Depth,
     store::Record,
 };
-use idem_postgres::Depth;
 use serde::Serialize;
 use tracing::warn;
 

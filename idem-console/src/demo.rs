@@ -9,13 +9,13 @@ use std::{
 use async_trait::async_trait;
 use idem_core::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
-    admin::{Admin, LoggedDecision},
+    admin::{Admin, LoggedDecision, Wanted},
     engine::{Completed, EffectName},
     error::StoreError,
+    outbox::{DeadLetter, Depth, MessageId},
     store::{Record, State, StoredRequest},
 };
 use idem_memory::{ManualClock, MemoryStore};
-use idem_postgres::{DeadLetter, Depth, MessageId, Wanted};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -181,19 +181,7 @@ impl ConsoleStore for Demo {
         for id in &self.shared.ids {
             found.extend(self.store.find(id).await?);
         }
-        found.retain(|record| match wanted {
-            Wanted::Any { names, operations, keys } => {
-                names.contains(&record.id.name())
-                    || operations.contains(&record.operation)
-                    || keys.iter().any(|key| key == record.id.key().as_str())
-            }
-            Wanted::SameRequest(other) => record.fingerprint == other.fingerprint,
-            Wanted::Content(text) => match &record.state {
-                State::Completed { response, .. } => String::from_utf8_lossy(response.body()).contains(text),
-                State::InProgress | State::Failed { .. } => false,
-            },
-            Wanted::With { .. } => true,
-        });
+        found.retain(|record| wanted.matches(record));
         Ok(found)
     }
 

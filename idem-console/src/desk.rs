@@ -10,11 +10,11 @@ use std::{
 
 use idem_core::{
     KeyId, Policy,
-    admin::LoggedDecision,
+    admin::{LoggedDecision, Wanted},
     error::{Invalid, StoreError},
+    outbox::Depth,
     store::{Key, OperationId, Record},
 };
-use idem_postgres::{Depth, Wanted};
 use serde::Serialize;
 use tokio::time::timeout;
 use tracing::warn;

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use idem_postgres::{DeadLetter, MessageId};
+use idem_core::outbox::{DeadLetter, MessageId};
 use serde::Serialize;
 use tracing::warn;
 use uuid::Uuid;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use idem_core::admin::{Notes, Recorded};
-use idem_postgres::Wanted;
+use idem_core::{
+    admin::Wanted,
+    admin::{Notes, Recorded},
+};
 use serde_json::{
     Value,
     value::{RawValue, to_raw_value},

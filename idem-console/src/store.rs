@@ -5,15 +5,16 @@ use std::{fmt::Debug, time::SystemTime};
 use async_trait::async_trait;
 use idem_core::{
     KeyId,
-    admin::{Admin, LoggedDecision},
+    admin::{Admin, LoggedDecision, Search, Wanted},
     error::StoreError,
+    outbox::{DeadLetter, Depth, MessageId, OutboxStore},
     store::Record,
 };
-use idem_postgres::{DeadLetter, Depth, MessageId, PostgresStore, Wanted};
 
-/// A store that people on call can work with: [`PostgresStore`], or the [`Demo`](crate::Demo) in memory.
+/// A store that people on call can work with: each with [`Search`] and [`OutboxStore`], such as Postgres
+/// and SQLite, or the [`Demo`](crate::Demo) in memory.
 ///
-/// Give the console a store of its own, with a small pool and a longer [`call_timeout`](idem_postgres::Settings::call_timeout), such
+/// On Postgres, give the console a store of its own, with a small pool and a longer `call_timeout`, such
 /// as a minute. A search in a large table takes seconds, and must not hold up the service's requests.
 #[async_trait]
 pub trait ConsoleStore: Debug + Send + Sync + 'static {
@@ -43,36 +44,36 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
 }
 
 #[async_trait]
-impl ConsoleStore for PostgresStore {
+impl<S: Search + OutboxStore> ConsoleStore for S {
     fn records(&self) -> &dyn Admin {
         self
     }
 
     async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        self.place().await
+        Search::place(self).await
     }
 
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        self.search(wanted).await
+        Search::search(self, wanted).await
     }
 
     async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        self.latest_decisions().await
+        Search::latest_decisions(self).await
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        self.outbox_depth().await
+        OutboxStore::outbox_depth(self).await
     }
 
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        self.dead_letters(limit).await
+        OutboxStore::dead_letters(self, limit).await
     }
 
     async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.retry_dead_letters(ids).await
+        OutboxStore::retry_dead_letters(self, ids).await
     }
 
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.discard_dead_letters(ids).await
+        OutboxStore::discard_dead_letters(self, ids).await
     }
 }

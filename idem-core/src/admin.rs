@@ -1,5 +1,7 @@
 //! What an operator's tools need: the stuck operations, and decisions about them.
 
+mod search;
+
 use std::{
     cmp::Reverse,
     collections::HashMap,
@@ -20,6 +22,7 @@ pub use crate::{
     doubt::{Doubt, Recorded},
     notes::Notes,
 };
+pub use search::{Search, Wanted};
 
 /// The methods of a store for operators and maintenance.
 #[async_trait]

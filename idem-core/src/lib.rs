@@ -6,6 +6,7 @@
 //! | call another system during the work | [`Operation::effect`], [`Effect`], [`Fault`] |
 //! | define when two requests are the same | [`fingerprint`] |
 //! | write a store | [`KeyStore`], and [`store::state`], which has all rules as pure functions |
+//! | publish messages after a commit | [`outbox`] |
 //! | monitor it | [`engine`] lists the metrics |
 //! | settle operations in doubt | [`admin`] by hand, [`worker`] by a look-up |
 //! | finish operations that clients abandon, delete old keys | [`worker`] |
@@ -43,6 +44,8 @@ mod journal;
 mod key;
 mod notes;
 mod operation;
+#[cfg(not(all(test, idem_schedules)))]
+pub mod outbox;
 mod policy;
 mod provider_key;
 mod request;

@@ -14,7 +14,8 @@ use std::{
 
 use idem_core::{
     Error,
-    error::{Invalid, StoreError, StoreErrorKind},
+    error::{StoreError, StoreErrorKind},
+    outbox::check_delivery,
 };
 use sqlx::{Postgres, Transaction};
 
@@ -88,8 +89,6 @@ pub struct Inbox {
     has_names: Arc<AtomicBool>,
 }
 
-/// The longest name of a consumer and the longest id of an event, in bytes.
-const LONGEST: usize = 255;
 const MARK: &str = "mark the event";
 
 impl Inbox {
@@ -147,8 +146,7 @@ impl Inbox {
         consumer: &str,
         events: &[&str],
     ) -> Result<Vec<bool>, Error> {
-        check("consumer", consumer)?;
-        events.iter().try_for_each(|event| check("event", event))?;
+        check_delivery(consumer, events)?;
         if events.is_empty() {
             return Ok(Vec::new());
         }
@@ -182,14 +180,6 @@ impl PostgresStore {
 /// Deletes at most `limit` markers whose retention is over.
 pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
     delete(store, &store.inbox.sql.sweep, limit).await
-}
-
-/// Postgres' type `text` holds every character except U+0000.
-fn check(field: &'static str, name: &str) -> Result<(), Invalid> {
-    if (1..=LONGEST).contains(&name.len()) && !name.contains('\0') {
-        return Ok(());
-    }
-    Err(Invalid::new(field, "1 to 255 bytes without NUL").seen(name.len()))
 }
 
 /// Before COMMIT is sent, an unknown outcome of a statement means that the transaction is rolled back.

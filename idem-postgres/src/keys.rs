@@ -6,6 +6,7 @@ pub(crate) mod group;
 mod operation_tx;
 pub(crate) mod parts;
 mod row;
+mod search;
 pub(crate) mod sql;
 mod step;
 mod store;

@@ -28,27 +28,24 @@ extern crate self as idem_postgres;
 
 mod connection;
 mod inbox;
-#[cfg(feature = "jetstream")]
-mod jetstream;
 mod keys;
-mod message;
 mod outbox;
-mod publisher;
-mod relay;
 mod schema;
-mod search;
 mod settings;
 mod store;
 
-pub use inbox::Inbox;
+pub use idem_core::{
+    admin::Wanted,
+    outbox::{
+        DeadLetter, Depth, MAX_MESSAGE, MemoryPublisher, Message, MessageId, Outgoing, Publisher, Relay,
+        RelayReport,
+    },
+};
 #[cfg(feature = "jetstream")]
-pub use jetstream::JetStream;
+pub use idem_nats::JetStream;
+pub use inbox::Inbox;
 pub use keys::{OperationTx, StepTx};
-pub use message::{MAX_MESSAGE, Message, MessageId};
-pub use outbox::{DeadLetter, Depth, Outbox};
-pub use publisher::{MemoryPublisher, Outgoing, Publisher};
-pub use relay::{Relay, RelayReport};
+pub use outbox::Outbox;
 pub use schema::{Checked, Warning};
-pub use search::Wanted;
 pub use settings::Settings;
 pub use store::PostgresStore;

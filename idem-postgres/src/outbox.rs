@@ -1,7 +1,11 @@
 //! The outbox: messages that are committed together with the rows that they report.
 
+mod backlog;
+mod claim;
 mod operators;
 pub(crate) mod sql;
+mod store;
+mod wake;
 
 use std::{
     fmt,
@@ -14,19 +18,20 @@ use std::{
 use idem_core::{
     Error,
     error::{StoreError, StoreErrorKind},
-    store::OperationId,
+    outbox::{self, Message, MessageId},
+    store::{Claim, OperationId},
 };
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
     connection::{after_sending, delete},
-    message::{Message, MessageCounter, MessageId},
     settings::Settings,
     store::PostgresStore,
 };
 
 const ADD: &str = "add the message";
+const RELAY: &str = "relay";
 
 /// Stores messages to other systems in a table beside the keys. Get one from [`PostgresStore::outbox`].
 ///
@@ -63,8 +68,6 @@ pub struct Outbox {
     has_names: Arc<AtomicBool>,
 }
 
-pub use operators::{DeadLetter, Depth};
-
 impl Outbox {
     pub(crate) fn of(settings: &Settings, has_names: &Arc<AtomicBool>) -> Self {
         let table = settings.beside("outbox");
@@ -83,7 +86,7 @@ impl Outbox {
         tx: &mut Transaction<'_, Postgres>,
         message: Message,
     ) -> Result<MessageId, Error> {
-        let id = MessageId::random();
+        let id = message.random_id()?;
         self.insert(tx, None, vec![(id, message)]).await?;
         Ok(id)
     }
@@ -100,7 +103,8 @@ impl Outbox {
         tx: &mut Transaction<'_, Postgres>,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        let messages: Vec<_> = messages.into_iter().map(|message| (MessageId::random(), message)).collect();
+        let messages: Vec<_> =
+            messages.into_iter().map(|it| it.random_id().map(|id| (id, it))).collect::<Result<_, _>>()?;
         let ids = messages.iter().map(|(id, _)| *id).collect();
         self.insert(tx, None, messages).await?;
         Ok(ids)
@@ -120,8 +124,7 @@ impl Outbox {
         let topics: Vec<&str> = messages.iter().map(|(_, it)| it.topic()).collect();
         let order_keys: Vec<Option<&str>> = messages.iter().map(|(_, it)| it.order_key()).collect();
         let content_types: Vec<&str> = messages.iter().map(|(_, it)| it.content_type()).collect();
-        let headers: Vec<Vec<u8>> =
-            messages.iter().map(|(_, it)| it.content.encode_headers().to_vec()).collect();
+        let headers: Vec<Vec<u8>> = messages.iter().map(|(_, it)| it.encode_headers().to_vec()).collect();
         let payloads: Vec<&[u8]> = messages.iter().map(|(_, it)| it.payload().as_ref()).collect();
         let query = sqlx::query(self.sql.add.clone())
             .bind(ids)
@@ -136,7 +139,7 @@ impl Outbox {
     }
 
     /// The statements by name.
-    pub(crate) fn statements(&self) -> [(&'static str, &str); 12] {
+    pub(crate) fn statements(&self) -> [(&'static str, &str); 13] {
         self.sql.each()
     }
 }
@@ -153,15 +156,15 @@ pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, Stor
     delete(store, &store.outbox.sql.sweep, limit).await
 }
 
-/// Sets the gauges, because an alert has to see late messages when no relay runs.
-pub(crate) async fn measure(store: &PostgresStore) {
-    match store.outbox_depth().await {
-        Ok(depth) => crate::relay::event::depth(depth),
-        Err(error) => tracing::warn!(%error, "measuring the outbox failed; trying again later"),
-    }
-}
+/// The messages of one transaction of an operation.
+#[derive(Debug)]
+pub(crate) struct MessageCounter(outbox::MessageCounter);
 
 impl MessageCounter {
+    pub(crate) fn of(claim: &Claim, step: &str) -> Self {
+        Self(outbox::MessageCounter::new(claim, step))
+    }
+
     /// Adds a message of an operation, with an id that is derived from the operation.
     pub(crate) async fn emit(
         &mut self,
@@ -169,8 +172,8 @@ impl MessageCounter {
         connection: &mut PgConnection,
         message: Message,
     ) -> Result<MessageId, Error> {
-        let id = self.next(message.topic());
-        outbox.insert(connection, Some(self.operation()), vec![(id, message)]).await?;
+        let id = self.0.id(&message);
+        outbox.insert(connection, Some(self.0.operation()), vec![(id, message)]).await?;
         Ok(id)
     }
 
@@ -181,10 +184,9 @@ impl MessageCounter {
         connection: &mut PgConnection,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        let messages: Vec<_> =
-            messages.into_iter().map(|message| (self.next(message.topic()), message)).collect();
+        let messages: Vec<_> = messages.into_iter().map(|message| (self.0.id(&message), message)).collect();
         let ids = messages.iter().map(|(id, _)| *id).collect();
-        outbox.insert(connection, Some(self.operation()), messages).await?;
+        outbox.insert(connection, Some(self.0.operation()), messages).await?;
         Ok(ids)
     }
 }

@@ -37,7 +37,7 @@ impl Settings {
             table: "idempotency_key".to_owned(),
             lock_timeout: Duration::from_secs(1),
             call_timeout: Duration::from_secs(5),
-            inbox_retention: Duration::from_hours(14 * 24),
+            inbox_retention: idem_core::outbox::INBOX_RETENTION,
             redelivery_horizon: Duration::from_hours(7 * 24),
             durable_without_fsync: false,
         }

@@ -1,1 +1,33 @@
-//! The embedded idempotency-key store: keys, transactions, outbox and inbox in one SQLite file.
+//! The embedded store for idempotency keys: one SQLite file for keys, your own tables, outbox and inbox.
+//!
+//! Any number of tasks and processes on one machine may share the file. Each write is synced to the disk
+//! before its call returns, and all calls that wait share one commit.
+//!
+//! ```no_run
+//! # async fn open() -> Result<(), Box<dyn std::error::Error>> {
+//! use idem_sqlite::SqliteStore;
+//!
+//! let store = SqliteStore::connect("sqlite://shop.db").await?;
+//! store.migrate().await?;
+//! store.check().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! SQLite has one writer at a time. While a transaction is open, other writes wait for at most
+//! [`Settings::lock_timeout`]. Replays are still answered, and other operations keep their leases.
+//! `docs/guides/sqlite.md` describes the files, backups and failures.
+
+mod connection;
+mod inbox;
+mod keys;
+mod outbox;
+mod schema;
+mod settings;
+mod store;
+
+pub use idem_core::outbox::{MemoryPublisher, Message, MessageId, Outgoing, Publisher, Relay};
+pub use inbox::Inbox;
+pub use keys::{operation_tx::OperationTx, step::StepTx};
+pub use outbox::Outbox;
+pub use settings::Settings;
+pub use store::SqliteStore;

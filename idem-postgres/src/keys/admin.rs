@@ -65,7 +65,7 @@ impl Admin for PostgresStore {
         swept += self.sweep_parts(limit.saturating_sub(swept)).await?;
         // Once for each pass of a worker, which ends with a batch that is not full.
         if swept < limit {
-            outbox::measure(self).await;
+            idem_core::outbox::measure(self).await;
         }
         Ok(swept)
     }

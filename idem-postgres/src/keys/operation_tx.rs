@@ -10,11 +10,12 @@ use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::tran
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
 
 use crate::{
+    Message, MessageId,
     keys::{
         store::{completed, fenced},
         transaction::Open,
     },
-    message::{Message, MessageCounter, MessageId},
+    outbox::MessageCounter,
     store::PostgresStore,
 };
 
@@ -60,7 +61,7 @@ pub struct OperationTx {
 
 impl OperationTx {
     fn of(store: &PostgresStore, open: Open, operation: InTransaction) -> Self {
-        let messages = MessageCounter::of(operation.claim().fence().operation, "");
+        let messages = MessageCounter::of(operation.claim(), "");
         Self { store: store.clone(), open, operation, messages }
     }
 }

@@ -18,13 +18,13 @@ use serde::{Serialize, de::DeserializeOwned};
 use sqlx::postgres::PgConnection;
 
 use crate::{
+    Message, MessageId,
     keys::{
         parts::Split,
         store::{checkpointed, fenced},
         transaction::Open,
     },
-    message::{Message, MessageCounter, MessageId},
-    outbox::Outbox,
+    outbox::{MessageCounter, Outbox},
     store::PostgresStore,
 };
 
@@ -129,7 +129,7 @@ impl PostgresStore {
         };
         let mut tx = match Open::begin(self, step.claim()).await {
             Ok(open) => {
-                let messages = MessageCounter::of(step.claim().fence().operation, &name);
+                let messages = MessageCounter::of(step.claim(), &name);
                 StepTx { open, outbox: self.outbox(), messages }
             }
             Err(error) => return Err(step.failed(error)),

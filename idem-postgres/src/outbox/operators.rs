@@ -7,40 +7,12 @@ use sqlx::SqlStr;
 use uuid::Uuid;
 
 use crate::{
-    MessageId, PostgresStore,
+    DeadLetter, Depth, MessageId, PostgresStore,
     connection::{Call, Columns},
 };
 
 /// [`PostgresStore::outbox_depth`] counts up to this number.
 const COUNTED: i64 = 100_000;
-
-/// The number of messages in an outbox and their age, by the database's clock.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Depth {
-    /// Messages that are not published yet, including those that a relay is publishing. Counted up to 100 000.
-    pub waiting: u64,
-    /// Dead letters. Counted up to 100 000.
-    pub dead: u64,
-    /// The age of the oldest waiting message; zero if none waits.
-    pub oldest: Duration,
-}
-
-/// A dead letter: a message that failed too often and that an operator has to look at.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetter {
-    /// The id of the message.
-    pub id: MessageId,
-    /// The topic of the message.
-    pub topic: String,
-    /// The operation that emitted the message, if there was one.
-    pub operation: Option<OperationId>,
-    /// How often a relay tried to publish the message.
-    pub tries: u32,
-    /// The error of the last try.
-    pub error: String,
-    /// How long the message has been a dead letter.
-    pub dead_for: Duration,
-}
 
 impl PostgresStore {
     /// Counts the waiting messages and the dead letters, and reads the age of the oldest waiting message.
@@ -84,7 +56,8 @@ impl PostgresStore {
     }
 
     /// Publishes messages again: dead letters, or published messages that are still stored. They keep their ids, and their tries start at
-    /// zero. A waiting message is tried at once. Returns how many of them exist.
+    /// zero. A waiting message is tried at once. Returns how many of them exist. A broker that still
+    /// remembers an id drops the message as a duplicate.
     ///
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.

@@ -7,6 +7,7 @@ use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 pub(crate) struct Sql {
     pub(crate) add: SqlStr,
     pub(crate) claim: SqlStr,
+    pub(crate) backlog: SqlStr,
     pub(crate) mark: SqlStr,
     pub(crate) remove: SqlStr,
     pub(crate) fail: SqlStr,
@@ -26,6 +27,7 @@ impl Sql {
         Self {
             add: sql(ADD),
             claim: sql(CLAIM),
+            backlog: sql(BACKLOG),
             mark: sql(MARK),
             remove: sql(REMOVE),
             fail: sql(FAIL),
@@ -40,10 +42,11 @@ impl Sql {
     }
 
     /// Each with its name.
-    pub(crate) fn each(&self) -> [(&'static str, &str); 12] {
+    pub(crate) fn each(&self) -> [(&'static str, &str); 13] {
         [
             ("outbox_add", self.add.as_str()),
             ("outbox_claim", self.claim.as_str()),
+            ("outbox_backlog", self.backlog.as_str()),
             ("outbox_mark", self.mark.as_str()),
             ("outbox_remove", self.remove.as_str()),
             ("outbox_fail", self.fail.as_str()),
@@ -80,7 +83,8 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING";
 
 /// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
-/// from the time `$6`, in microseconds since 1970, are read.
+/// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out. The order keys `$8`
+/// are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
 ///
 /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
 /// A committed message is due until it is marked, no matter how late its commit is or which number it has.
@@ -98,17 +102,19 @@ WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until
 p AS MATERIALIZED (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM {outbox} m LEFT JOIN LATERAL (
-    SELECT CASE WHEN e.dead_at IS NULL THEN e.due_at ELSE 'infinity' END AS due_at FROM {outbox} e
+    SELECT CASE WHEN e.dead_at IS NULL AND e.topic <> ALL ($7::text[]) THEN e.due_at ELSE 'infinity' END AS due_at FROM {outbox} e
     WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
-    AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND m.topic <> ALL ($7::text[]) AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
   ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
 g AS MATERIALIZED (
   SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
     SELECT e.seq, e.id FROM {outbox} e
     WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
       AND e.id NOT IN (SELECT id FROM p)
     ORDER BY e.seq, e.id LIMIT 1) e),
 f AS MATERIALIZED (
@@ -131,30 +137,29 @@ u AS (
   SET published_at = t.now, expires_at = t.until, token = NULL, error = NULL
   FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
   RETURNING 1)
-SELECT count(*) AS settled, 0::bigint AS dead FROM u";
+SELECT count(*) AS settled FROM u";
 
 /// Like [`MARK`], but deletes the messages at once.
 const REMOVE: &str = "
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($2::uuid[]) AND token = $1 RETURNING 1)
-SELECT count(*) AS settled, 0::bigint AS dead FROM d";
+SELECT count(*) AS settled FROM d";
 
-/// Records the errors `$3` of the messages `$2`. After `$4` tries a message becomes a dead letter, or at once if its `$7` is true. A
-/// failure whose `$8` is false does not count as a try. Fenced like [`MARK`].
-///
-/// The backoff is `$5` after the first try, doubles with each try, and is at most `$6`.
+/// Records for the messages `$2` their errors `$3`, tries `$4` and pauses `$5`, and with `$6` that they are dead
+/// letters. Fenced like [`MARK`].
 const FAIL: &str = "
 WITH f AS MATERIALIZED (
-  SELECT m.id, f.error, CASE WHEN f.is_final OR f.counts AND m.tries >= $4 THEN now END AS dead_at,
-    CASE WHEN f.counts THEN m.tries ELSE m.tries - 1 END AS tries,
-    now + LEAST($5::float8 * 2 ^ LEAST(m.tries - 1, 40), $6::float8) * interval '1 microsecond' AS due_at
-  FROM clock_timestamp() AS now, {outbox} m JOIN unnest($2::uuid[], $3::text[], $7::bool[], $8::bool[]) AS f (id, error, is_final, counts)
-    ON m.id = f.id
-  WHERE m.token = $1),
+  SELECT f.id, f.error, f.tries, CASE WHEN f.is_dead THEN now END AS dead_at, now + f.pause * interval '1 microsecond' AS due_at
+  FROM clock_timestamp() AS now,
+    unnest($2::uuid[], $3::text[], $4::bigint[], $5::bigint[], $6::bool[]) AS f (id, error, tries, pause, is_dead)),
 u AS (
   UPDATE {outbox} m SET token = NULL, error = f.error, dead_at = f.dead_at, due_at = f.due_at, tries = f.tries
   FROM f WHERE m.id = f.id AND m.token = $1
-  RETURNING m.dead_at)
-SELECT count(*) AS settled, count(dead_at) AS dead FROM u";
+  RETURNING m.id)
+SELECT id FROM u";
+
+/// Lists the first `$2` unpublished messages of the order key `$1`.
+const BACKLOG: &str = "
+SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2";
 
 /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`MARK`]. All of them are due at the same time, so
 /// they keep their order.
@@ -164,7 +169,7 @@ u AS (
   UPDATE {outbox} m SET token = NULL, tries = m.tries - 1, due_at = t.now
   FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
   RETURNING 1)
-SELECT count(*) AS settled, 0::bigint AS dead FROM u";
+SELECT count(*) AS settled FROM u";
 
 /// Lists at most `$1` dead letters, the oldest first.
 const DEAD: &str = "

@@ -1,5 +1,6 @@
 //! Relays that fail, stop, race and meet late commits. All messages still arrive.
 
+mod backlog;
 mod failing;
 mod fences;
 mod held;

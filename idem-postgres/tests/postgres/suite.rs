@@ -2,9 +2,14 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_conformance::{Harness, linear, lockstep};
-use idem_core::admin::Admin;
-use idem_postgres::PostgresStore;
+use idem_conformance::{
+    Harness, inbox::InboxHarness, linear, lockstep, outbox::OutboxHarness, search::SearchHarness,
+};
+use idem_core::{
+    Error,
+    admin::{Admin, Search},
+};
+use idem_postgres::{Message, MessageId, PostgresStore};
 
 use crate::rig::Rig;
 
@@ -49,6 +54,45 @@ impl<const FORGETS: bool> Harness for Postgres<FORGETS> {
 }
 
 idem_conformance::suite!(Postgres);
+idem_conformance::outbox!(Postgres);
+idem_conformance::inbox!(Postgres);
+idem_conformance::search!(Postgres);
+
+#[idem_conformance::async_trait]
+impl OutboxHarness for Postgres {
+    type Store = PostgresStore;
+
+    fn outbox_store(&self) -> PostgresStore {
+        self.rig.store.clone()
+    }
+
+    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
+        let mut tx = self.rig.store.pool().begin().await.unwrap();
+        let ids = self.rig.store.outbox().add_all(&mut tx, messages).await.unwrap();
+        if commits {
+            tx.commit().await.unwrap();
+        }
+        ids
+    }
+}
+
+#[idem_conformance::async_trait]
+impl InboxHarness for Postgres {
+    async fn deliver(&self, consumer: &str, events: &[&str], commits: bool) -> Result<Vec<bool>, Error> {
+        let mut tx = self.rig.store.pool().begin().await.unwrap();
+        let new = self.rig.store.inbox().once_each(&mut tx, consumer, events).await;
+        if commits {
+            tx.commit().await.unwrap();
+        }
+        new
+    }
+}
+
+impl SearchHarness for Postgres {
+    fn search_store(&self) -> Arc<dyn Search> {
+        Arc::new(self.rig.store.clone())
+    }
+}
 
 #[test]
 fn postgres_goes_in_step_with_the_state_functions() {

@@ -98,3 +98,22 @@ async fn invalid_message_fields_are_refused_by_name() {
     }
     assert_eq!(format!("{:?}", bare.prefix("shop").unwrap()), r#"JetStream { prefix: Some("shop"), .. }"#);
 }
+
+#[tokio::test]
+async fn a_refusal_that_would_come_again_is_final() {
+    let rig = Rig::new(nats()).await;
+    let mut config = rig.stream.cached_info().config.clone();
+    config.max_message_size = 1000;
+    rig.context.update_stream(config).await.unwrap();
+    let expecting = |last| outgoing("a", "text/plain", "", &[("nats-expected-last-subject-sequence", last)]);
+    let large = outgoing("a", "text/plain", vec![0; 2000], &[]);
+    for (message, cause) in [(large, "max_msg_size"), (expecting(b"999"), "Nats-Expected")] {
+        let refused = rig.publisher.publish(&message).await.expect_err(cause);
+        assert!(refused.is::<Invalid>() && refused.to_string().contains(cause), "{refused}");
+    }
+    let first = expecting(b"0");
+    for _ in 0..2 {
+        rig.publisher.publish(&first).await.expect("also after a lost acknowledgement");
+    }
+    assert_eq!(rig.kept().await, 1);
+}

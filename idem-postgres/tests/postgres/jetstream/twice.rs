@@ -58,3 +58,15 @@ async fn a_delivery_that_was_not_acknowledged_comes_again_and_has_no_second_effe
     assert_eq!(again.first().unwrap().info().unwrap().delivered, 2);
     assert!(!consume(&ledger, again.first().unwrap()).await);
 }
+
+#[tokio::test]
+async fn a_message_that_a_purged_stream_ignores_is_counted() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let (rig, message) = (Rig::new(nats()).await, message("order.charged"));
+    rig.publish(&message).await;
+    rig.stream.purge().await.unwrap();
+    rig.publish(&message).await;
+    let counted = recorder.handle().render().contains("idem_outbox_duplicates_total 1");
+    assert_eq!(counted, rig.kept().await == 0);
+}

@@ -1,10 +1,8 @@
 //! The relay: publishes the messages of an outbox.
 
 mod batch;
-mod claim;
 pub(crate) mod event;
 mod health;
-mod wake;
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -12,19 +10,18 @@ use std::{
 };
 
 use async_trait::async_trait;
-use idem_core::{
+use tokio::time::{Instant, timeout};
+use tracing::warn;
+
+use super::{Cursor, OutboxStore, Publisher};
+use crate::{
     error::StoreError,
     worker::{Stop, Task},
 };
-use tokio::time::Instant;
-use tracing::warn;
-
-use crate::{PostgresStore, Publisher};
-use batch::Place;
 use health::Health;
 
-/// The pause between two passes while the broker is down.
-const DOWN_PAUSE: Duration = Duration::from_secs(5);
+/// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
+const FAILED_BATCHES: u32 = 10;
 /// The most batches of one pass, so that its caller gets a report.
 const BATCHES: usize = 1000;
 /// The pause between two measurements of the outbox.
@@ -34,14 +31,14 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 ///
 /// A relay claims a batch for the length of a lease. It publishes the batch without a connection, a lock or a transaction, and
 /// then marks the messages that the broker acknowledged. If the relay dies in between, another one claims the batch after the
-/// lease. So a message may be published twice, and consumers need an [`Inbox`](crate::Inbox). Any number of relays may share an
-/// outbox. Start one in each process, as a part of its [`Worker`](idem_core::worker::Worker).
+/// lease. So a message may be published twice, and consumers need an inbox. Any number of relays may share an
+/// outbox. Start one in each process, as a part of its [`Worker`](crate::worker::Worker).
 ///
 /// ```no_run
 /// use idem_core::worker::Worker;
-/// use idem_postgres::{MemoryPublisher, PostgresStore, Relay};
+/// use idem_core::outbox::{MemoryPublisher, Relay};
 ///
-/// # async fn start(store: PostgresStore) {
+/// # async fn start(store: impl idem_core::outbox::OutboxStore + idem_core::admin::Admin + Clone) {
 /// let (publisher, mut messages) = MemoryPublisher::bounded(100);
 /// Worker::new(&store).with(Relay::new(store.clone(), publisher)).spawn();
 /// while let Some(message) = messages.recv().await {
@@ -54,7 +51,7 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 ///
 /// Only messages with the same order key have an order. Such a message is published after all earlier messages of its key were
 /// acknowledged. A failed message stops the later messages of its key, and no others. A dead letter stops them until
-/// [`PostgresStore::retry_dead_letters`], unless the relay may [skip](Self::skip_dead_letters) it. A message that is published again,
+/// [`OutboxStore::retry_dead_letters`], unless the relay may [skip](Self::skip_dead_letters) it. A message that is published again,
 /// also after a crash, can arrive out of order.
 ///
 /// # Failures
@@ -65,7 +62,10 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// at once if the publisher says that the message can never be published.
 ///
 /// A failure counts as a try only if the broker has taken another message since this message last failed. So a broker that is down
-/// makes no dead letters. The relay then tries a few messages every five seconds, and continues with all of them after the first success.
+/// makes no dead letters.
+///
+/// If all messages of a topic in a batch fail, as with a full stream, the relay pauses this topic and goes on
+/// with the others. It tries a few of its messages every five seconds, and all of them after a success.
 ///
 /// # Metrics
 ///
@@ -79,7 +79,7 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// | `idem_outbox_oldest_seconds` | gauge | the age of the oldest waiting message |
 #[derive(Clone, Debug)]
 pub struct Relay {
-    store: PostgresStore,
+    store: Arc<dyn OutboxStore>,
     publisher: Arc<dyn Publisher>,
     batch: u32,
     concurrency: usize,
@@ -113,9 +113,9 @@ pub struct RelayReport {
 
 impl Relay {
     /// Creates a relay for this store's outbox, with the defaults that are given below.
-    pub fn new(store: PostgresStore, publisher: impl Publisher) -> Self {
+    pub fn new(store: impl OutboxStore, publisher: impl Publisher) -> Self {
         Self {
-            store,
+            store: Arc::new(store),
             publisher: Arc::new(publisher),
             batch: 100,
             concurrency: 16,
@@ -175,7 +175,7 @@ impl Relay {
     /// Sets how long a published message is kept, to emit it again. Default: one day; at most ten years. Zero deletes it at once.
     #[must_use]
     pub fn keep(mut self, keep: Duration) -> Self {
-        self.keep = keep.min(idem_core::store::MAX_SPAN);
+        self.keep = keep.min(crate::store::MAX_SPAN);
         self
     }
 
@@ -186,7 +186,8 @@ impl Relay {
         self
     }
 
-    /// Also starts a pass after each `NOTIFY {table}_outbox`, for example from your own trigger. The payload is ignored.
+    /// Also starts a pass when the store reports new messages. SQLite never does. Postgres does after each
+    /// `NOTIFY {table}_outbox`, for example from your own trigger. The payload is ignored.
     ///
     /// The relay still looks after each pause, since a notification is lost while no relay listens. Listening takes one
     /// connection of the pool permanently, and does not start in a pool of one or two. It does not work through a pooler in
@@ -197,7 +198,8 @@ impl Relay {
         self
     }
 
-    /// Publishes batches until no message is due, or until it has published a thousand batches.
+    /// Publishes batches until no message is due, or until it has published a thousand batches. It also tries
+    /// the paused topics.
     ///
     /// # Errors
     /// The errors of the store. Messages that were published but could not be marked are published again after the lease.
@@ -205,18 +207,20 @@ impl Relay {
     /// # Cancel safety
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
+        self.health().resume();
         self.pass_until(|| false).await
     }
 
     async fn pass_until(&self, stops: impl Fn() -> bool + Send) -> Result<RelayReport, StoreError> {
-        let (mut report, mut place) = (RelayReport::default(), Place::default());
+        let (mut report, mut cursor, mut failed) = (RelayReport::default(), Cursor::default(), 0);
         for _ in 0..BATCHES {
             if stops() {
                 break;
             }
-            let Some(batch) = batch::publish(self, &mut place).await? else { break };
+            let Some(batch) = batch::publish(self, &mut cursor).await? else { break };
             report.add(batch);
-            if batch.claimed > 0 && self.health().is_down {
+            failed = if batch.published > 0 { 0 } else { failed + u32::from(batch.failed > batch.dead) };
+            if failed == FAILED_BATCHES {
                 break;
             }
         }
@@ -233,7 +237,7 @@ impl Task for Relay {
     /// Publishes messages until it has to stop, and then finishes the batch that has begun. A failed pass is logged, and the next one
     /// starts after the pause.
     async fn run(self: Box<Self>, mut stop: Stop) {
-        let mut wake = wake::Wake::new(&self);
+        let mut listener = Cursor::default();
         let mut looked_at: Option<Instant> = None;
         while !stop.is_asked() {
             if let Err(error) = self.pass_until(|| stop.is_asked()).await {
@@ -241,15 +245,11 @@ impl Task for Relay {
             }
             if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {
                 looked_at = Some(Instant::now());
-                match self.store.outbox_depth().await {
-                    Ok(depth) => event::depth(depth),
-                    Err(error) => warn!(%error, "measuring the outbox failed; trying again later"),
-                }
+                event::measure(&*self.store).await;
             }
-            let pause = if self.health().is_down { self.every.max(DOWN_PAUSE) } else { self.every };
             tokio::select! {
-                () = wake.next(pause) => {}
-                () = stop.asked() => {}
+                () = self.store.wait_for_messages(&mut listener), if self.listening => {}
+                _ = timeout(self.every, stop.asked()) => {}
             }
         }
     }

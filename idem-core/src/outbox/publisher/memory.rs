@@ -1,10 +1,10 @@
 //! A publisher that stays within the process.
 
 use async_trait::async_trait;
-use idem_core::BoxError;
 use tokio::sync::mpsc;
 
 use super::{Outgoing, Publisher};
+use crate::BoxError;
 
 /// Sends messages to a receiver in this process. Use it in tests, and for work that may be lost when the process ends.
 ///

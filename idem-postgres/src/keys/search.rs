@@ -1,12 +1,13 @@
 //! What a person on call asks of the tables. These reads may take long, and no request needs them.
 
-use std::{fmt, time::SystemTime};
+use std::time::SystemTime;
 
+use async_trait::async_trait;
 use idem_core::{
     KeyId,
-    admin::LoggedDecision,
+    admin::{LoggedDecision, Search, Wanted},
     error::{StoreError, StoreErrorKind},
-    store::{OperationId, Record},
+    store::Record,
 };
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, postgres::PgRow};
 use tracing::error;
@@ -18,47 +19,18 @@ use crate::{
     store::PostgresStore,
 };
 
-/// The records that a person looks for. At most 100 are returned, the newest first.
-#[derive(Clone)]
-pub enum Wanted<'a> {
-    /// Records with one of these [names](KeyId::name), operations or keys. This reads the whole index of the primary key.
-    Any {
-        /// Names, of 8 hex digits.
-        names: Vec<String>,
-        /// Operations.
-        operations: Vec<OperationId>,
-        /// Keys, in any scope.
-        keys: Vec<String>,
-    },
-    /// Records of the same request in the same scope within a day, with any key: the client may have generated a new one.
-    SameRequest(&'a Record),
-    /// Records that have this text as a JSON string in a result or in the answer, among the 300,000 newest.
-    Content(&'a str),
-    /// Records of the same route that have the result of an effect, among the 300,000 newest.
-    With {
-        /// The effect.
-        effect: &'a str,
-        /// A record of the route.
-        like: &'a Record,
-    },
-}
+#[async_trait]
+impl Search for PostgresStore {
+    async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
+        self.search(wanted).await
+    }
 
-/// Shows no searched text. A person's key may look like a name or an operation, so those are only counted too.
-impl fmt::Debug for Wanted<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Any { names, operations, keys } => f
-                .debug_struct("Any")
-                .field("names", &names.len())
-                .field("operations", &operations.len())
-                .field("keys", &keys.len())
-                .finish(),
-            Self::SameRequest(record) => f.debug_tuple("SameRequest").field(&record.id).finish(),
-            Self::Content(_) => f.debug_tuple("Content").finish_non_exhaustive(),
-            Self::With { effect, like } => {
-                f.debug_struct("With").field("effect", effect).field("like", &like.id).finish()
-            }
-        }
+    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
+        self.latest_decisions().await
+    }
+
+    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
+        self.place().await
     }
 }
 
@@ -70,7 +42,7 @@ impl PostgresStore {
     /// [`Settings::call_timeout`](crate::Settings::call_timeout).
     pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
         let table = self.settings.qualified();
-        let newest = format!("(SELECT * FROM {table} ORDER BY created_at DESC LIMIT 300000)");
+        let newest = format!("(SELECT * FROM {table} ORDER BY created_at DESC LIMIT {})", Wanted::WINDOW);
         match wanted {
             Wanted::Any { names, operations, keys } => {
                 let uuids: Vec<_> = operations.iter().map(|it| Uuid::from_bytes(it.to_bytes())).collect();
@@ -79,7 +51,7 @@ impl PostgresStore {
                     "(SELECT scope, key FROM {table} WHERE name = ANY ($1) OR operation = ANY ($2) OR key = ANY ($3) OFFSET 0) f
                      CROSS JOIN LATERAL (SELECT * FROM {table} WHERE scope = f.scope AND key = f.key OFFSET 0) k"
                 );
-                self.records(&from, 100, |query| {
+                self.records(&from, wanted.limit(), |query| {
                     query.bind(names.clone()).bind(uuids.clone()).bind(keys.clone())
                 })
                 .await
@@ -95,33 +67,25 @@ impl PostgresStore {
                      BETWEEN 'epoch'::timestamptz + $3 * interval '1 microsecond' - interval '1 day'
                      AND 'epoch'::timestamptz + $3 * interval '1 microsecond' + interval '1 day'"
                 );
-                self.records(&from, 100, bind).await
+                self.records(&from, wanted.limit(), bind).await
             }
-            Wanted::Content(text) => {
+            Wanted::Content(_) => {
                 let recorded = self.has_recorded("$1").await?;
                 let from = format!(
                     "{newest} k WHERE {recorded} OR position(convert_to($1, 'UTF8') IN k.response_body) > 0"
                 );
-                let text = serde_json::Value::from(*text).to_string();
-                self.records(&from, 100, |query| query.bind(text.clone())).await
+                self.records(&from, wanted.limit(), |query| query.bind(wanted.text())).await
             }
-            Wanted::With { effect, like } => {
-                let name = format!("\"name\":{},\"result\":", serde_json::Value::from(*effect));
-                // The route follows the version, which may differ between two records.
-                let route = like.point.as_ref().map(|point| String::from_utf8_lossy(point.data()));
-                let route = route.unwrap_or_default();
-                let route =
-                    route.split_inclusive("\"effects\":").next().and_then(|start| start.split_once(','));
-                let routes =
-                    [1, 2].map(|v| route.map_or(String::new(), |(_, route)| format!("{{\"v\":{v},{route}")));
+            Wanted::With { .. } => {
                 let (result, one, two) = (
                     self.has_recorded("$1").await?,
                     self.has_recorded("$2").await?,
                     self.has_recorded("$3").await?,
                 );
                 let from = format!("{newest} k WHERE {result} AND ({one} OR {two})");
-                let [one, two] = &routes;
-                self.records(&from, 5, |query| query.bind(name.clone()).bind(one).bind(two)).await
+                let [one, two] = &wanted.routes();
+                self.records(&from, wanted.limit(), |query| query.bind(wanted.text()).bind(one).bind(two))
+                    .await
             }
         }
     }

@@ -6,9 +6,9 @@ use std::fmt::{self, Debug};
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use idem_core::BoxError;
 
-use crate::message::MessageId;
+use super::MessageId;
+use crate::BoxError;
 
 pub use memory::MemoryPublisher;
 
@@ -19,7 +19,7 @@ pub trait Publisher: Debug + Send + Sync + 'static {
     /// relay publishes the message again with the same id, even if the broker has it already.
     ///
     /// # Errors
-    /// [`Invalid`](idem_core::error::Invalid) if the broker can never take this message: it becomes a dead letter at once. Any other
+    /// [`Invalid`](crate::error::Invalid) if the broker can never take this message: it becomes a dead letter at once. Any other
     /// error if the broker did not acknowledge the message. The text may be logged, so it must not contain the payload.
     ///
     /// # Cancel safety

@@ -3,10 +3,15 @@
 use std::{fmt, slice};
 
 use bytes::Bytes;
-use idem_core::{StoredResponse, error::Invalid, store::OperationId};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
+
+use crate::{
+    Fingerprint, KeyId, StoredResponse,
+    error::Invalid,
+    store::{Claim, OperationId},
+};
 
 /// The largest size of a message in bytes: its payload, header names and header values together.
 pub const MAX_MESSAGE: usize = 1 << 20;
@@ -17,7 +22,7 @@ const LONGEST: usize = 255;
 /// A message to other systems: a topic, headers, and a payload that is published byte for byte.
 ///
 /// ```
-/// use idem_postgres::Message;
+/// use idem_core::outbox::Message;
 ///
 /// let message = Message::json("order.charged", &serde_json::json!({ "order": 42 }))?.header("tenant", "7")?.ordered_by("order 42")?;
 /// assert_eq!(message.payload(), br#"{"order":42}"#.as_slice());
@@ -30,7 +35,8 @@ pub struct Message {
     pub(crate) content_type: String,
     pub(crate) order_key: Option<String>,
     /// The header lines and the payload. The status is not used.
-    pub(crate) content: StoredResponse,
+    content: StoredResponse,
+    has_stable_id: bool,
 }
 
 impl Message {
@@ -50,7 +56,7 @@ impl Message {
         }
         let content_type = named("content type", content_type.into())?;
         let content = bounded(StoredResponse::new(200, payload)?)?;
-        Ok(Self { topic, content_type, order_key: None, content })
+        Ok(Self { topic, content_type, order_key: None, content, has_stable_id: false })
     }
 
     /// Creates a message with `value` as its JSON payload. The value is serialised here, once.
@@ -82,6 +88,33 @@ impl Message {
     pub fn ordered_by(mut self, key: impl Into<String>) -> Result<Self, Invalid> {
         self.order_key = Some(named("order key", key.into())?);
         Ok(self)
+    }
+
+    /// Derives the id from scope, key and fingerprint, like a provider key, and not from the operation.
+    ///
+    /// The id then survives a lost record, as after a failover or a restore, so an inbox recognises the second
+    /// message. Use it only if clients never use a key again: the same request with the same key after its
+    /// retention gets the same id, and its message is dropped as a duplicate. It needs an operation.
+    #[must_use]
+    pub fn stable_id(mut self) -> Self {
+        self.has_stable_id = true;
+        self
+    }
+
+    /// Returns a new id for this message in a transaction without an operation. For stores.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the message asks for a [stable id](Self::stable_id).
+    pub fn random_id(&self) -> Result<MessageId, Invalid> {
+        if self.has_stable_id {
+            return Err(Invalid::new("a message with a stable id", "emitted by an operation"));
+        }
+        Ok(MessageId(Uuid::new_v4()))
+    }
+
+    /// Returns the headers as [`ClaimedMessage::new`](super::ClaimedMessage::new) reads them. For stores.
+    pub fn encode_headers(&self) -> Bytes {
+        self.content.encode_headers()
     }
 
     /// The topic under which the message is published.
@@ -143,19 +176,19 @@ impl MessageId {
     ///
     /// The id is derived and not random, so a repeated transaction gives its messages the same ids.
     pub(crate) fn of(operation: OperationId, step: &str, topic: &str, ordinal: u64) -> Self {
-        let mut digest = Sha256::new_with_prefix(b"idem message id 1");
-        for part in [&operation.to_bytes()[..], step.as_bytes(), topic.as_bytes(), &ordinal.to_be_bytes()] {
+        let parts = [&operation.to_bytes()[..], step.as_bytes(), topic.as_bytes(), &ordinal.to_be_bytes()];
+        Self::derived(b"idem message id 1", &parts)
+    }
+
+    fn derived(prefix: &[u8], parts: &[&[u8]]) -> Self {
+        let mut digest = Sha256::new_with_prefix(prefix);
+        for part in parts {
             // The length comes first, so that two different lists of parts never give the same bytes.
             digest.update((part.len() as u64).to_be_bytes());
             digest.update(part);
         }
         let [first @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _]: [u8; 32] = digest.finalize().into();
         Self(uuid::Builder::from_custom_bytes(first).into_uuid())
-    }
-
-    /// A random id, for a message without an operation.
-    pub(crate) fn random() -> Self {
-        Self(Uuid::new_v4())
     }
 
     /// The id as the outbox table stores it.
@@ -183,25 +216,31 @@ impl fmt::Debug for MessageId {
     }
 }
 
-/// Counts the messages of one transaction of an operation for each topic.
+/// Gives the messages of one transaction of an operation their ids. For stores.
 #[derive(Debug)]
-pub(crate) struct MessageCounter {
+pub struct MessageCounter {
     operation: OperationId,
+    id: KeyId,
+    fingerprint: Fingerprint,
     step: String,
     topics: Vec<(String, u64)>,
 }
 
 impl MessageCounter {
-    pub(crate) fn of(operation: OperationId, step: &str) -> Self {
-        Self { operation, step: step.to_owned(), topics: Vec::new() }
+    /// Starts to count. The transaction that ends an operation has an empty `step`.
+    pub fn new(claim: &Claim, step: &str) -> Self {
+        let (operation, id, fingerprint) = (claim.fence().operation, claim.id().clone(), claim.fingerprint());
+        Self { operation, id, fingerprint, step: step.to_owned(), topics: Vec::new() }
     }
 
-    pub(crate) fn operation(&self) -> OperationId {
+    /// Returns the operation that emits the messages.
+    pub fn operation(&self) -> OperationId {
         self.operation
     }
 
-    /// The id of the next message with this topic.
-    pub(crate) fn next(&mut self, topic: &str) -> MessageId {
+    /// Counts a message and returns its id.
+    pub fn id(&mut self, message: &Message) -> MessageId {
+        let topic = message.topic();
         let known = self.topics.iter_mut().find(|(there, _)| there == topic);
         let ordinal = known.map_or(0, |(_, next)| {
             *next += 1;
@@ -210,7 +249,13 @@ impl MessageCounter {
         if ordinal == 0 {
             self.topics.push((topic.to_owned(), 0));
         }
-        MessageId::of(self.operation, &self.step, topic, ordinal)
+        if !message.has_stable_id {
+            return MessageId::of(self.operation, &self.step, topic, ordinal);
+        }
+        let [scope, key, step, topic] =
+            [self.id.scope().as_str(), self.id.key().as_str(), &self.step, topic].map(str::as_bytes);
+        let parts = [scope, key, &self.fingerprint.to_bytes(), step, topic, &ordinal.to_be_bytes()];
+        MessageId::derived(b"idem stable message id 1", &parts)
     }
 }
 
@@ -220,6 +265,23 @@ mod tests {
 
     fn operation(byte: u8) -> OperationId {
         OperationId::from_bytes([byte; 16])
+    }
+
+    fn counter(byte: u8) -> MessageCounter {
+        let id = KeyId::new(crate::Scope::new("a").unwrap(), "b".parse().unwrap());
+        let fence = crate::store::Fence { operation: operation(byte), token: 1 };
+        MessageCounter::new(
+            &Claim::new(id, fence, Fingerprint::from_bytes([1; 33]), crate::store::Origin::New),
+            "",
+        )
+    }
+
+    #[test]
+    fn a_stable_id_survives_its_record() {
+        let message = Message::json("t", "").unwrap().stable_id();
+        let ids = [1, 2].map(|operation| counter(operation).id(&message).to_string());
+        assert_eq!(ids, ["36cab075-a192-8a06-81c6-c95306aaa211"; 2]);
+        assert!(message.random_id().is_err());
     }
 
     #[test]
@@ -240,8 +302,8 @@ mod tests {
     #[test]
     fn the_messages_of_a_transaction_are_counted_by_their_topic() {
         let ids = || {
-            let mut numbered = MessageCounter::of(operation(1), "");
-            ["a", "b", "a"].map(|topic| numbered.next(topic))
+            let mut numbered = counter(1);
+            ["a", "b", "a"].map(|topic| numbered.id(&Message::json(topic, "").unwrap()))
         };
         let [first, other, second] = ids();
         assert!(first != second && first != other && second != other);

@@ -1,0 +1,133 @@
+//! Searches of operators. They may take long, and no request needs them.
+
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
+
+use async_trait::async_trait;
+use serde_json::Value;
+
+use super::{Admin, LoggedDecision};
+use crate::{
+    KeyId,
+    error::StoreError,
+    store::{OperationId, Record, State},
+};
+
+/// A store that operators can search. `search!` of `idem-conformance` checks its contract.
+///
+/// # Errors
+/// Each method has the errors of [`Admin::find`].
+///
+/// # Cancel safety
+/// No method writes.
+#[async_trait]
+pub trait Search: Admin {
+    /// Returns the newest records that [match](Wanted::matches), newest first, up to [`Wanted::limit`].
+    async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError>;
+
+    /// Returns the last 100 decisions about any key, the newest first.
+    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError>;
+
+    /// Returns the name of the database, without a password, and its time.
+    async fn place(&self) -> Result<(String, SystemTime), StoreError>;
+}
+
+/// The records that a person looks for. At most 100 are returned, the newest first.
+#[derive(Clone)]
+pub enum Wanted<'a> {
+    /// Records with one of these [names](KeyId::name), operations or keys. This reads all keys.
+    Any {
+        /// Names, of 8 hex digits.
+        names: Vec<String>,
+        /// Operations.
+        operations: Vec<OperationId>,
+        /// Keys, in any scope.
+        keys: Vec<String>,
+    },
+    /// Records of the same request in the same scope within a day, with any key: the client may have generated a new one.
+    SameRequest(&'a Record),
+    /// Records that have this text as a JSON string in a result or in the answer, among the 300,000 newest.
+    Content(&'a str),
+    /// Records of the same route that have the result of an effect, among the 300,000 newest.
+    With {
+        /// The effect.
+        effect: &'a str,
+        /// A record of the route.
+        like: &'a Record,
+    },
+}
+
+/// Shows no searched text. A person's key may look like a name or an operation, so those are only counted too.
+impl fmt::Debug for Wanted<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Any { names, operations, keys } => f
+                .debug_struct("Any")
+                .field("names", &names.len())
+                .field("operations", &operations.len())
+                .field("keys", &keys.len())
+                .finish(),
+            Self::SameRequest(record) => f.debug_tuple("SameRequest").field(&record.id).finish(),
+            Self::Content(_) => f.debug_tuple("Content").finish_non_exhaustive(),
+            Self::With { effect, like } => {
+                f.debug_struct("With").field("effect", effect).field("like", &like.id).finish()
+            }
+        }
+    }
+}
+
+impl Wanted<'_> {
+    /// A search by content may stop after so many of the newest records.
+    pub const WINDOW: u32 = 300_000;
+
+    /// Returns the most records of a result: 100, or 5 for [`With`](Self::With).
+    pub fn limit(&self) -> u32 {
+        if matches!(self, Self::With { .. }) { 5 } else { 100 }
+    }
+
+    /// Returns whether a search finds this record.
+    pub fn matches(&self, record: &Record) -> bool {
+        let has = |bytes: &[u8], text: &str| String::from_utf8_lossy(bytes).contains(text);
+        let recorded = |text: &str| record.point.as_ref().is_some_and(|point| has(point.data(), text));
+        let text = self.text().unwrap_or_default();
+        match self {
+            Self::Any { names, operations, keys } => {
+                names.contains(&record.id.name())
+                    || operations.contains(&record.operation)
+                    || keys.iter().any(|key| key == record.id.key().as_str())
+            }
+            Self::SameRequest(like) => {
+                let apart =
+                    like.created_at.duration_since(record.created_at).unwrap_or_else(|it| it.duration());
+                like.id.scope() == record.id.scope()
+                    && like.fingerprint == record.fingerprint
+                    && apart <= Duration::from_hours(24)
+            }
+            Self::Content(_) => {
+                recorded(&text)
+                    || matches!(&record.state, State::Completed { response, .. } if has(response.body(), &text))
+            }
+            Self::With { .. } => recorded(&text) && self.routes().iter().any(|route| recorded(route)),
+        }
+    }
+
+    /// Returns a text that each match has in its recovery point or its answer, so that a store can filter.
+    pub fn text(&self) -> Option<String> {
+        match self {
+            Self::Any { .. } | Self::SameRequest(_) => None,
+            Self::Content(text) => Some(Value::from(*text).to_string()),
+            Self::With { effect, .. } => Some(format!("\"name\":{},\"result\":", Value::from(*effect))),
+        }
+    }
+
+    /// How a journal of the wanted route begins, in each of its versions. Not a stable interface.
+    #[doc(hidden)]
+    pub fn routes(&self) -> [String; 2] {
+        let Self::With { like, .. } = self else { return Default::default() };
+        let data = like.point.as_ref().map(|point| String::from_utf8_lossy(point.data())).unwrap_or_default();
+        let route = data.split_inclusive("\"effects\":").next().and_then(|start| start.split_once(','));
+        [1, 2].map(|v| route.map_or(String::new(), |(_, route)| format!("{{\"v\":{v},{route}")))
+    }
+}

@@ -1,0 +1,17 @@
+//! Messages to other systems, and the relay that publishes them from the outbox of any store.
+//!
+//! A store adds a [`Message`] in the transaction that commits your rows. A [`Relay`] gives it to a
+//! [`Publisher`] at least once, always with the same id, and the consumer's inbox recognises duplicates.
+//! Authors of stores start at [`OutboxStore`].
+
+mod delivery;
+mod message;
+mod publisher;
+mod relay;
+mod store;
+
+pub use delivery::{INBOX_RETENTION, check_delivery};
+pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};
+pub use publisher::{MemoryPublisher, Outgoing, Publisher};
+pub use relay::{Relay, RelayReport, event::measure};
+pub use store::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};

@@ -1,0 +1,166 @@
+//! One batch: it is claimed, published and marked.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    panic::AssertUnwindSafe,
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use tokio::time::{Instant, timeout};
+
+use super::{Relay, RelayReport, event};
+use crate::{
+    error::{Invalid, StoreError},
+    outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, MessageId, Outgoing},
+};
+
+/// The longest error that is stored, in bytes.
+const LONGEST_ERROR: usize = 1000;
+
+/// The backoff starts at 1 s and doubles up to this.
+const LONGEST_PAUSE: Duration = Duration::from_mins(15);
+
+/// The results of a batch.
+#[derive(Default)]
+struct Outcomes {
+    published: Vec<Outgoing>,
+    failed: Vec<Failure>,
+    untried: Vec<MessageId>,
+}
+
+/// A message that was not published.
+struct Failure {
+    message: Outgoing,
+    error: String,
+    /// The message can never be published.
+    is_final: bool,
+}
+
+/// Claims a batch, publishes it without a connection, and records the results. Returns `None` if nothing is due.
+pub(super) async fn publish(relay: &Relay, cursor: &mut Cursor) -> Result<Option<RelayReport>, StoreError> {
+    let (paused_topics, is_probe) = relay.health().paused();
+    let few = u32::try_from(relay.concurrency).ok().filter(|_| is_probe).unwrap_or(u32::MAX);
+    let request = BatchRequest {
+        skip_dead_letters: relay.skip_dead_letters,
+        paused_topics,
+        ..BatchRequest::new(relay.batch.min(few), relay.lease)
+    };
+    // Counted from before the claim is sent.
+    let until = Instant::now() + relay.lease;
+    let Some(messages) = relay.store.claim_messages(&request, cursor).await? else { return Ok(None) };
+    let claimed = messages.len() as u64;
+    let outcomes = stream::iter(lanes(messages))
+        .map(|lane| run(relay, lane, until))
+        .buffer_unordered(relay.concurrency)
+        .fold(Outcomes::default(), async |mut all, lane| {
+            all.published.extend(lane.published);
+            all.failed.extend(lane.failed);
+            all.untried.extend(lane.untried);
+            all
+        })
+        .await;
+    let ids: Vec<_> = outcomes.published.iter().map(Outgoing::id).collect();
+    let failures = judge(relay, &outcomes, &ids);
+    let (store, token, untried) = (&relay.store, request.token, &outcomes.untried);
+    // All three are sent, even if one of them fails.
+    let marked = if ids.is_empty() { Ok(0) } else { store.mark_published(token, &ids, relay.keep).await };
+    let recorded =
+        if failures.is_empty() { Ok(Vec::new()) } else { store.mark_failed(token, &failures).await };
+    let given_back = if untried.is_empty() { Ok(0) } else { store.release_messages(token, untried).await };
+    let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
+    let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
+    let failed = recorded.len() as u64;
+    let lost = ((ids.len() + failures.len()) as u64).saturating_sub(published + failed);
+    let report = RelayReport { claimed, published, failed, dead, given_back, lost };
+    event::batch(report);
+    Ok(Some(report))
+}
+
+/// Decides what each failure means for its message and its topic.
+fn judge(relay: &Relay, outcomes: &Outcomes, published: &[MessageId]) -> Vec<FailedMessage> {
+    let mut health = relay.health();
+    let failed: Vec<_> = outcomes.failed.iter().map(|it| it.message.id()).collect();
+    let counts = health.learn(published, &failed);
+    let healthy: BTreeSet<_> = outcomes.published.iter().map(Outgoing::topic).collect();
+    let judge = |(Failure { message, error, is_final }, counts): (&Failure, bool)| {
+        if !is_final && !healthy.contains(message.topic()) {
+            health.pause(message.topic());
+        }
+        let tries = message.tries() + u32::from(counts || *is_final);
+        FailedMessage {
+            id: message.id(),
+            error: error.clone(),
+            tries,
+            retry_after: Duration::from_secs(2_u64.saturating_pow(message.tries())).min(LONGEST_PAUSE),
+            is_dead: *is_final || counts && tries >= relay.max_tries,
+        }
+    };
+    outcomes.failed.iter().zip(counts).map(judge).collect()
+}
+
+/// Messages with the same order key are published one after the other, in their order. Every other message is independent.
+fn lanes(messages: Vec<ClaimedMessage>) -> Vec<Vec<ClaimedMessage>> {
+    let (mut lanes, mut by_key): (Vec<Vec<ClaimedMessage>>, BTreeMap<String, usize>) = Default::default();
+    for message in messages {
+        let lane =
+            message.message.order_key().map(|key| *by_key.entry(key.to_owned()).or_insert(lanes.len()));
+        match lane.and_then(|lane| lanes.get_mut(lane)) {
+            Some(lane) => lane.push(message),
+            None => lanes.push(vec![message]),
+        }
+    }
+    lanes
+}
+
+/// Publishes messages one after the other, up to the first failure. Starts none that could outlast the lease.
+async fn run(relay: &Relay, lane: Vec<ClaimedMessage>, until: Instant) -> Outcomes {
+    let within = relay.within.min(relay.lease / 2);
+    let mut outcomes = Outcomes::default();
+    for ClaimedMessage { message, was_abandoned, is_damaged } in lane {
+        let stopped = !outcomes.failed.is_empty() || !outcomes.untried.is_empty();
+        if stopped || Instant::now() + within > until {
+            outcomes.untried.push(message.id());
+            continue;
+        }
+        // The message itself may be the reason why its relays died.
+        let tried = if was_abandoned && message.tries() >= relay.max_tries {
+            let count = message.tries();
+            Err((
+                format!("claimed {count} times, and the last relay stopped without recording a result"),
+                true,
+            ))
+        } else if is_damaged {
+            Err(("its headers do not decode".to_owned(), true))
+        } else {
+            try_once(relay, &message, within).await
+        };
+        match tried {
+            Ok(()) => outcomes.published.push(message),
+            Err((error, is_final)) => {
+                event::failed(message.id(), message.tries() + 1, &error);
+                outcomes.failed.push(Failure { message, error, is_final });
+            }
+        }
+    }
+    outcomes
+}
+
+/// Returns the error, and whether the message can never be published.
+async fn try_once(relay: &Relay, message: &Outgoing, within: Duration) -> Result<(), (String, bool)> {
+    // The call itself may panic before it returns a future.
+    let publishing = AssertUnwindSafe(async { relay.publisher.publish(message).await }).catch_unwind();
+    match timeout(within, publishing).await {
+        Ok(Ok(Ok(()))) => Ok(()),
+        Ok(Ok(Err(error))) => Err((bounded(&error.to_string()), error.is::<Invalid>())),
+        Ok(Err(_)) => Err(("the publisher panicked".to_owned(), false)),
+        Err(_) => Err((format!("the broker did not acknowledge it within {within:?}"), false)),
+    }
+}
+
+/// Makes an error fit into its column.
+fn bounded(error: &str) -> String {
+    let mut kept = error.replace('\0', "");
+    kept.truncate(kept.floor_char_boundary(LONGEST_ERROR));
+    kept
+}

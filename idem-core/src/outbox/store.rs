@@ -1,0 +1,172 @@
+//! What a relay and an operator need from an outbox.
+
+use std::{any::Any, fmt::Debug, future::pending, time::Duration};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use uuid::Uuid;
+
+use super::{MessageId, Outgoing};
+use crate::{StoredResponse, error::StoreError, store::OperationId};
+
+/// The outbox of a store. `outbox!` of `idem-conformance` checks its contract.
+///
+/// Adding messages is not part of the trait, since it needs the transaction of the store's driver.
+///
+/// # Errors
+/// Each call is atomic and committed before it returns. It fails with `Unavailable` if nothing was done, and
+/// with `Unknown` if it may have happened.
+///
+/// # Cancel safety
+/// A dropped call may still happen. Claimed messages are due again after their lease.
+#[async_trait]
+pub trait OutboxStore: Debug + Send + Sync + 'static {
+    /// Claims due messages under the request's token, and counts one try for each. They are due again at the
+    /// end of the lease, by the store's clock.
+    ///
+    /// A message with an order key is claimed only after, or together with, all earlier unpublished ones of
+    /// its key, and is listed after them. Returns `None` if nothing is due. An empty list asks for another
+    /// call. One pass of a relay has one `cursor`.
+    async fn claim_messages(
+        &self,
+        request: &BatchRequest,
+        cursor: &mut Cursor,
+    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError>;
+
+    /// Marks the messages that `token` still holds as published, and returns their number. A sweep deletes
+    /// them after `keep`; zero deletes them now.
+    async fn mark_published(&self, token: Uuid, ids: &[MessageId], keep: Duration)
+    -> Result<u64, StoreError>;
+
+    /// Records the failures of the messages that `token` still holds, releases them, and returns their ids.
+    async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError>;
+
+    /// Makes the messages that `token` still holds due now, takes back their try, and returns their number.
+    async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError>;
+
+    /// Returns when a message may have been added; by default never. A [listening](super::Relay::listening)
+    /// relay drops this call at the end of each pause, and keeps one `cursor` for all of them.
+    async fn wait_for_messages(&self, _cursor: &mut Cursor) {
+        pending::<()>().await;
+    }
+
+    /// Counts the waiting messages and the dead letters.
+    async fn outbox_depth(&self) -> Result<Depth, StoreError>;
+
+    /// Lists at most `limit` dead letters, the oldest first.
+    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError>;
+
+    /// Makes stored messages due now, with their ids and all their tries, unless a relay holds them. Returns
+    /// how many of them exist. A broker that still remembers an id drops the message as a duplicate.
+    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+
+    /// Like [`emit_again`](Self::emit_again), but only for dead letters. Returns their number.
+    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+
+    /// Deletes dead letters, so that their order keys go on. Returns their number.
+    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+}
+
+/// The messages that a relay asks for.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BatchRequest {
+    /// The fencing token of the batch.
+    pub token: Uuid,
+    /// How long no other relay gets the messages.
+    pub lease: Duration,
+    /// The most messages.
+    pub limit: u32,
+    /// Whether a message may follow a dead letter of its order key.
+    pub skip_dead_letters: bool,
+    /// Topics to leave out. Their messages still hold up later ones of their order keys.
+    pub paused_topics: Vec<String>,
+}
+
+impl BatchRequest {
+    /// Asks for at most `limit` messages of any topic, with a new token.
+    pub fn new(limit: u32, lease: Duration) -> Self {
+        Self { token: Uuid::new_v4(), lease, limit, skip_dead_letters: false, paused_topics: Vec::new() }
+    }
+}
+
+/// A store's own state between two calls of a relay.
+#[derive(Debug, Default)]
+pub struct Cursor(Option<Box<dyn Any + Send>>);
+
+impl Cursor {
+    /// Returns the state. It starts as the default, and again if the last call asked for another type.
+    pub fn state<T: Any + Default + Send>(&mut self) -> &mut T {
+        self.0.take_if(|state| !state.is::<T>());
+        let state = self.0.get_or_insert_with(|| Box::<T>::default());
+        state.downcast_mut().unwrap_or_else(|| unreachable!("another type was removed"))
+    }
+}
+
+/// A message that a store has claimed for a relay.
+#[derive(Debug)]
+pub struct ClaimedMessage {
+    pub(super) message: Outgoing,
+    pub(super) was_abandoned: bool,
+    pub(super) is_damaged: bool,
+}
+
+impl ClaimedMessage {
+    /// Adds the [encoded headers](super::Message::encode_headers) to a message, whose tries are those before
+    /// this claim. `was_abandoned` says that the last claim ended without a result.
+    pub fn new(message: Outgoing, headers: impl Into<Bytes>, was_abandoned: bool) -> Self {
+        let decoded = StoredResponse::from_columns(200, headers, Bytes::new());
+        let lines = decoded.iter().flat_map(StoredResponse::headers).cloned();
+        let message = lines.fold(message, |message, (name, value)| message.header(name, value));
+        Self { message, was_abandoned, is_damaged: decoded.is_err() }
+    }
+
+    /// Returns the message.
+    pub fn message(&self) -> &Outgoing {
+        &self.message
+    }
+}
+
+/// What a store records about a message that was not published.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct FailedMessage {
+    /// The message.
+    pub id: MessageId,
+    /// The error: at most 1000 bytes, without NUL.
+    pub error: String,
+    /// The new number of its tries.
+    pub tries: u32,
+    /// The time until it is due again.
+    pub retry_after: Duration,
+    /// Whether it becomes a dead letter.
+    pub is_dead: bool,
+}
+
+/// The number of messages in an outbox and their age, by the database's clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Depth {
+    /// Messages that are not published yet, including those that a relay is publishing. Counted up to 100 000.
+    pub waiting: u64,
+    /// Dead letters. Counted up to 100 000.
+    pub dead: u64,
+    /// The age of the oldest waiting message; zero if none waits.
+    pub oldest: Duration,
+}
+
+/// A dead letter: a message that failed too often and that an operator has to look at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// The id of the message.
+    pub id: MessageId,
+    /// The topic of the message.
+    pub topic: String,
+    /// The operation that emitted the message, if there was one.
+    pub operation: Option<OperationId>,
+    /// How often a relay tried to publish the message.
+    pub tries: u32,
+    /// The error of the last try.
+    pub error: String,
+    /// How long the message has been a dead letter.
+    pub dead_for: Duration,
+}

@@ -1,0 +1,90 @@
+//! Keeps the cost of a long backlog of one order key linear.
+//!
+//! A claim looks for the first unpublished message of each key. While any transaction has an old snapshot,
+//! that walks over all published ones. So a pass lists the backlog of a busy key once, and claims then look
+//! only from a floor on. A late commit may put a message below the floor. No listed message has to follow it,
+//! since it was not committed before them; so only listed messages may be claimed with a floor.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use idem_core::{error::StoreError, outbox::ClaimedMessage};
+use uuid::Uuid;
+
+use super::RELAY;
+use crate::{
+    MessageId, PostgresStore,
+    connection::{Bound, Call, Columns, bigint},
+};
+
+/// A key is listed after so many claimed messages.
+const BUSY: u64 = 200;
+/// With more keys, those without a list are counted anew.
+const KEYS: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Backlogs(BTreeMap<String, Backlog>);
+
+#[derive(Default)]
+struct Backlog {
+    claimed: u64,
+    /// `claimed` when the list was read.
+    listed_at: u64,
+    /// Numbers and ids, from the first message of the last claim on.
+    listed: VecDeque<(i64, MessageId)>,
+}
+
+impl Backlogs {
+    /// The keys that have a floor, and their floors.
+    pub(super) fn floors(&self) -> (Vec<&str>, Vec<i64>) {
+        self.0.iter().filter_map(|(key, it)| Some((key.as_str(), it.listed.front()?.0))).unzip()
+    }
+
+    /// Lists the busy keys. Each list is several times as long as the last, so that there are few of them.
+    pub(super) async fn read_ahead(&mut self, store: &PostgresStore, batch: u32) -> Result<(), StoreError> {
+        if self.0.len() > KEYS {
+            self.0.retain(|_, it| !it.listed.is_empty());
+        }
+        // The last claim and the next one have to be in the list.
+        let is_short = |it: &Backlog| it.listed.len() < 2 * batch as usize;
+        for (key, it) in &mut self.0 {
+            if is_short(it) && it.claimed >= it.listed_at + BUSY {
+                let limit = bigint(8 * it.claimed);
+                let bind = |query: Bound<'static>| query.bind(key).bind(limit);
+                let rows = Call::start(store, RELAY).answer(&store.outbox.sql.backlog, bind).await?;
+                let rows = rows.iter().map(|row| Columns::of(row, RELAY));
+                let listed = rows.map(|row| Ok((row.value("seq")?, row.value::<Uuid>("id")?.into())));
+                (it.listed, it.listed_at) = (listed.collect::<Result<_, StoreError>>()?, it.claimed);
+            }
+            if is_short(it) {
+                it.listed.clear();
+            }
+        }
+        Ok(())
+    }
+
+    /// Raises the floors. Takes out and returns the messages of each key that has an unlisted one.
+    pub(super) fn verify(&mut self, messages: &mut Vec<ClaimedMessage>) -> Vec<MessageId> {
+        let mut by_key: BTreeMap<&str, Vec<MessageId>> = BTreeMap::new();
+        for message in messages.iter().map(ClaimedMessage::message) {
+            if let Some(key) = message.order_key() {
+                by_key.entry(key).or_default().push(message.id());
+            }
+        }
+        let mut unproven = BTreeSet::new();
+        for (key, ids) in by_key {
+            let it = self.0.entry(key.to_owned()).or_default();
+            it.claimed += ids.len() as u64;
+            if it.listed.is_empty() {
+                continue;
+            }
+            while it.listed.pop_front_if(|(_, id)| Some(&*id) != ids.first()).is_some() {}
+            let mut listed = it.listed.iter();
+            if !ids.iter().all(|claimed| listed.any(|(_, id)| id == claimed)) {
+                it.listed.clear();
+                unproven.extend(ids);
+            }
+        }
+        messages.retain(|it| !unproven.contains(&it.message().id()));
+        Vec::from_iter(unproven)
+    }
+}

@@ -1,0 +1,119 @@
+//! Claims a batch of messages for a relay.
+
+use std::collections::BTreeSet;
+
+use idem_core::{
+    error::StoreError,
+    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _},
+};
+use uuid::Uuid;
+
+use super::{RELAY, backlog::Backlogs};
+use crate::{
+    Outgoing, PostgresStore,
+    connection::{Bound, Call, Columns, micros},
+};
+
+/// A pass looks at all due messages again after so many batches.
+const BATCHES: u32 = 10;
+
+/// How far a pass has come.
+///
+/// Published messages stay in the index while any transaction has an old snapshot. Without a place to go on from, each batch would read
+/// all of them again. Messages that are committed late are found when the place is reset.
+#[derive(Default)]
+pub(super) struct Place {
+    /// The latest due time of the last batch, in microseconds since 1970.
+    from: Option<i64>,
+    batches: u32,
+    /// The order keys that cannot go on yet.
+    stopped: BTreeSet<String>,
+    backlogs: Backlogs,
+}
+
+#[derive(Default)]
+struct Batch {
+    messages: Vec<ClaimedMessage>,
+    /// The order keys with a message that cannot be published yet.
+    stopped: BTreeSet<String>,
+    /// The latest due time of these messages before the claim, in microseconds since 1970.
+    due_until: Option<i64>,
+}
+
+impl Place {
+    /// An order key cannot go on while another transaction holds one of its rows. Such keys are left out until
+    /// a batch meets none. They are held only for a moment, but a pass can last as long as messages arrive.
+    pub(super) async fn claim(
+        &mut self,
+        store: &PostgresStore,
+        request: &BatchRequest,
+    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
+        self.backlogs.read_ahead(store, request.limit).await?;
+        let mut batch = self.take(store, request).await?;
+        if batch.due_until.is_none() && (self.from.is_some() || !self.backlogs.floors().0.is_empty()) {
+            (self.from, self.backlogs) = Default::default();
+            batch = self.take(store, request).await?;
+        }
+        if batch.due_until.is_none() {
+            return Ok(None);
+        }
+        self.batches = (self.batches + 1) % BATCHES;
+        // A late commit before `from` also stops its key. The next claim finds it, or finds the key held.
+        let looks_again = self.from.is_some() && batch.messages.is_empty();
+        self.from = batch.due_until.filter(|_| self.batches > 0 && !looks_again);
+        if batch.stopped.is_empty() {
+            self.stopped.clear();
+        } else if !looks_again {
+            self.stopped.append(&mut batch.stopped);
+        }
+        let unproven = self.backlogs.verify(&mut batch.messages);
+        if !unproven.is_empty() {
+            store.release_messages(request.token, &unproven).await?;
+        }
+        Ok(Some(batch.messages))
+    }
+
+    async fn take(&self, store: &PostgresStore, request: &BatchRequest) -> Result<Batch, StoreError> {
+        let without: Vec<_> = self.stopped.iter().cloned().collect();
+        let (keys, floors) = self.backlogs.floors();
+        let bind = |query: Bound<'static>| {
+            query
+                .bind(request.token)
+                .bind(micros(request.lease))
+                .bind(i64::from(request.limit))
+                .bind(request.skip_dead_letters)
+                .bind(&without)
+                .bind(self.from.unwrap_or_default())
+                .bind(&request.paused_topics)
+                .bind(&keys)
+                .bind(&floors)
+        };
+        let mut batch = Batch::default();
+        for row in Call::start(store, RELAY).answer(&store.outbox.sql.claim, bind).await? {
+            let columns = Columns::of(&row, RELAY);
+            batch.due_until = batch.due_until.max(Some(columns.value::<i64>("due_at")?));
+            if columns.value("claimed")? {
+                batch.messages.push(claimed(&columns)?);
+            } else {
+                batch.stopped.insert(columns.value("order_key")?);
+            }
+        }
+        Ok(batch)
+    }
+}
+
+fn claimed(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
+    let tries = row.value::<i32>("tries")?.unsigned_abs().saturating_sub(1);
+    let message = Outgoing::new(
+        row.value::<Uuid>("id")?.into(),
+        row.value::<String>("topic")?,
+        row.value::<String>("content_type")?,
+        row.value::<Vec<u8>>("payload")?,
+    )
+    .tried(tries);
+    let message = match row.value::<Option<String>>("order_key")? {
+        Some(order_key) => message.ordered_by(order_key),
+        None => message,
+    };
+    Ok(ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, row.value("unsettled")?))
+}

@@ -1,0 +1,93 @@
+//! The outbox as a relay sees it.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use idem_core::{
+    error::StoreError,
+    outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, OutboxStore},
+};
+use sqlx::SqlStr;
+use uuid::Uuid;
+
+use super::{RELAY, claim::Place, wake};
+use crate::{
+    DeadLetter, Depth, MessageId, PostgresStore,
+    connection::{Bound, Call, Columns, micros},
+};
+
+#[async_trait]
+impl OutboxStore for PostgresStore {
+    async fn claim_messages(
+        &self,
+        request: &BatchRequest,
+        cursor: &mut Cursor,
+    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
+        cursor.state::<Place>().claim(self, request).await
+    }
+
+    async fn mark_published(
+        &self,
+        token: Uuid,
+        ids: &[MessageId],
+        keep: Duration,
+    ) -> Result<u64, StoreError> {
+        if keep.is_zero() {
+            return settle(self, &self.outbox.sql.remove, token, ids, |query| query).await;
+        }
+        settle(self, &self.outbox.sql.mark, token, ids, |query| query.bind(micros(keep))).await
+    }
+
+    async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
+        let (ids, errors, tries, pauses, dead): (Vec<Uuid>, Vec<&str>, Vec<i64>, Vec<i64>, Vec<bool>) =
+            failed
+                .iter()
+                .map(|it| (it.id.uuid(), &*it.error, i64::from(it.tries), micros(it.retry_after), it.is_dead))
+                .collect();
+        let bind = |query: Bound<'static>| {
+            query.bind(token).bind(&ids).bind(&errors).bind(&tries).bind(&pauses).bind(&dead)
+        };
+        let rows = Call::start(self, RELAY).answer(&self.outbox.sql.fail, bind).await?;
+        rows.iter().map(|row| Ok(Columns::of(row, RELAY).value::<Uuid>("id")?.into())).collect()
+    }
+
+    async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
+        settle(self, &self.outbox.sql.give_back, token, ids, |query| query).await
+    }
+
+    async fn wait_for_messages(&self, cursor: &mut Cursor) {
+        wake::notified(self, cursor.state()).await;
+    }
+
+    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
+        self.outbox_depth().await
+    }
+
+    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
+        self.dead_letters(limit).await
+    }
+
+    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.emit_again(ids).await
+    }
+
+    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.retry_dead_letters(ids).await
+    }
+
+    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.discard_dead_letters(ids).await
+    }
+}
+
+async fn settle(
+    store: &PostgresStore,
+    sql: &SqlStr,
+    token: Uuid,
+    ids: &[MessageId],
+    bind: impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync,
+) -> Result<u64, StoreError> {
+    let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
+    let rows = Call::start(store, RELAY).answer(sql, |query| bind(query.bind(token).bind(&ids))).await?;
+    rows.first().map_or(Ok(0), |row| Columns::of(row, RELAY).count("settled"))
+}

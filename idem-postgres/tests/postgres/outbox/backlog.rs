@@ -1,0 +1,64 @@
+//! Long backlogs of one order key.
+
+use idem_core::outbox::{BatchRequest, Cursor, OutboxStore as _};
+use idem_postgres::{PostgresStore, Relay};
+use sqlx::postgres::PgPoolOptions;
+
+use super::{Broker, HOUR, ordered, text};
+use crate::rig::Rig;
+
+/// The entries of the index of order keys that the server reads for each message.
+async fn entries(messages: i64) -> i64 {
+    let rig = Rig::new().await;
+    for _ in 0..messages / 100 {
+        rig.add((0..100).map(|n| ordered(&(n % 2).to_string(), "")).collect()).await;
+    }
+    rig.sql("ANALYZE idempotency_key_outbox").await;
+    let mut old = rig.begin().await;
+    sqlx::raw_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SELECT 1")
+        .execute(&mut *old)
+        .await
+        .unwrap();
+    let options = (*rig.direct.connect_options()).clone().application_name("counted");
+    let pool = PgPoolOptions::new().connect_lazy_with(options);
+    let relay = Relay::new(PostgresStore::new(pool.clone()).await.unwrap(), Broker::new());
+    assert_eq!(relay.pass().await.unwrap().published, messages.unsigned_abs());
+    // A backend reports its counts when it ends.
+    drop(relay);
+    pool.close().await;
+    let read =
+        "SELECT sum(idx_tup_read)::bigint FROM pg_stat_user_indexes WHERE indexrelname LIKE '%order_key%'
+        AND relname = 'idempotency_key_outbox'";
+    let open = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'counted'";
+    while rig.count(open).await > 0 || rig.count(read).await < messages {}
+    rig.count(read).await / messages
+}
+
+#[tokio::test]
+async fn a_message_costs_no_more_in_a_long_backlog_beside_an_old_snapshot() {
+    let (short, long) = (entries(1000).await, entries(10_000).await);
+    println!("{short} and {long} entries for each message");
+    assert!(long <= 2 * short, "{short} and {long} entries for each message");
+}
+
+#[tokio::test]
+async fn a_late_commit_inside_a_backlog_keeps_its_order() {
+    let rig = Rig::new().await;
+    let mut late = rig.begin().await;
+    for name in ["first", "second"] {
+        rig.store.outbox().add(&mut late, ordered("k", name)).await.unwrap();
+        rig.add(vec![ordered("k", ""); 550]).await;
+    }
+    let (mut late, mut cursor, mut published) = (Some(late), Cursor::default(), Vec::new());
+    loop {
+        let request = BatchRequest::new(100, HOUR);
+        let Some(batch) = rig.store.claim_messages(&request, &mut cursor).await.unwrap() else { break };
+        let ids: Vec<_> = batch.iter().map(|it| it.message().id()).collect();
+        rig.store.mark_published(request.token, &ids, HOUR).await.unwrap();
+        published.extend(batch.iter().map(|it| text(it.message())));
+        if let Some(late) = late.take_if(|_| published.len() >= 400) {
+            late.commit().await.unwrap();
+        }
+    }
+    assert_eq!((published.len(), published.concat().as_str()), (1102, "firstsecond"));
+}

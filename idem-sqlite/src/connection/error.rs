@@ -1,0 +1,92 @@
+//! What an error of SQLite means for the caller.
+
+use std::{borrow::Cow, sync::Arc};
+
+use idem_core::error::{
+    StoreError,
+    StoreErrorKind::{self, Corrupt, Invalid, Unavailable, Unknown},
+};
+
+const BUSY: &str = "the database file is busy: another transaction was open for longer than lock_timeout";
+
+/// An error that all calls of a group can share.
+#[derive(Clone, Debug)]
+pub(crate) struct Failure {
+    kind: StoreErrorKind,
+    reason: Cow<'static, str>,
+    source: Option<Arc<sqlx::Error>>,
+}
+
+impl Failure {
+    pub(crate) fn new(kind: StoreErrorKind, reason: impl Into<Cow<'static, str>>) -> Self {
+        Self { kind, reason: reason.into(), source: None }
+    }
+
+    pub(crate) fn invalid(reason: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(Invalid, reason)
+    }
+
+    pub(crate) fn column(name: &str) -> Self {
+        Self::new(Corrupt, format!("the column {name} does not decode"))
+    }
+
+    pub(crate) fn no_tables() -> Self {
+        Self::invalid("the tables are missing; call migrate")
+    }
+
+    pub(crate) fn busy() -> Self {
+        Self::new(Unavailable, BUSY)
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.reason == BUSY
+    }
+
+    /// A commit that failed may still be in the log, unless SQLite refused it for its content.
+    pub(crate) fn at_commit(self) -> Self {
+        Self { kind: if self.kind == Invalid { Invalid } else { Unknown }, ..self }
+    }
+
+    pub(crate) fn of(self, operation: &'static str) -> StoreError {
+        let error = StoreError::new(self.kind, operation).because(self.reason);
+        match self.source {
+            Some(source) => error.with_source(source),
+            None => error,
+        }
+    }
+}
+
+impl From<sqlx::Error> for Failure {
+    fn from(error: sqlx::Error) -> Self {
+        let told = error.as_database_error();
+        if told.is_some_and(|it| it.message().starts_with("no such table: idempotency_key")) {
+            return Self::no_tables();
+        }
+        // The low byte is SQLite's primary result code.
+        let code = told.and_then(|it| it.code()?.parse::<i32>().ok()).map(|code| code & 0xff);
+        let (kind, reason) = match code {
+            Some(5 | 6) => (Unavailable, BUSY),
+            Some(3 | 8 | 14) => {
+                (Unavailable, "the database file and its folder must be readable and writable")
+            }
+            Some(10) => (Unavailable, "the disk has failed, or is full"),
+            Some(11) => (Corrupt, "the database file is damaged; restore a backup"),
+            Some(13) => (Unavailable, "the disk is full"),
+            Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
+            Some(19) => (Invalid, "a constraint is violated"),
+            Some(26) => (Corrupt, "the file is no SQLite database"),
+            Some(1) => (Invalid, "SQLite refused the statement"),
+            _ if matches!(error, sqlx::Error::ColumnDecode { .. }) => (Corrupt, "a column does not decode"),
+            _ => (Unavailable, "SQLite has failed"),
+        };
+        Self { kind, reason: reason.into(), source: Some(Arc::new(error)) }
+    }
+}
+
+/// Names the call in the error of its work.
+pub(crate) async fn told<T>(
+    operation: &'static str,
+    work: impl Future<Output = Result<T, Failure>> + Send,
+) -> Result<T, StoreError> {
+    work.await.map_err(|failure| failure.of(operation))
+}

@@ -1,0 +1,135 @@
+//! The files on the disk. SQLite goes on writing to a deleted file, so the store looks for itself.
+
+use std::{
+    fs::{self, OpenOptions},
+    io,
+    path::{Path, PathBuf},
+    sync::{
+        Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use idem_core::error::StoreErrorKind;
+use tracing::{error, warn};
+
+use super::error::Failure;
+
+const REPLACED: &str = "the database file or its log was deleted or replaced while in use; keys may be missing, so the store \
+     refuses all calls until the process starts again";
+
+/// The database, its log and the log's index, as they were at the start.
+pub(crate) struct Files {
+    known: [(PathBuf, Inode); 3],
+    is_replaced: AtomicBool,
+}
+
+type Inode = (u64, u64);
+
+impl Files {
+    pub(super) fn watch(path: PathBuf) -> Result<Self, Failure> {
+        let known = |path: PathBuf| match inode(&path) {
+            Ok(inode) => Ok((path, inode)),
+            Err(error) => Err(cannot("open", &path, &error)),
+        };
+        let (log, index) = (known(beside(&path, "-wal"))?, known(beside(&path, "-shm"))?);
+        Ok(Self { known: [known(path)?, log, index], is_replaced: AtomicBool::new(false) })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.known[0].0
+    }
+
+    pub(crate) fn verify(&self) -> Result<(), Failure> {
+        for (path, known) in &self.known {
+            match inode(path) {
+                Ok(found) if found == *known && !self.is_replaced.load(Ordering::Relaxed) => {}
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                    let reason = format!("cannot examine {}: {error}", path.display());
+                    return Err(Failure::new(StoreErrorKind::Unavailable, reason));
+                }
+                Ok(_) | Err(_) => return Err(self.replaced()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops the store for good.
+    pub(super) fn replaced(&self) -> Failure {
+        if !self.is_replaced.swap(true, Ordering::Relaxed) {
+            error!(file = %self.path().display(), "{REPLACED}");
+        }
+        Failure::new(StoreErrorKind::Unavailable, REPLACED)
+    }
+}
+
+#[cfg(unix)]
+fn inode(path: &Path) -> io::Result<Inode> {
+    use std::os::unix::fs::MetadataExt as _;
+    fs::metadata(path).map(|file| (file.dev(), file.ino()))
+}
+
+/// Windows neither deletes nor replaces a file that SQLite has open.
+#[cfg(not(unix))]
+fn inode(path: &Path) -> io::Result<Inode> {
+    fs::metadata(path).map(|_| (0, 0))
+}
+
+pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+/// Makes sure that the database exists, and returns its absolute path.
+pub(super) fn prepare(path: &Path, must_exist: bool) -> Result<PathBuf, Failure> {
+    let name = path.to_string_lossy();
+    if name.is_empty() || name == ":memory:" || name.starts_with("file:") {
+        return Err(Failure::invalid("the database must be a file; for keys in memory use MemoryStore"));
+    }
+    let is_empty = |path: &Path| !fs::metadata(path).is_ok_and(|file| file.len() > 0);
+    if !is_empty(&beside(path, "-wal")) && is_empty(path) {
+        return Err(Failure::invalid(format!(
+            "{name} is missing or empty, but its log is there; restore a backup, or delete {name}-wal and \
+             {name}-shm to start without keys"
+        )));
+    }
+    if !must_exist && create(path, None)? {
+        warn!(file = %name, "created a new database, which knows no key");
+    }
+    let whole = fs::canonicalize(path).map_err(|error| cannot("open", path, &error))?;
+    if whole.is_dir() {
+        return Err(Failure::invalid(format!("{name} is a folder")));
+    }
+    Ok(whole)
+}
+
+/// Creates a file that is private, or has the owner and rights of another. Returns `false` if it exists.
+pub(crate) fn create(path: &Path, like: Option<&Path>) -> Result<bool, Failure> {
+    // Closing a file ends all locks of the process on it, so no other store may open it before.
+    static CREATING: Mutex<()> = Mutex::new(());
+    let _alone = CREATING.lock();
+    let creating = || -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.write(true).create_new(true).open(path)?;
+        let Some(like) = like.map(fs::metadata).transpose()? else { return Ok(()) };
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::{MetadataExt as _, fchown};
+            // Only root may give a file away, and then it must.
+            drop(fchown(&file, Some(like.uid()), Some(like.gid())));
+        }
+        file.set_permissions(like.permissions())
+    };
+    match creating() {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+        Err(error) => Err(cannot("create", path, &error)),
+    }
+}
+
+fn cannot(verb: &str, path: &Path, error: &io::Error) -> Failure {
+    Failure::invalid(format!("cannot {verb} {}: {error}", path.display()))
+}

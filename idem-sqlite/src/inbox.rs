@@ -1,0 +1,91 @@
+//! The inbox: an event that is delivered again has no second effect.
+
+use std::collections::HashSet;
+
+use idem_core::{Error, outbox::check_delivery};
+use serde_json::json;
+use sqlx::{Sqlite, Transaction};
+
+use crate::{
+    SqliteStore,
+    connection::{
+        clock::{self, micros},
+        error::told,
+    },
+};
+
+const MARK: &str = "
+INSERT INTO idempotency_key_inbox SELECT $1, value, $3, $3 + $4 FROM json_each($2) WHERE true
+ON CONFLICT DO NOTHING RETURNING event";
+
+/// Remembers which events each consumer has processed. Get one from [`SqliteStore::inbox`].
+///
+/// Call [`once`](Self::once) first in the transaction that commits the event's effect, and acknowledge the
+/// event after the commit. Use the id that the producer gave the event, and no number of the broker. A marker
+/// is kept for [`Settings::inbox_retention`](crate::Settings::inbox_retention), and until the next sweep.
+///
+/// ```no_run
+/// async fn credit(store: &idem_sqlite::SqliteStore, event: &str) -> Result<(), idem_core::BoxError> {
+///     let mut tx = store.pool().begin().await?;
+///     if store.inbox().once(&mut tx, "ledger", event).await? {
+///         sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
+///     }
+///     Ok(tx.commit().await?)
+/// }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Inbox {
+    store: SqliteStore,
+}
+
+impl SqliteStore {
+    /// Returns the inbox, which works in your own transactions on this file.
+    pub fn inbox(&self) -> Inbox {
+        Inbox { store: self.clone() }
+    }
+}
+
+impl Inbox {
+    /// Returns whether this is the first delivery of `event` to `consumer`, and marks it in this transaction.
+    ///
+    /// # Errors
+    /// `Invalid` unless both names are 1 to 255 bytes without NUL. `Unavailable` if the file is busy, also at
+    /// once if the transaction has read before and another one has written since. Roll back then, and have
+    /// the event delivered again.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have marked the event in the transaction. Roll it back.
+    pub async fn once(
+        &self,
+        tx: &mut Transaction<'_, Sqlite>,
+        consumer: &str,
+        event: &str,
+    ) -> Result<bool, Error> {
+        Ok(self.once_each(tx, consumer, &[event]).await?.contains(&true))
+    }
+
+    /// [`once`](Self::once) for a batch. An event that is in it twice is new only at its first place.
+    ///
+    /// # Errors
+    /// As for [`once`](Self::once). After an error no event is marked.
+    ///
+    /// # Cancel safety
+    /// As for [`once`](Self::once).
+    pub async fn once_each(
+        &self,
+        tx: &mut Transaction<'_, Sqlite>,
+        consumer: &str,
+        events: &[&str],
+    ) -> Result<Vec<bool>, Error> {
+        check_delivery(consumer, events)?;
+        let database = &self.store.database;
+        let marking = async {
+            database.files.verify()?;
+            let query = sqlx::query_scalar(MARK).bind(consumer).bind(json!(events).to_string());
+            let query = query.bind(clock::now()).bind(micros(database.settings.inbox_retention));
+            Ok(query.fetch_all(&mut **tx).await?)
+        };
+        let mut new: HashSet<String> = told("mark the event", marking).await?.into_iter().collect();
+        Ok(events.iter().map(|event| new.remove(*event)).collect())
+    }
+}

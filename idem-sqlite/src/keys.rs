@@ -1,0 +1,88 @@
+//! The records of keys. The pure functions of `idem_core::store::state` decide each call under the write lock.
+
+mod admin;
+mod call;
+pub(crate) mod group;
+mod leases;
+pub(crate) mod operation_tx;
+mod records;
+mod row;
+mod search;
+pub(crate) mod step;
+mod transaction;
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use idem_core::{
+    KeyStore, StoredResponse,
+    error::{StoreError, StoreErrorKind},
+    store::{Claim, ClaimOutcome, ClaimRequest, RecoveryPoint, Repeat, state},
+};
+
+use crate::{
+    SqliteStore,
+    connection::{clock, error::told},
+};
+use call::{Call, owned};
+
+#[async_trait]
+impl KeyStore for SqliteStore {
+    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        let mut same = request.again();
+        same.attempt = request.attempt;
+        self.queue.send(Call::Claim(same)).await?.ok_or(StoreError::new(StoreErrorKind::Unknown, "claim"))
+    }
+
+    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
+        let record = told("look", self.queue.leases.current(&request.id)).await?;
+        state::look(record.as_ref(), request, clock::time(clock::now()))
+    }
+
+    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
+        state::check_renewal(lease)?;
+        tokio::select! {
+            biased;
+            renewed = self.queue.send(Call::Renew(owned(claim), lease)) => renewed.map(drop),
+            () = self.queue.leases.renew(claim, lease), if !lease.is_zero() => Ok(()),
+        }
+    }
+
+    async fn checkpoint(
+        &self,
+        claim: &Claim,
+        point: &RecoveryPoint,
+        repeat: Repeat,
+    ) -> Result<(), StoreError> {
+        self.write(claim, Call::Checkpoint(owned(claim), point.clone(), repeat)).await
+    }
+
+    async fn complete(
+        &self,
+        claim: &Claim,
+        response: &StoredResponse,
+        retention: Duration,
+    ) -> Result<(), StoreError> {
+        self.write(claim, Call::Complete(owned(claim), response.clone(), retention)).await
+    }
+
+    async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
+        self.write(claim, Call::Release(owned(claim), retention)).await
+    }
+
+    async fn ended(&self, _claim: &Claim) {}
+
+    fn identity(&self) -> Option<String> {
+        Some(format!("sqlite {}", self.database.files.path().display()))
+    }
+
+    fn max_recovery_data(&self) -> usize {
+        RecoveryPoint::MAX_LONG_DATA
+    }
+}
+
+impl SqliteStore {
+    async fn write(&self, claim: &Claim, call: Call) -> Result<(), StoreError> {
+        self.queue.leases.keep_during(claim, self.queue.send(call)).await.map(drop)
+    }
+}

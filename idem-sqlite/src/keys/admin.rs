@@ -1,0 +1,141 @@
+//! The calls of workers and operators.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use idem_core::{
+    KeyId,
+    admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
+    error::StoreError,
+    outbox,
+    store::{OperationId, Record},
+};
+use sqlx::{Row as _, sqlite::SqliteRow};
+use tracing::error;
+
+use super::{
+    call::Call,
+    records::Records,
+    row::{self, array, valid},
+};
+use crate::{
+    SqliteStore,
+    connection::{
+        clock::{self, span, time},
+        error::{Failure, told},
+    },
+};
+
+const SWEEPS: [&str; 3] = [
+    "DELETE FROM idempotency_key WHERE id IN (
+       SELECT id FROM idempotency_key WHERE ended_at IS NOT NULL AND expires_at <= $1
+       ORDER BY expires_at LIMIT $2)",
+    "DELETE FROM idempotency_key_inbox WHERE (consumer, event) IN (
+       SELECT consumer, event FROM idempotency_key_inbox WHERE expires_at <= $1 ORDER BY expires_at LIMIT $2)",
+    "DELETE FROM idempotency_key_outbox WHERE seq IN (
+       SELECT seq FROM idempotency_key_outbox WHERE published_at IS NOT NULL AND expires_at <= $1
+       ORDER BY expires_at LIMIT $2)",
+];
+
+const STUCK: &str = "
+SELECT * FROM (
+  SELECT *, row_number() OVER (PARTITION BY in_doubt, recovery_point, request_route ORDER BY lease_until) AS place
+  FROM (
+    SELECT scope, key, operation, token, version, lease_until, recovery_point, request_route,
+      coalesce(repeat_until <= $1, 0) AS in_doubt
+    FROM idempotency_key WHERE ended_at IS NULL AND lease_until <= $1))
+WHERE place <= $2";
+
+#[async_trait]
+impl Admin for SqliteStore {
+    /// Also deletes old markers of the inbox and published messages, within the same limit.
+    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
+        let mut swept = 0_u64;
+        for sql in SWEEPS {
+            let left = i64::from(limit) - swept.cast_signed();
+            swept +=
+                told("sweep", self.database.execute(|now| sqlx::query(sql).bind(now).bind(left))).await?;
+        }
+        if swept < u64::from(limit) {
+            outbox::measure(self).await;
+        }
+        Ok(swept)
+    }
+
+    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
+        told("stuck", async {
+            let mut snapshot = self.database.read().await?;
+            let (now, mut all) = (clock::now(), Vec::new());
+            for row in sqlx::query(STUCK).bind(now).bind(limit).fetch_all(&mut *snapshot).await? {
+                let (Ok(id), Ok(operation)) = (row::id(&row), array(&row, "operation")) else {
+                    error!("a stuck record cannot be read; correct it in SQL");
+                    continue;
+                };
+                let end = self
+                    .queue
+                    .leases
+                    .end(operation, row.try_get("token")?, row.try_get("lease_until")?)
+                    .await?;
+                if end <= now {
+                    all.push(Stuck {
+                        id,
+                        operation: OperationId::from_bytes(operation),
+                        version: row.try_get("version")?,
+                        in_doubt: row.try_get("in_doubt")?,
+                        stuck_for: span(now - end),
+                        point: row.try_get("recovery_point")?,
+                        route: row.try_get("request_route")?,
+                    });
+                }
+            }
+            Ok(Stuck::longest(all, limit))
+        })
+        .await
+    }
+
+    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
+        told("find", async {
+            let mut snapshot = self.database.read().await?;
+            let records = Records::read(vec![id], &mut snapshot).await?;
+            let Some(stored) = records.get(id)? else { return Ok(None) };
+            let mut record = stored.whole(&mut snapshot).await??;
+            self.queue.leases.apply(&mut record).await?;
+            Ok(Some(record))
+        })
+        .await
+    }
+
+    async fn resolve(
+        &self,
+        seen: &Record,
+        decision: &Decision,
+        decided: &Decided,
+        retention: Duration,
+    ) -> Result<(), StoreError> {
+        let call = Call::Resolve(Box::new(seen.clone()), decision.clone(), decided.clone(), retention);
+        self.queue.send(call).await.map(drop)
+    }
+
+    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
+        told("decisions", async {
+            let query = sqlx::query(
+                "SELECT * FROM idempotency_key_decision WHERE scope = $1 AND key = $2 ORDER BY id",
+            );
+            let query = query.bind(id.scope().as_str()).bind(id.key().as_str());
+            query.fetch_all(&mut *self.database.read().await?).await?.iter().map(decision).collect()
+        })
+        .await
+    }
+}
+
+pub(super) fn decision(row: &SqliteRow) -> Result<LoggedDecision, Failure> {
+    let text = |column: &str| row.try_get::<&str, _>(column);
+    let name = text("decision")?;
+    let name = ["completed", "not_done", "resumed"].into_iter().find(|known| *known == name);
+    Ok(LoggedDecision {
+        operation: OperationId::from_bytes(array(row, "operation")?),
+        decision: name.ok_or_else(|| Failure::column("decision"))?,
+        decided: valid("decided_by or reason", Decided::new(text("decided_by")?, text("reason")?))?,
+        at: time(row.try_get("decided_at")?),
+    })
+}

@@ -1,0 +1,85 @@
+//! A call with its own arguments, so that it can wait in a queue.
+
+use std::time::{Duration, SystemTime};
+
+use idem_core::{
+    KeyId, StoredResponse,
+    admin::{Decided, Decision},
+    error::StoreError,
+    store::{
+        AttemptId, Claim, ClaimOutcome, ClaimRequest, Command, OperationId, Record, RecoveryPoint, Repeat,
+        State, Transition, state,
+    },
+};
+
+pub(super) enum Call {
+    Claim(ClaimRequest),
+    Renew(Claim, Duration),
+    Checkpoint(Claim, RecoveryPoint, Repeat),
+    Complete(Claim, StoredResponse, Duration),
+    Release(Claim, Duration),
+    Resolve(Box<Record>, Decision, Decided, Duration),
+}
+
+/// Only a claim has an outcome.
+pub(super) type Answer = Result<Option<ClaimOutcome>, StoreError>;
+
+pub(super) fn owned(claim: &Claim) -> Claim {
+    Claim::new(claim.id().clone(), claim.fence(), claim.fingerprint(), claim.origin())
+}
+
+impl Call {
+    pub(super) fn id(&self) -> &KeyId {
+        match self {
+            Self::Claim(request) => &request.id,
+            Self::Renew(claim, _)
+            | Self::Checkpoint(claim, ..)
+            | Self::Complete(claim, ..)
+            | Self::Release(claim, _) => claim.id(),
+            Self::Resolve(seen, ..) => &seen.id,
+        }
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        match self {
+            Self::Claim(_) => "claim",
+            Self::Renew(..) => "renew",
+            Self::Checkpoint(..) => "checkpoint",
+            Self::Complete(..) => "complete",
+            Self::Release(..) => "release",
+            Self::Resolve(..) => "resolve",
+        }
+    }
+
+    /// Whether the answer can depend on the data of the recovery point, which may be long.
+    pub(super) fn reads_point(&self, record: &Record, now: SystemTime) -> bool {
+        match self {
+            Self::Claim(request) => match record.state {
+                State::InProgress => record.is_stuck(now) || record.attempt == request.attempt,
+                State::Failed { .. } => true,
+                State::Completed { .. } => false,
+            },
+            Self::Checkpoint(_, point, _) => point.checkpoint() <= record.checkpoint,
+            Self::Resolve(..) => true,
+            Self::Renew(..) | Self::Complete(..) | Self::Release(..) => false,
+        }
+    }
+
+    pub(super) fn decide(&self, record: Option<&Record>, now: SystemTime) -> (Option<Record>, Answer) {
+        let command = match self {
+            Self::Claim(request) => {
+                let Transition { write, answer } = state::claim(record, request, now, OperationId::random());
+                return (write, answer.map(Some));
+            }
+            Self::Renew(claim, lease) => Command::Renew(claim, *lease),
+            Self::Checkpoint(claim, point, repeat) => Command::Checkpoint(claim, point, *repeat),
+            Self::Complete(claim, response, retention) => Command::Complete(claim, response, *retention),
+            Self::Release(claim, retention) => Command::Release(claim, *retention),
+            Self::Resolve(seen, decision, _, retention) => {
+                Command::Resolve(seen, decision, *retention, AttemptId::random())
+            }
+        };
+        let Transition { write, answer } = state::write(record, &command, now);
+        (write, answer.map(|()| None))
+    }
+}

@@ -1,0 +1,121 @@
+//! The transaction that ends an operation.
+
+use std::{
+    fmt,
+    ops::{Deref, DerefMut},
+};
+
+use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
+use sqlx::SqliteConnection;
+
+use super::{
+    call::{Call, owned},
+    transaction::Open,
+};
+use crate::{Message, MessageId, SqliteStore};
+
+/// The transaction that ends an operation. What you write through it is committed with the answer, or not at
+/// all. Pass `&mut tx` where your code takes `&mut SqliteConnection`.
+///
+/// It has the write lock of the whole file, so keep it short and call no other system meanwhile. You may use
+/// savepoints. A `COMMIT` of your own fails and rolls back. A dropped transaction is rolled back too; the
+/// handler can then end the operation with a refusal, but not with a success.
+#[must_use = "a dropped transaction is rolled back"]
+pub struct OperationTx {
+    // Dropped before the operation, so that the rollback has started when the run goes on.
+    open: Open,
+    operation: InTransaction,
+}
+
+impl SqliteStore {
+    /// Begins the transaction that ends the operation.
+    ///
+    /// # Errors
+    /// `ClaimLost` if another owner has the key, the run has ended, or the record is not in this store.
+    /// `RolledBack` if the file was busy for longer than the lock timeout. `Invalid` if the run has not
+    /// reached every recorded effect and step.
+    ///
+    /// # Cancel safety
+    /// A dropped call has done nothing, but a success can no longer end the operation.
+    pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
+        let operation = operation.join_transaction().await?;
+        match Open::begin(self, operation.claim(), "").await {
+            Ok(open) => Ok(OperationTx { open, operation }),
+            Err(error) => Err(operation.failed(error)),
+        }
+    }
+}
+
+impl OperationTx {
+    /// Adds a message to the outbox. A repeated transaction that emits the same topics in the same order
+    /// gets the same ids.
+    ///
+    /// # Errors
+    /// `Unavailable` if the statement failed. Roll the transaction back.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have added the message. Roll the transaction back.
+    pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        self.open.emit(message).await
+    }
+
+    /// Adds messages in the order given.
+    ///
+    /// # Errors
+    /// As for [`emit`](Self::emit).
+    ///
+    /// # Cancel safety
+    /// As for [`emit`](Self::emit).
+    pub async fn emit_all(
+        &mut self,
+        messages: impl IntoIterator<Item = Message> + Send,
+    ) -> Result<Vec<MessageId>, Error> {
+        self.open.emit_all(Vec::from_iter(messages)).await
+    }
+
+    /// Writes the answer and commits. The client gets this answer, even if the handler returns another one.
+    ///
+    /// # Errors
+    /// `RolledBack` if nothing was committed: a retry continues after the last step. `ClaimLost`. `Unknown`
+    /// if the disk failed during the commit and its outcome could not be found out in time. `Invalid` for a
+    /// header line that HTTP cannot carry, a violated deferred constraint, or an open savepoint.
+    ///
+    /// # Cancel safety
+    /// After its first poll, a dropped call still commits, and the engine waits for it.
+    pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
+        let Self { open, operation } = self;
+        let (claim, retention) = (owned(operation.claim()), operation.retention());
+        operation
+            .complete(response, |kept| Box::pin(open.commit(Call::Complete(claim, kept, retention))))
+            .await
+    }
+
+    /// Rolls the transaction back and returns the operation.
+    ///
+    /// # Cancel safety
+    /// A dropped call rolls back too.
+    pub async fn rollback(self) -> Operation {
+        self.open.write.roll_back().await;
+        self.operation.rolled_back()
+    }
+}
+
+impl Deref for OperationTx {
+    type Target = SqliteConnection;
+
+    fn deref(&self) -> &SqliteConnection {
+        &self.open.write
+    }
+}
+
+impl DerefMut for OperationTx {
+    fn deref_mut(&mut self) -> &mut SqliteConnection {
+        &mut self.open.write
+    }
+}
+
+impl fmt::Debug for OperationTx {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OperationTx").finish_non_exhaustive()
+    }
+}

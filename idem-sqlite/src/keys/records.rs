@@ -1,0 +1,143 @@
+//! The records of one transaction: read together, decided one by one, and written together.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::{Arc, LazyLock},
+};
+
+use idem_core::KeyId;
+use sqlx::{AssertSqlSafe, SqliteConnection};
+
+use super::{
+    call::{Answer, Call},
+    leases::Leases,
+    row::{self, COLUMNS, Stored},
+};
+use crate::connection::{clock::time, error::Failure};
+
+/// Each statement is a trip to another thread, so it takes many rows. With few sizes, all stay prepared.
+const SIZES: [usize; 7] = [64, 32, 16, 8, 4, 2, 1];
+
+type Statements = [(usize, Arc<str>); SIZES.len()];
+
+static READ: LazyLock<Statements> = LazyLock::new(|| {
+    statements(2, |values| {
+        format!(
+            "SELECT scope, key, {COLUMNS} FROM (VALUES {values})
+             CROSS JOIN idempotency_key ON scope = column1 AND key = column2"
+        )
+    })
+});
+
+/// A failure rolls the whole transaction back, so that SQLite needs no journal for the statement.
+static WRITE: LazyLock<Statements> = LazyLock::new(|| {
+    let new: Vec<String> =
+        COLUMNS.split(", ").map(|column| format!("{column} = excluded.{column}")).collect();
+    statements(3 + new.len(), |values| {
+        format!(
+            "INSERT OR ROLLBACK INTO idempotency_key (scope, key, name, {COLUMNS}) VALUES {values}
+             ON CONFLICT (scope, key) DO UPDATE SET {}",
+            new.join(", ")
+        )
+    })
+});
+
+fn statements(columns: usize, sql: impl Fn(&str) -> String) -> Statements {
+    let row = format!("({})", vec!["?"; columns].join(","));
+    SIZES.map(|rows| (rows, sql(&vec![row.as_str(); rows].join(",")).into()))
+}
+
+fn chunks<'a, T>(statements: &Statements, mut rest: &'a [T]) -> Vec<(AssertSqlSafe<Arc<str>>, &'a [T])> {
+    let mut chunks = Vec::new();
+    for (size, sql) in statements {
+        while let Some(chunk) = rest.split_off(..*size) {
+            chunks.push((AssertSqlSafe(Arc::clone(sql)), chunk));
+        }
+    }
+    chunks
+}
+
+/// A damaged row fails only the calls for its key.
+pub(super) struct Records {
+    rows: HashMap<KeyId, Result<Stored, Failure>>,
+    changed: BTreeSet<KeyId>,
+}
+
+impl Records {
+    pub(super) async fn read(mut ids: Vec<&KeyId>, tx: &mut SqliteConnection) -> Result<Self, Failure> {
+        ids.sort_unstable();
+        ids.dedup();
+        let mut rows = HashMap::with_capacity(ids.len());
+        for (sql, ids) in chunks(&READ, &ids) {
+            let query = ids
+                .iter()
+                .fold(sqlx::query(sql), |query, id| query.bind(id.scope().as_str()).bind(id.key().as_str()));
+            for row in query.fetch_all(&mut *tx).await? {
+                let id = row::id(&row)?;
+                rows.insert(id.clone(), Stored::of(id, &row));
+            }
+        }
+        Ok(Self { rows, changed: BTreeSet::new() })
+    }
+
+    pub(super) fn get(&self, id: &KeyId) -> Result<Option<&Stored>, Failure> {
+        self.rows.get(id).map(Result::as_ref).transpose().map_err(Failure::clone)
+    }
+
+    /// Decides a call. Its answer counts after [`write`](Self::write) and the commit.
+    pub(super) async fn apply(
+        &mut self,
+        call: &Call,
+        now: i64,
+        leases: &Leases,
+        tx: &mut SqliteConnection,
+    ) -> Result<Answer, Failure> {
+        let refused = |failure: Failure| Ok(Err(failure.of(call.name())));
+        let old = match self.get(call.id()) {
+            Ok(old) => old,
+            Err(failure) => return refused(failure),
+        };
+        let mut record = match old {
+            Some(old) if call.reads_point(&old.record, time(now)) => match old.whole(tx).await? {
+                Ok(record) => Some(record),
+                Err(failure) => return refused(failure),
+            },
+            old => old.map(|old| old.record.clone()),
+        };
+        if let Some(record) = &mut record
+            && matches!(call, Call::Claim(_) | Call::Renew(..) | Call::Resolve(..))
+            && (record.is_stuck(time(now)) || matches!(call, Call::Renew(..)))
+            && let Err(failure) = leases.apply(record).await
+        {
+            return refused(failure);
+        }
+        let (write, answer) = call.decide(record.as_ref(), time(now));
+        let Some(write) = write else { return Ok(answer) };
+        if let Call::Resolve(seen, decision, decided, _) = call {
+            sqlx::query("INSERT INTO idempotency_key_decision VALUES (NULL, $1, $2, $3, $4, $5, $6, $7)")
+                .bind(seen.id.scope().as_str())
+                .bind(seen.id.key().as_str())
+                .bind(&seen.operation.to_bytes()[..])
+                .bind(decision.name())
+                .bind(decided.by())
+                .bind(decided.reason())
+                .bind(now)
+                .execute(&mut *tx)
+                .await?;
+        }
+        let stored = Stored::split(write, old, tx).await?;
+        self.rows.insert(call.id().clone(), Ok(stored));
+        self.changed.insert(call.id().clone());
+        Ok(answer)
+    }
+
+    /// Writes the changed records, and returns whether there are any.
+    pub(super) async fn write(self, tx: &mut SqliteConnection) -> Result<bool, Failure> {
+        let changed: Vec<&Stored> = self.changed.iter().filter_map(|id| self.get(id).ok()?).collect();
+        for (sql, rows) in chunks(&WRITE, &changed) {
+            let query = rows.iter().fold(sqlx::query(sql), |query, row| row.bind(query));
+            query.execute(&mut *tx).await?;
+        }
+        Ok(!changed.is_empty())
+    }
+}

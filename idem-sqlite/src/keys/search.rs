@@ -1,0 +1,103 @@
+//! Searches of operators. SQL finds the candidates, and [`Wanted::matches`] decides.
+
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+use idem_core::{
+    KeyId,
+    admin::{LoggedDecision, Search, Wanted},
+    error::StoreError,
+    store::Record,
+};
+use serde_json::json;
+use sqlx::Row as _;
+use tracing::error;
+
+use super::{
+    admin::decision,
+    row::{self, Stored},
+};
+use crate::{
+    SqliteStore,
+    connection::{Bound, clock, error::told},
+};
+
+const ANY: &str = "
+SELECT id FROM idempotency_key
+WHERE name IN (SELECT value FROM json_each($1)) OR key IN (SELECT value FROM json_each($2))
+  OR operation IN (SELECT unhex(value, '-') FROM json_each($3))
+ORDER BY created_at DESC";
+
+const SAME: &str =
+    "SELECT id FROM idempotency_key WHERE scope = $1 AND fingerprint = $2 ORDER BY created_at DESC";
+
+const TEXT: &str = "
+SELECT id FROM idempotency_key
+WHERE id IN (SELECT id FROM idempotency_key ORDER BY id DESC LIMIT $2)
+  AND (recovery_offset > 0 OR instr(recovery_data, $1) OR instr(response_body, $1))
+ORDER BY created_at DESC";
+
+fn candidates(wanted: &Wanted<'_>) -> Bound {
+    match wanted {
+        Wanted::Any { names, operations, keys } => {
+            let operations: Vec<String> = operations.iter().map(ToString::to_string).collect();
+            [names, keys, &operations]
+                .iter()
+                .fold(sqlx::query(ANY), |query, list| query.bind(json!(list).to_string()))
+        }
+        Wanted::SameRequest(like) => {
+            sqlx::query(SAME).bind(like.id.scope().as_str()).bind(&like.fingerprint.to_bytes()[..])
+        }
+        Wanted::Content(_) | Wanted::With { .. } => {
+            sqlx::query(TEXT).bind(wanted.text().map(String::into_bytes)).bind(Wanted::WINDOW)
+        }
+    }
+}
+
+#[async_trait]
+impl Search for SqliteStore {
+    async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
+        told("search", async {
+            let mut snapshot = self.database.read().await?;
+            let (mut found, mut damaged) = (Vec::new(), None);
+            for candidate in candidates(wanted).fetch_all(&mut *snapshot).await? {
+                let query = sqlx::query("SELECT * FROM idempotency_key WHERE id = $1");
+                let row = query.bind(candidate.try_get::<i64, _>(0)?).fetch_one(&mut *snapshot).await?;
+                match row::id(&row).and_then(|id| Stored::of(id, &row)) {
+                    Ok(stored) => {
+                        // Without its parts it is shown as a record whose effects cannot be read.
+                        let mut record = stored.whole(&mut snapshot).await?.unwrap_or(stored.record);
+                        self.queue.leases.apply(&mut record).await?;
+                        found.extend(wanted.matches(&record).then_some(record));
+                    }
+                    Err(failure) => damaged = Some(failure),
+                }
+                if found.len() >= wanted.limit() as usize {
+                    break;
+                }
+            }
+            match damaged {
+                Some(failure) if found.is_empty() => return Err(failure),
+                Some(failure) => {
+                    error!(error = %failure.of("search"), "a record cannot be read; correct it in SQL");
+                }
+                None => {}
+            }
+            Ok(found)
+        })
+        .await
+    }
+
+    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
+        told("search", async {
+            let query = sqlx::query("SELECT * FROM idempotency_key_decision ORDER BY id DESC LIMIT 100");
+            let rows = query.fetch_all(&mut *self.database.read().await?).await?;
+            rows.iter().map(|row| Ok((row::id(row)?, decision(row)?))).collect()
+        })
+        .await
+    }
+
+    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
+        Ok((self.database.files.path().display().to_string(), clock::time(clock::now())))
+    }
+}

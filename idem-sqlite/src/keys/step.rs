@@ -1,0 +1,114 @@
+//! A transaction in the middle of an operation, which is committed once.
+
+use std::{
+    borrow::Cow,
+    fmt,
+    ops::{Deref, DerefMut},
+};
+
+use idem_core::{BoxError, Error, Operation, store::transaction::Step};
+use serde::{Serialize, de::DeserializeOwned};
+use sqlx::SqliteConnection;
+
+use super::{
+    call::{Call, owned},
+    transaction::Open,
+};
+use crate::{Message, MessageId, SqliteStore};
+
+/// The open transaction of a step. The rules of [`OperationTx`](crate::OperationTx) apply.
+pub struct StepTx {
+    open: Open,
+}
+
+impl SqliteStore {
+    /// Runs `work` in a transaction and commits it once, with its result. A later run gets the result without
+    /// running `work`. Steps and effects share one set of names, and each is used once in an operation.
+    ///
+    /// # Errors
+    /// `RolledBack` with the error of `work`, or if the file was busy: nothing was done. `Corrupt` if a
+    /// recorded value does not decode. `Invalid` as for [`Operation::effect`]. The errors of
+    /// [`OperationTx::complete`](crate::OperationTx::complete).
+    ///
+    /// # Cancel safety
+    /// A call that is dropped before the commit has done nothing. Later the commit goes on, and the engine
+    /// waits for it.
+    pub async fn step<T, F>(
+        &self,
+        operation: &mut Operation,
+        name: impl Into<Cow<'static, str>> + Send,
+        work: F,
+    ) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+        F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
+    {
+        let name = name.into();
+        let step = match operation.join_step(&name).await? {
+            Step::Recorded(value) => return Ok(value),
+            Step::Begun(step) => step,
+        };
+        let claim = owned(step.claim());
+        let mut tx = match Open::begin(self, &claim, &name).await {
+            Ok(open) => StepTx { open },
+            Err(error) => return Err(step.failed(error)),
+        };
+        match work(&mut tx).await {
+            Ok(value) => {
+                let commit = |point, repeat| Box::pin(tx.open.commit(Call::Checkpoint(claim, point, repeat)));
+                step.checkpoint(value, commit).await
+            }
+            Err(error) => {
+                tx.open.write.roll_back().await;
+                Err(step.not_done(error))
+            }
+        }
+    }
+}
+
+impl StepTx {
+    /// Adds a message to the outbox, which is committed with the step.
+    ///
+    /// # Errors
+    /// As for [`OperationTx::emit`](crate::OperationTx::emit).
+    ///
+    /// # Cancel safety
+    /// A dropped call may have added the message. Let the step fail.
+    pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        self.open.emit(message).await
+    }
+
+    /// Adds messages in the order given.
+    ///
+    /// # Errors
+    /// As for [`emit`](Self::emit).
+    ///
+    /// # Cancel safety
+    /// As for [`emit`](Self::emit).
+    pub async fn emit_all(
+        &mut self,
+        messages: impl IntoIterator<Item = Message> + Send,
+    ) -> Result<Vec<MessageId>, Error> {
+        self.open.emit_all(Vec::from_iter(messages)).await
+    }
+}
+
+impl Deref for StepTx {
+    type Target = SqliteConnection;
+
+    fn deref(&self) -> &SqliteConnection {
+        &self.open.write
+    }
+}
+
+impl DerefMut for StepTx {
+    fn deref_mut(&mut self) -> &mut SqliteConnection {
+        &mut self.open.write
+    }
+}
+
+impl fmt::Debug for StepTx {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("StepTx").finish_non_exhaustive()
+    }
+}

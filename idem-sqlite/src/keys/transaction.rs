@@ -1,0 +1,71 @@
+//! A handler's transaction: the fence first, and the write to the record last.
+
+use idem_core::{
+    Error,
+    error::{StoreError, StoreErrorKind},
+    outbox::{Message, MessageCounter, MessageId},
+    store::{Claim, State},
+};
+
+use super::{call::Call, records::Records};
+use crate::{
+    SqliteStore,
+    connection::{
+        error::{Failure, told},
+        write::Write,
+    },
+    outbox,
+};
+
+pub(super) struct Open {
+    pub(super) write: Write,
+    store: SqliteStore,
+    /// Stays current, since the transaction has the write lock.
+    records: Records,
+    messages: MessageCounter,
+}
+
+impl Open {
+    pub(super) async fn begin(store: &SqliteStore, claim: &Claim, step: &str) -> Result<Self, StoreError> {
+        let database = &store.database;
+        let beginning = async {
+            let mut write =
+                store.queue.leases.keep_during(claim, database.write(database.deadline())).await?;
+            let records = Records::read(vec![claim.id()], &mut write).await?;
+            let record = records.get(claim.id())?.map(|stored| &stored.record);
+            if !record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress) {
+                write.roll_back().await;
+                return Err(Failure::new(StoreErrorKind::ClaimLost, "nothing was written"));
+            }
+            sqlx::query("SAVEPOINT idem_fence").execute(&mut *write).await?;
+            Ok(Self { write, store: store.clone(), records, messages: MessageCounter::new(claim, step) })
+        };
+        told("begin", Box::pin(beginning)).await
+    }
+
+    pub(super) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        let (id, now) = (self.messages.id(&message), self.write.time());
+        outbox::insert(&mut self.write, id, Some(self.messages.operation()), &message, now).await?;
+        Ok(id)
+    }
+
+    pub(super) async fn emit_all(&mut self, messages: Vec<Message>) -> Result<Vec<MessageId>, Error> {
+        let mut ids = Vec::with_capacity(messages.len());
+        for message in messages {
+            ids.push(self.emit(message).await?);
+        }
+        Ok(ids)
+    }
+
+    pub(super) async fn commit(self, call: Call) -> Result<(), StoreError> {
+        let Self { mut write, store, mut records, .. } = self;
+        // The savepoint is gone if an error or the handler has ended the transaction.
+        if let Err(error) = sqlx::query("RELEASE idem_fence").execute(&mut *write).await {
+            let ended = StoreError::new(StoreErrorKind::Unavailable, "commit");
+            return Err(ended.because("the transaction was rolled back before its end").with_source(error));
+        }
+        told("commit", records.apply(&call, write.time(), &store.queue.leases, &mut write)).await??;
+        told("commit", records.write(&mut write)).await?;
+        told("commit", write.commit(&store.database)).await
+    }
+}

@@ -1,0 +1,88 @@
+//! The outbox: messages that are committed together with the rows that they report.
+
+mod store;
+
+use idem_core::{Error, error::StoreError, store::OperationId};
+use sqlx::{Sqlite, SqliteConnection, Transaction};
+
+use crate::{
+    Message, MessageId, SqliteStore,
+    connection::{clock, error::Failure},
+};
+
+const ADD: &str = "add the message";
+
+/// Adds messages in transactions without a key. Get one from [`SqliteStore::outbox`].
+///
+/// A [`Relay`](crate::Relay) publishes each committed message at least once, always with the same id. In an
+/// operation, use [`OperationTx::emit`](crate::OperationTx::emit).
+#[derive(Clone, Debug)]
+pub struct Outbox {
+    store: SqliteStore,
+}
+
+impl SqliteStore {
+    /// Returns the outbox. The calls of operators are in [`OutboxStore`](idem_core::outbox::OutboxStore).
+    pub fn outbox(&self) -> Outbox {
+        Outbox { store: self.clone() }
+    }
+}
+
+impl Outbox {
+    /// Adds a message in this transaction, and returns its id.
+    ///
+    /// # Errors
+    /// `Unavailable` if the statement failed; roll the transaction back. `Invalid` for a message with a
+    /// [stable id](Message::stable_id).
+    ///
+    /// # Cancel safety
+    /// A dropped call may have added the message. Roll the transaction back.
+    pub async fn add(&self, tx: &mut Transaction<'_, Sqlite>, message: Message) -> Result<MessageId, Error> {
+        let id = message.random_id()?;
+        self.store.database.files.verify().map_err(|failure| failure.of(ADD))?;
+        insert(tx, id, None, &message, clock::now()).await?;
+        Ok(id)
+    }
+
+    /// Adds messages in the order given, and returns their ids.
+    ///
+    /// # Errors
+    /// As for [`add`](Self::add). Earlier messages stay in the transaction.
+    ///
+    /// # Cancel safety
+    /// As for [`add`](Self::add).
+    pub async fn add_all(
+        &self,
+        tx: &mut Transaction<'_, Sqlite>,
+        messages: impl IntoIterator<Item = Message> + Send,
+    ) -> Result<Vec<MessageId>, Error> {
+        let mut ids = Vec::new();
+        for message in Vec::from_iter(messages) {
+            ids.push(self.add(tx, message).await?);
+        }
+        Ok(ids)
+    }
+}
+
+/// A message whose id exists already is not changed.
+pub(crate) async fn insert(
+    tx: &mut SqliteConnection,
+    id: MessageId,
+    operation: Option<OperationId>,
+    message: &Message,
+    now: i64,
+) -> Result<(), StoreError> {
+    const INSERT: &str = "
+INSERT INTO idempotency_key_outbox (id, operation, topic, order_key, content_type, headers, payload, created_at, due_at)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8) ON CONFLICT (id) DO NOTHING";
+    let query = sqlx::query(INSERT)
+        .bind(id.to_string())
+        .bind(operation.map(|it| it.to_bytes().to_vec()))
+        .bind(message.topic())
+        .bind(message.order_key())
+        .bind(message.content_type())
+        .bind(&message.encode_headers()[..])
+        .bind(&message.payload()[..])
+        .bind(now);
+    query.execute(tx).await.map(drop).map_err(|error| Failure::from(error).of(ADD))
+}

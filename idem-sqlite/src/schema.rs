@@ -1,0 +1,105 @@
+//! Creating the tables, and examining them at the start.
+
+use std::time::Duration;
+
+use idem_core::error::StoreError;
+use tracing::warn;
+
+use crate::{
+    SqliteStore,
+    connection::{
+        clock::{self, span},
+        error::{Failure, told},
+        meta::Meta,
+    },
+};
+
+const TABLES: &str = include_str!("../migrations/0001_tables.sql");
+
+impl SqliteStore {
+    /// Creates the tables if they are missing, in one transaction. Every process may call it at its start.
+    ///
+    /// # Errors
+    /// `Invalid` if the tables are from a newer release, or another table has one of their names.
+    /// `Unavailable` if the file is busy or cannot be written. After `Unknown`, call it again.
+    ///
+    /// # Cancel safety
+    /// A dropped call has created all tables or none.
+    pub async fn migrate(&self) -> Result<(), StoreError> {
+        if !self.needs_migration().await? {
+            return Ok(());
+        }
+        let database = &self.database;
+        told("migrate", async {
+            let mut write = database.lock(database.deadline()).await?;
+            let is_new = Meta::read(&mut write).await?.is_none();
+            if is_new {
+                sqlx::raw_sql(TABLES).execute(&mut *write).await?;
+            }
+            write.end(database, is_new).await?;
+            // From now on the file shows its identity without its log.
+            sqlx::raw_sql("PRAGMA wal_checkpoint(PASSIVE)").execute(&database.pool).await?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Returns whether the store works only after [`migrate`](Self::migrate).
+    ///
+    /// # Errors
+    /// `Invalid` if the tables are from a newer release; the errors of every read.
+    pub async fn needs_migration(&self) -> Result<bool, StoreError> {
+        told("migrate", async {
+            let meta = Meta::read(&mut *self.database.snapshot().await?).await?;
+            Ok(meta.map(Meta::check_version).transpose()?.is_none())
+        })
+        .await
+    }
+
+    /// Returns the SQL that [`migrate`](Self::migrate) would run, for your own migration tool. It is empty if
+    /// the tables are up to date.
+    ///
+    /// # Errors
+    /// As for [`needs_migration`](Self::needs_migration).
+    pub async fn migration(&self) -> Result<String, StoreError> {
+        Ok(if self.needs_migration().await? { format!("BEGIN;\n{TABLES}COMMIT;\n") } else { String::new() })
+    }
+
+    /// Checks that the tables exist, that a commit succeeds, and that the clock is not behind the last write.
+    /// Logs a warning if the last write is more than a day old, or if all users may read the file.
+    ///
+    /// # Errors
+    /// `Invalid` with the remedy; the errors of every write.
+    ///
+    /// # Cancel safety
+    /// It changes no record.
+    pub async fn check(&self) -> Result<(), StoreError> {
+        let database = &self.database;
+        told("check", async {
+            let meta = Meta::read(&mut *database.read().await?).await?.ok_or_else(Failure::no_tables)?;
+            let idle = clock::now() - meta.written_at;
+            if span(-idle) > Duration::from_mins(1) {
+                return Err(Failure::invalid(format!(
+                    "the clock is {} s behind the last write; set it, or if it is right, run \
+                     `UPDATE idempotency_key_meta SET written_at = unixepoch() * 1000000`",
+                    span(-idle).as_secs()
+                )));
+            }
+            if span(idle) > Duration::from_hours(24) {
+                let hours = span(idle).as_secs() / 3600;
+                warn!(hours, "the last write is old; if the clock is ahead, keys expire too early");
+            }
+            #[cfg(unix)]
+            {
+                use std::os::unix::fs::MetadataExt as _;
+                if database.files.path().metadata().is_ok_and(|file| file.mode() & 0o006 != 0) {
+                    warn!(
+                        "all users of this machine can read keys and answers; run chmod 600 on the database"
+                    );
+                }
+            }
+            database.write(database.deadline()).await?.commit(database).await
+        })
+        .await
+    }
+}

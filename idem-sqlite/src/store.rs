@@ -1,0 +1,89 @@
+//! The store, and how it is opened.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
+
+use crate::{
+    Settings,
+    connection::{
+        Database,
+        clock::micros,
+        error::{Failure, told},
+    },
+    keys::group::Queue,
+};
+
+/// A store in a SQLite file. Clones share its connections.
+#[derive(Clone)]
+pub struct SqliteStore {
+    pub(crate) database: Arc<Database>,
+    pub(crate) queue: Arc<Queue>,
+}
+
+impl SqliteStore {
+    /// Opens `sqlite://relative.db` or `sqlite:///absolute.db` with the default [`Settings`].
+    ///
+    /// A missing file is created, readable only by its owner, unless the URL ends in `?mode=rw`.
+    ///
+    /// # Errors
+    /// As for [`with`](Self::with). `Invalid` for another kind of URL.
+    pub async fn connect(url: &str) -> Result<Self, StoreError> {
+        let invalid = |reason| StoreError::new(StoreErrorKind::Invalid, "connect").because(reason);
+        // sqlx would take any other text for the name of a file.
+        let options = url.starts_with("sqlite:").then(|| url.parse().ok()).flatten();
+        let options = options.ok_or(invalid("not a SQLite URL, such as sqlite://shop.db"))?;
+        let mut settings = Settings::new();
+        for parameter in url.split(['?', '&']).skip(1) {
+            match parameter {
+                "mode=rw" => settings = settings.must_exist(),
+                "mode=ro" | "mode=memory" => return Err(invalid("the mode must be rw or rwc")),
+                _ => {}
+            }
+        }
+        Self::with(options, settings).await
+    }
+
+    /// Opens the file of `options`. Journal mode, syncs, locking and the busy timeout are the store's own.
+    ///
+    /// # Errors
+    /// `Invalid` if the file is in memory, is missing and cannot be created, or is from a newer release.
+    /// `Corrupt` if it is no database. `Unavailable` if it is busy or cannot be written.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have created an empty database.
+    pub async fn with(options: SqliteConnectOptions, settings: Settings) -> Result<Self, StoreError> {
+        let database = Arc::new(told("connect", Database::open(options, settings)).await?);
+        Ok(Self { queue: Arc::new(Queue::new(&database)), database })
+    }
+
+    /// Returns a pool of 10 connections for your own statements. The store does not use it.
+    ///
+    /// Do not write through it while you hold a transaction of the store: the write would wait for that
+    /// transaction, and fail.
+    pub fn pool(&self) -> &SqlitePool {
+        &self.database.pool
+    }
+
+    /// Moves every stored time into the past, for harnesses. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn __elapse(&self, by: Duration) -> Result<(), StoreError> {
+        const ELAPSE: &str = "
+UPDATE idempotency_key SET claimed_at = claimed_at - $1, lease_until = lease_until - $1,
+  repeat_until = iif(repeat_until = -1, -1, repeat_until - $1), created_at = created_at - $1,
+  ended_at = ended_at - $1, expires_at = expires_at - $1;
+UPDATE idempotency_key_inbox SET received_at = received_at - $1, expires_at = expires_at - $1;
+UPDATE idempotency_key_outbox SET created_at = created_at - $1, due_at = due_at - $1,
+  published_at = published_at - $1, expires_at = expires_at - $1, dead_at = dead_at - $1";
+        let moved: Result<u64, Failure> =
+            self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by))).await;
+        moved.map(drop).map_err(|failure| failure.of("elapse"))
+    }
+}
+
+impl fmt::Debug for SqliteStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SqliteStore").field("file", &self.database.files.path()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,137 @@
+//! SIGKILL before and after each write, and in the middle of writes.
+
+use std::{
+    collections::BTreeSet,
+    env, fs,
+    io::Write as _,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+};
+
+use idem_conformance::Harness as _;
+use idem_core::{
+    BoxError, Effect, Operation,
+    engine::{Answer, Completed},
+};
+use idem_sqlite::{Message, SqliteStore};
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    task::JoinSet,
+};
+
+use crate::{
+    rig::{HOUR, ORDER, Rig, answer, inherited, is_replayed, run},
+    watched::Watched,
+};
+
+fn ledger(store: &SqliteStore) -> PathBuf {
+    store.pool().connect_options().get_filename().with_file_name("ledger")
+}
+
+async fn buy(mut op: Operation, store: SqliteStore) -> Result<Completed, BoxError> {
+    store
+        .step(&mut op, "draft", async |tx| Ok(sqlx::query(ORDER).execute(&mut **tx).await.map(drop)?))
+        .await?;
+    let mut ledger = fs::File::options().create(true).append(true).open(ledger(&store))?;
+    op.effect("charge", Effect::keyed(6 * HOUR), async |key| {
+        Ok(ledger.write_all(format!("{key}\n").as_bytes())?)
+    })
+    .await?;
+    let mut tx = store.begin(op).await?;
+    sqlx::query(ORDER).execute(&mut *tx).await?;
+    tx.emit(Message::json("charged", "")?).await?;
+    Ok(tx.complete(answer()).await?)
+}
+
+#[tokio::test]
+#[ignore = "a process that another test kills"]
+async fn buyer() {
+    let store = inherited().await;
+    let left = AtomicU32::new(env::var("IDEM_TEST_POINT").unwrap().parse().unwrap());
+    let hook = move |write: &str, is_done| {
+        if left.fetch_sub(1, Ordering::Relaxed) == 0 {
+            println!("\nat {write} {is_done}");
+            loop {
+                std::thread::park();
+            }
+        }
+        Ok(())
+    };
+    drop(run(Watched(store.clone(), Arc::new(hook)), "k", |op| buy(op, store)).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_kill_at_any_write_leaves_one_charge_with_its_rows() {
+    let mut points = Vec::new();
+    'points: loop {
+        let rig = Rig::new().await;
+        let mut buyer =
+            rig.process("kills::buyer").env("IDEM_TEST_POINT", points.len().to_string()).spawn().unwrap();
+        let mut lines = BufReader::new(buyer.stdout.take().unwrap()).lines();
+        points.push(loop {
+            let Some(line) = lines.next_line().await.unwrap() else { break 'points };
+            if line.starts_with("at ") {
+                break line;
+            }
+        });
+        buyer.kill().await.unwrap();
+        rig.harness.elapse(HOUR).await;
+        let store = rig.store.clone();
+        let retry = run(store.clone(), "k", |op| buy(op, store)).await.unwrap();
+        assert!(matches!(retry, Answer::Executed(it) | Answer::Replayed(it) if it == answer()), "{points:?}");
+        let charges = fs::read_to_string(ledger(&rig.store)).unwrap().lines().collect::<BTreeSet<_>>().len();
+        let counts = (charges, rig.count("orders").await, rig.count("idempotency_key_outbox").await);
+        assert_eq!(counts, (1, 2, 1), "{points:?}");
+    }
+    assert_eq!(points.len(), 10, "claim, step, mark, result and answer: {points:?}");
+}
+
+#[tokio::test]
+#[ignore = "a process that another test kills"]
+async fn crowd() {
+    let (store, mut buyers) = (inherited().await, JoinSet::new());
+    for _ in 0..8 {
+        let store = store.clone();
+        buyers.spawn(async move {
+            loop {
+                let (store, key) = (store.clone(), uuid::Uuid::new_v4().to_string());
+                if let Ok(Answer::Executed(_)) = run(store.clone(), &key, |op| buy(op, store)).await {
+                    println!("\nanswered {key}");
+                }
+            }
+        });
+    }
+    buyers.join_next().await;
+}
+
+#[tokio::test]
+async fn kills_under_load_lose_no_answer_and_split_no_transaction() {
+    let rig = Rig::new().await;
+    let lives = async || {
+        for answers in 1..=10 {
+            let mut crowd = rig.process("kills::crowd").spawn().unwrap();
+            let (mut lines, mut keys) = (BufReader::new(crowd.stdout.take().unwrap()).lines(), Vec::new());
+            while let Some(line) = lines.next_line().await.unwrap() {
+                keys.extend(line.strip_prefix("answered ").map(str::to_owned));
+                if keys.len() == answers {
+                    crowd.start_kill().unwrap();
+                }
+            }
+            assert!(keys.len() >= answers);
+            for key in keys {
+                assert!(is_replayed(&rig.store, &key).await);
+            }
+        }
+    };
+    tokio::join!(lives(), lives());
+    let ended = rig.count("idempotency_key WHERE status = 'completed'").await;
+    let drafted = rig.count("idempotency_key WHERE instr(recovery_data, 'draft')").await;
+    assert_eq!(
+        (rig.count("orders").await, rig.count("idempotency_key_outbox").await),
+        (drafted + ended, ended)
+    );
+    assert_eq!(rig.count("pragma_integrity_check WHERE integrity_check <> 'ok'").await, 0);
+}

@@ -1,0 +1,106 @@
+//! What happens beside a transaction, and after one that ended too early.
+
+use std::time::Duration;
+
+use idem_core::{
+    KeyStore as _, admin::Admin as _, engine::Answer, error::StoreErrorKind, store::ClaimOutcome,
+};
+use sqlx::Connection as _;
+use tokio::task::JoinSet;
+
+use crate::{
+    remote::Remote,
+    rig::{HOUR, ORDER, Rig, answer, claim, complete, id, is_replayed, request, run},
+};
+
+#[tokio::test]
+async fn a_busy_file_still_replays_and_refuses_writes_by_name() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "done").await;
+    let store = rig.another(Duration::from_millis(50)).await;
+    let long = rig.store.pool().begin_with("BEGIN IMMEDIATE").await.unwrap();
+    assert!(is_replayed(&store, "done").await);
+    let error = store.claim(&request("new")).await.unwrap_err();
+    assert!(error.kind() == StoreErrorKind::Unavailable && error.to_string().contains("busy"), "{error}");
+    long.rollback().await.unwrap();
+    complete(&rig.store, "new").await;
+}
+
+#[tokio::test]
+async fn a_renewal_beside_a_long_transaction_holds_other_processes_off() {
+    let rig = Rig::new().await;
+    let (store, other) = (rig.another(HOUR).await, Remote::start(&rig).await);
+    let owner = claim(&store, "k").await;
+    let mut long = rig.store.pool().begin_with("BEGIN IMMEDIATE").await.unwrap();
+    store.renew(&owner, 3 * HOUR).await.unwrap();
+    // Two hours pass in both files, so the lease in the record is over.
+    let leases = sqlx::SqlitePool::connect(&format!("{}-leases", rig.harness.url())).await.unwrap();
+    sqlx::query("UPDATE extension SET lease_until = lease_until - 7200000000")
+        .execute(&leases)
+        .await
+        .unwrap();
+    sqlx::query("UPDATE idempotency_key SET lease_until = lease_until - 7200000000")
+        .execute(&mut *long)
+        .await
+        .unwrap();
+    long.commit().await.unwrap();
+    assert!(matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::InProgress { .. }));
+    assert_eq!(other.stuck(10).await.unwrap(), []);
+    store.renew(&owner, Duration::ZERO).await.unwrap();
+    assert!(matches!(other.claim(&request("k")).await.unwrap(), ClaimOutcome::Claimed(_)), "it was released");
+}
+
+#[tokio::test]
+async fn a_write_that_waits_keeps_its_lease() {
+    let rig = Rig::new().await;
+    let (store, mut short) = (rig.another(HOUR).await, request("k"));
+    short.lease = Duration::from_secs(3);
+    let ClaimOutcome::Claimed(owner) = store.claim(&short).await.unwrap() else { panic!() };
+    let end = async || rig.store.find(&id("k")).await.unwrap().unwrap().lease_until;
+    let first = end().await;
+    let long = rig.store.pool().begin_with("BEGIN IMMEDIATE").await.unwrap();
+    let write = tokio::spawn(async move { store.complete(&owner, &answer(), HOUR).await });
+    tokio::time::timeout(Duration::from_mins(1), async { while end().await == first {} }).await.unwrap();
+    long.rollback().await.unwrap();
+    write.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn calls_that_wait_share_one_commit_and_a_damaged_row_fails_alone() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "0").await;
+    rig.sql("UPDATE idempotency_key SET response_body = NULL").await;
+    let mut calls = JoinSet::new();
+    for key in 0..100 {
+        let store = rig.store.clone();
+        calls.spawn(async move { store.claim(&request(&key.to_string())).await.err().map(|it| it.kind()) });
+    }
+    assert_eq!(calls.join_all().await.into_iter().flatten().collect::<Vec<_>>(), [StoreErrorKind::Corrupt]);
+    assert_eq!(rig.count("idempotency_key_meta WHERE commits = 3").await, 1);
+}
+
+#[tokio::test]
+async fn nothing_is_committed_after_a_transaction_has_ended_early() {
+    let rig = Rig::new().await;
+    for end in ["COMMIT", "ROLLBACK", "ROLLBACK; BEGIN", "INSERT OR ROLLBACK INTO orders VALUES (1, '')", ""]
+    {
+        let (store, key) = (rig.store.clone(), end.len().to_string());
+        let ran = run(store.clone(), &key, async move |op| {
+            let mut tx = store.begin(op).await?;
+            for sql in [ORDER, end, ORDER] {
+                drop(sqlx::raw_sql(sql).execute(&mut *tx).await);
+            }
+            if end.is_empty() {
+                std::mem::forget(tx.begin().await?);
+            }
+            Ok(tx.complete(answer()).await?)
+        });
+        assert!(!matches!(ran.await, Ok(Answer::Executed(_))), "{end}");
+        assert_eq!(
+            rig.count("orders").await + rig.count("idempotency_key WHERE status = 'completed'").await,
+            0,
+            "{end}"
+        );
+    }
+    complete(&rig.store, "later").await;
+}

@@ -1,0 +1,18 @@
+//! SQLite passes the suite, and keeps its promises when processes, files and disks fail.
+
+#![cfg(unix)]
+#![expect(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "a test's helpers fail like the test itself, and a race needs tasks"
+)]
+
+mod files;
+mod journals;
+mod kills;
+mod locks;
+mod remote;
+mod rig;
+mod suite;
+mod watched;
+mod wire;

@@ -1,0 +1,155 @@
+//! The whole suite. The second store of each case is in another process.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use idem_conformance::{
+    Harness, SqliteHarness, async_trait,
+    inbox::InboxHarness,
+    linear, lockstep,
+    outbox::OutboxHarness,
+    search::SearchHarness,
+    transactions::{Play, Transactions, Written},
+};
+use idem_core::{
+    Error, Operation,
+    admin::{Admin, Search},
+    engine::Completed,
+    error::{StoreError, StoreErrorKind},
+};
+use idem_sqlite::{Message, MessageId, SqliteStore};
+use tokio::sync::OnceCell;
+
+use crate::{
+    remote::Remote,
+    rig::{ORDER, Rig},
+    watched::Watched,
+};
+
+struct Sqlite {
+    remote: OnceCell<Arc<Remote>>,
+    rig: Rig,
+    /// Whether the commit that is lost next happens.
+    lost: Arc<Mutex<Option<bool>>>,
+}
+
+#[async_trait]
+impl Harness for Sqlite {
+    async fn start() -> Self {
+        Self { rig: Rig::new().await, remote: OnceCell::new(), lost: Arc::default() }
+    }
+
+    fn store(&self) -> Arc<dyn Admin> {
+        let lost = Arc::clone(&self.lost);
+        let hook = move |write: &str, is_done| {
+            let lost = lost.lock().unwrap().take_if(|happens| write == "commit" && *happens == is_done);
+            lost.map_or(Ok(()), |_| Err(StoreError::new(StoreErrorKind::Unknown, "commit")))
+        };
+        Arc::new(Watched(self.rig.store.clone(), Arc::new(hook)))
+    }
+
+    async fn second(&self) -> Arc<dyn Admin> {
+        Arc::<Remote>::clone(self.remote.get_or_init(async || Arc::new(Remote::start(&self.rig).await)).await)
+    }
+
+    async fn elapse(&self, by: Duration) {
+        self.rig.harness.elapse(by).await;
+    }
+}
+
+mod one_process {
+    idem_conformance::suite!(super::SqliteHarness);
+}
+
+#[test]
+fn sqlite_goes_in_step_with_the_state_functions() {
+    println!("{}{}", lockstep::run::<SqliteHarness>(30, 40), lockstep::run::<Sqlite>(30, 40));
+}
+
+#[test]
+fn every_history_is_explained_by_an_order_of_its_calls() {
+    for tally in [linear::run::<SqliteHarness>(40), linear::run::<Sqlite>(40)] {
+        assert!(tally.of("overlap", "claim") > 0, "{tally}");
+    }
+}
+
+idem_conformance::suite!(Sqlite);
+idem_conformance::transactions!(Sqlite);
+idem_conformance::outbox!(Sqlite);
+idem_conformance::inbox!(Sqlite);
+idem_conformance::search!(Sqlite);
+
+#[async_trait]
+impl OutboxHarness for Sqlite {
+    type Store = SqliteStore;
+
+    fn outbox_store(&self) -> SqliteStore {
+        self.rig.store.clone()
+    }
+
+    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
+        let mut tx = self.rig.store.pool().begin().await.unwrap();
+        let ids = self.rig.store.outbox().add_all(&mut tx, messages).await.unwrap();
+        if commits {
+            tx.commit().await.unwrap();
+        }
+        ids
+    }
+}
+
+#[async_trait]
+impl InboxHarness for Sqlite {
+    async fn deliver(&self, consumer: &str, events: &[&str], commits: bool) -> Result<Vec<bool>, Error> {
+        let mut tx = self.rig.store.pool().begin().await.unwrap();
+        let new = self.rig.store.inbox().once_each(&mut tx, consumer, events).await;
+        if commits {
+            tx.commit().await.unwrap();
+        }
+        new
+    }
+}
+
+impl SearchHarness for Sqlite {
+    fn search_store(&self) -> Arc<dyn Search> {
+        Arc::new(self.rig.store.clone())
+    }
+}
+
+#[async_trait]
+impl Transactions for Sqlite {
+    async fn tx(&self, operation: Operation, play: Play) -> Result<Completed, Error> {
+        let mut tx = self.rig.store.begin(operation).await?;
+        play.meanwhile.await;
+        sqlx::query(ORDER).execute(&mut *tx).await.unwrap();
+        play.emitted.tell(&tx.emit(Message::json("row", "")?).await?);
+        if play.gives_up {
+            return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
+        }
+        tx.complete(Play::answer()).await
+    }
+
+    async fn step(&self, operation: &mut Operation, name: &'static str, play: Play) -> Result<u64, Error> {
+        let step = self.rig.store.step(operation, name, async |tx| {
+            play.meanwhile.await;
+            sqlx::query(ORDER).execute(&mut **tx).await?;
+            play.emitted.tell(&tx.emit(Message::json("row", "")?).await?);
+            let rows = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut **tx).await?;
+            if play.gives_up { Err("given up".into()) } else { Ok(rows) }
+        });
+        step.await
+    }
+
+    async fn written(&self) -> Written {
+        let ids = sqlx::query_scalar("SELECT id FROM idempotency_key_outbox ORDER BY seq");
+        Written {
+            rows: self.rig.count("orders").await,
+            messages: ids.fetch_all(self.rig.store.pool()).await.unwrap(),
+        }
+    }
+
+    async fn lose_commit(&self, happens: bool) {
+        *self.lost.lock().unwrap() = Some(happens);
+    }
+}
