@@ -27,7 +27,7 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Args)]
 pub(crate) struct Database {
-    /// The address of the database; without it, the variables PGHOST, PGUSER and so on count
+    /// The address of the database, postgres://… or sqlite://…; without it, the variables PGHOST, PGUSER and so on count
     #[arg(
         long = "database",
         env = "DATABASE_URL",

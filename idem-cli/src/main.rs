@@ -9,6 +9,7 @@ mod outbox;
 mod serve;
 mod shell;
 mod show;
+mod sqlite;
 mod table;
 mod tables;
 mod trial;
@@ -105,9 +106,15 @@ async fn run(arguments: Arguments) -> Output {
     if check && command.is_some() {
         return Err(Invalid::new("--check", "used without a command").into());
     }
+    let is_sqlite = sqlite::is_chosen(&database);
     let desk = async || {
-        let desk =
-            if database.demo { Desk::new(Demo::start().await?) } else { Desk::new(store(&database).await?) };
+        let desk = if database.demo {
+            Desk::new(Demo::start().await?)
+        } else if is_sqlite {
+            Desk::new(sqlite::store(&database).await?)
+        } else {
+            Desk::new(store(&database).await?)
+        };
         Ok::<_, BoxError>(desk.longest_call(database.longest_call.into()))
     };
     let desk_for = async |(name, mut version): (String, String)| {
@@ -135,6 +142,11 @@ async fn run(arguments: Arguments) -> Output {
             decide::answer(&desk, &seen, status, &body, &content_type, &decided).await
         }
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
+        Some(Command::Check) if is_sqlite => sqlite::check(&database).await,
+        Some(Command::Migrate { print, no_transaction }) if is_sqlite => {
+            sqlite::migrate(&database, print, no_transaction).await
+        }
+        Some(Command::Sweep) if is_sqlite => tables::sweep(&sqlite::store(&database).await?).await,
         Some(Command::Console { listen, decide }) => serve::console(desk().await?, listen, decide).await,
         Some(Command::Check) => tables::check(&connect(&database).await?).await,
         Some(Command::Migrate { print, no_transaction }) => {

@@ -1,6 +1,6 @@
 //! The commands about the tables themselves.
 
-use idem_core::admin::Admin as _;
+use idem_core::admin::Admin;
 use idem_postgres::{PostgresStore, Warning};
 
 use crate::{Output, arguments::Database, connect};
@@ -35,9 +35,7 @@ fn advice(warning: Warning) -> &'static str {
 pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bool) -> Output {
     let store = connect(database).await?;
     if print {
-        let sql = store.migration().await?;
-        let inner = sql.strip_prefix("BEGIN;\n").and_then(|rest| rest.strip_suffix("COMMIT;\n"));
-        return Ok((inner.filter(|_| no_transaction).unwrap_or(&sql).to_owned(), 0));
+        return Ok((printed(&store.migration().await?, no_transaction), 0));
     }
     store.migrate().await?;
     if !store.migration().await?.is_empty() {
@@ -46,7 +44,12 @@ pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bo
     Ok(("The tables are up to date.\n".to_owned(), 0))
 }
 
-pub(crate) async fn sweep(store: &PostgresStore) -> Output {
+pub(crate) fn printed(sql: &str, no_transaction: bool) -> String {
+    let inner = sql.strip_prefix("BEGIN;\n").and_then(|rest| rest.strip_suffix("COMMIT;\n"));
+    inner.filter(|_| no_transaction).unwrap_or(sql).to_owned()
+}
+
+pub(crate) async fn sweep(store: &dyn Admin) -> Output {
     let mut swept = 0;
     loop {
         let last = store.sweep(SWEPT).await?;

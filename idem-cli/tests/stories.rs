@@ -6,6 +6,8 @@
 mod mistakes;
 #[path = "stories/pasted.rs"]
 mod pasted;
+#[path = "stories/sqlite.rs"]
+mod sqlite;
 
 use std::{env, fs, io::Write as _, path::Path, process::Stdio, time::Duration};
 
