@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! cargo run -p charges                 serves, with keys in memory; prints curl lines to try
-//! cargo run -p charges -- --demo       sends requests over TCP and prints the answers and the charges
+//! cargo run -p charges -- --demo       sends requests over TCP, kills servers, and prints the answers and the
+//!                                      charges, with keys in a temporary SQLite file
 //!
 //! cargo run -p charges --features postgres -- --demo --store postgres://…
-//!                                      the same with keys in your Postgres, and with servers that are killed. It adds the
+//!                                      the same with keys in your Postgres. It adds the
 //!                                      keys' table, and terminates no connection but its own.
 //! ```
 //!
@@ -19,12 +20,7 @@ mod client;
 mod demo;
 mod gateway;
 mod intent;
-#[cfg(feature = "postgres")]
 mod process;
-#[cfg_attr(
-    not(feature = "postgres"),
-    expect(dead_code, reason = "only scenarios that kill servers need the rest of it")
-)]
 mod provider;
 mod scenarios;
 mod server;
@@ -45,7 +41,8 @@ pub(crate) const READY: &str = "listening on ";
 /// A small payment API with idempotency keys.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// Where to store keys: a postgres:// URL; without one, keys are in memory
+    /// Where to store keys: a sqlite:// or postgres:// URL; without one, in memory, or for the demo in a
+    /// temporary SQLite file
     #[arg(long, value_name = "URL")]
     store: Option<String>,
     /// Send requests, print the answers, and fail if an answer is wrong

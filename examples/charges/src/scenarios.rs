@@ -1,10 +1,12 @@
 //! The failures between a client and its payment, played over TCP.
 
 #[cfg(feature = "postgres")]
+mod connections;
 mod crashes;
 mod requests;
 
 #[cfg(feature = "postgres")]
+pub(crate) use connections::*;
 pub(crate) use crashes::*;
 pub(crate) use requests::*;
 

@@ -2,7 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use idem::{BoxError, Engine, KeyStore, MemoryStore, admin::Admin, worker::Worker};
+use idem::{BoxError, Engine, KeyStore, MemoryStore, SqliteStore, admin::Admin, worker::Worker};
 use tokio::net::TcpListener;
 
 use super::{api, gateway::Gateway};
@@ -14,7 +14,7 @@ pub(crate) const APPLICATION: &str = "idem-example-charges";
 /// The options of a server.
 #[derive(Debug)]
 pub(crate) struct Setup {
-    /// A `postgres://` URL. Without one, keys are stored in this process's memory.
+    /// A `sqlite://` or `postgres://` URL. Without one, keys are stored in this process's memory.
     pub(crate) store: Option<String>,
     pub(crate) gateway: SocketAddr,
     pub(crate) listen: SocketAddr,
@@ -26,10 +26,15 @@ pub(crate) struct Setup {
 ///
 /// # Errors
 /// The database is not available, or its settings could lose committed data.
-#[cfg_attr(not(feature = "postgres"), expect(clippy::unused_async, reason = "only a database is waited for"))]
 pub(crate) async fn open(url: Option<&str>) -> Result<Arc<dyn Admin>, BoxError> {
     match url {
         None => Ok(Arc::new(MemoryStore::new())),
+        Some(url) if url.starts_with("sqlite:") => {
+            let store = SqliteStore::connect(url).await?;
+            store.migrate().await?;
+            store.check().await?;
+            Ok(Arc::new(store))
+        }
         #[cfg(feature = "postgres")]
         Some(url) => {
             let options = url.parse::<sqlx::postgres::PgConnectOptions>()?.application_name(APPLICATION);
@@ -39,7 +44,7 @@ pub(crate) async fn open(url: Option<&str>) -> Result<Arc<dyn Admin>, BoxError> 
             Ok(Arc::new(store))
         }
         #[cfg(not(feature = "postgres"))]
-        Some(_) => Err("--store needs `cargo run -p charges --features postgres`".into()),
+        Some(_) => Err("Postgres needs `cargo run -p charges --features postgres`".into()),
     }
 }
 

@@ -10,11 +10,11 @@ use idem_test_support::Postgres;
 fn play(arguments: &[&str]) {
     let demo = Command::new(env!("CARGO_BIN_EXE_charges")).arg("--demo").args(arguments).output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&demo.stdout), String::from_utf8_lossy(&demo.stderr));
-    assert!(demo.status.success() && out.contains("ok     fifty at once"), "{out}{err}");
+    assert!(demo.status.success() && out.contains("ok     killed and resumed"), "{out}{err}");
 }
 
 #[test]
-fn the_demo_charges_once_with_keys_in_memory() {
+fn the_demo_charges_once_with_keys_in_sqlite_and_killed_servers() {
     play(&[]);
 }
 

@@ -1,4 +1,4 @@
-//! The pages whose handlers need Postgres.
+//! The pages whose handlers need a database.
 
 use std::time::Duration;
 
@@ -11,11 +11,11 @@ use axum::{
 use http::{Request, StatusCode};
 use idem::{
     BoxError, Effect, Engine, Fingerprint, Idempotency, KeyId, Operation, Policy, PostgresStore, Problem,
-    Reply, Scope, StoredResponse,
+    Reply, Scope, SqliteStore, StoredResponse,
     engine::Answer,
     postgres::Message,
     store::Key,
-    testing::{Harness, PostgresHarness, Provider, Trial, crash_test},
+    testing::{Harness, PostgresHarness, Provider, SqliteHarness, Trial, crash_test},
 };
 use tokio::time::Instant;
 
@@ -30,7 +30,7 @@ mod readme {
     include!("copies/readme.rs");
     include!("copies/testing.rs");
 
-    fn shop(engine: Engine, store: PostgresStore, bank: Provider) -> Router {
+    fn shop(engine: Engine, store: SqliteStore, bank: Provider) -> Router {
         install(bank);
         let idem = Idempotency::new(engine, |_| Scope::new(42).ok());
         Router::new().route("/charges", post(idem.resumable(charge))).with_state(store)
@@ -38,9 +38,8 @@ mod readme {
 
     #[tokio::test]
     async fn a_book_is_paid_once() {
-        idem_test_support::postgres(); // its start is not measured
         let begun = Instant::now();
-        let faults = crash_test(postgres().await, buy_a_book).await;
+        let faults = crash_test(SqliteHarness::start().await, buy_a_book).await;
         println!("{faults} faults in {:.2?}, with creating and dropping the database", begun.elapsed());
         assert_eq!(faults, 21);
     }
@@ -58,6 +57,26 @@ mod readme {
             Ok(())
         })
         .await;
+    }
+}
+
+mod readme_on_postgres {
+    use super::{PostgresStore as SqliteStore, *};
+
+    include!("copies/readme.rs");
+
+    #[tokio::test]
+    async fn only_the_type_of_the_store_changes() {
+        let faults = crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE orders (item text, charge text)").await;
+            let bank = trial.provider("bank");
+            install(bank.clone());
+            let app = app(trial, &store, |op, store| charge(op, State(store), Json("a book".to_owned())));
+            assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
+            assert_eq!((bank.ledger().len(), number(&store, "SELECT count(*) FROM orders").await), (1, 1));
+            Ok(())
+        });
+        assert_eq!(faults.await, 21);
     }
 }
 

@@ -1,14 +1,12 @@
-//! Failures of servers and databases.
+//! Failures of servers.
 
 use std::{env, net::SocketAddr, time::Duration};
 
-use futures_util::future::{join_all, try_join_all};
 use idem::{
     BoxError, KeyId, Policy,
     admin::{Decided, Decision},
     store::Record,
 };
-use sqlx::{Connection as _, PgConnection};
 use tokio::{
     process::Command,
     time::{interval, timeout},
@@ -62,32 +60,6 @@ pub(crate) async fn killed_and_resumed(world: &World) -> Outcome {
     )
 }
 
-/// Every connection to the database breaks while forty requests wait for the gateway.
-pub(crate) async fn database_fails_under_load(world: &World) -> Outcome {
-    let routes = ["/charges", "/keyed-charges"].into_iter().cycle();
-    let intents: Vec<_> = routes.take(40).map(Intent::to).collect();
-    world.provider.is(Mode::SlowToAnswer);
-    let calls = try_join_all(intents.iter().map(|intent| intent.insist(world.server)));
-    let failure = async {
-        join_all(intents.iter().map(|intent| world.provider.has_booked(&intent.order.reference))).await;
-        let failed = world.break_connections().await;
-        world.provider.is(Mode::Prompt);
-        failed
-    };
-    let (answers, ()) = tokio::try_join!(calls, failure)?;
-    for (intent, first) in intents.iter().zip(answers) {
-        let again = intent.send(world.server).await?.must_be(201, "")?;
-        must(again.body == first.must_be(201, "")?.body, "each keeps its answer")?;
-        world.seen(intent, 1, "")?;
-    }
-    let first = intents.first().ok_or("forty intents")?;
-    world.seen(
-        first,
-        1,
-        "every connection terminated with 40 requests at the gateway: 40 times 201, one charge each",
-    )
-}
-
 /// Kills a server while it waits for the gateway, after or before the charge, depending on the gateway's mood. Returns a new
 /// server, which knows only the content of the database.
 async fn kill_during_the_call(world: &World, intent: &Intent, mode: Mode) -> Result<ServerProcess, BoxError> {
@@ -133,21 +105,6 @@ impl World {
         command.arg(format!("--gateway={}", self.provider.address)).arg("--lease=1500");
         command.args(self.store.iter().map(|url| format!("--store={url}")));
         ServerProcess::start(command).await
-    }
-
-    /// Terminates every database connection of this program's servers.
-    async fn break_connections(&self) -> Result<(), BoxError> {
-        let url = self.store.as_deref().ok_or("this scenario needs a database")?;
-        let mut connection = PgConnection::connect(url).await?;
-        let terminated: i64 = sqlx::query_scalar(
-            "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-             WHERE datname = current_database() AND application_name = $1",
-        )
-        .bind(server::APPLICATION)
-        .fetch_one(&mut connection)
-        .await?;
-        connection.close().await?;
-        if terminated == 0 { Err("the server had no connection to terminate".into()) } else { Ok(()) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 async fn charge(
     mut op: Operation,
-    State(store): State<PostgresStore>,
+    State(store): State<SqliteStore>,
     Json(item): Json<String>,
 ) -> Result<Reply, Problem> {
     // The call is recorded before it starts and after it returns. After a crash it is repeated with the same

@@ -1,14 +1,14 @@
 // Generated from the page of this name by ../pages.rs.
 
-async fn buy_a_book(trial: &Trial<PostgresHarness>) -> Result<(), BoxError> {
-    let (store, bank) = (trial.harness().postgres(), trial.provider("bank"));
+async fn buy_a_book(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
+    let (store, bank) = (trial.harness().sqlite(), trial.provider("bank"));
     sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
     let app = shop(trial.engine(), store.clone(), bank.clone());
     let request = Request::post("/charges").header("idempotency-key", "order-42");
     let request = request.header("content-type", "application/json").body(r#""a book""#.to_owned())?;
     assert_eq!(trial.send(&app, &request).await.status(), 201);
     assert_eq!(bank.ledger(), ["a book"]);
-    assert_eq!(sqlx::query("SELECT FROM orders").fetch_all(store.pool()).await?.len(), 1);
+    assert_eq!(sqlx::query("SELECT 1 FROM orders").fetch_all(store.pool()).await?.len(), 1);
     Ok(())
 }
 
