@@ -43,6 +43,8 @@ pub(crate) struct Run {
     pub(crate) handle: Arc<()>,
     /// The engine drains, and waits for the calls in flight.
     pub(crate) is_stopping: AtomicBool,
+    /// Closed when the store has lost the transaction that the work waits for.
+    pub(crate) stranded: Semaphore,
     failure: StdMutex<Option<Failure>>,
     started: Instant,
     place: StdMutex<Option<Place>>,
@@ -120,6 +122,7 @@ impl Run {
             has_effects: !journal.is_blank(),
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
+            stranded: Semaphore::new(0),
             failure: StdMutex::new(None),
             started: sent,
             place: StdMutex::new(Some(place)),

@@ -3,13 +3,26 @@
 mod call;
 mod columns;
 mod error;
+mod gate;
+mod guest;
+mod hosts;
 mod opening;
+mod server;
 mod sessions;
+mod standby;
+mod transaction;
 
 pub(crate) use call::{ATTEMPTS, Bound, Call, Connected, delete};
 pub(crate) use columns::{Columns, bigint, micros, since_1970};
-pub(crate) use error::{Failure, after_sending, connecting};
+pub(crate) use error::{Failure, after_sending, connecting, in_time};
+pub use hosts::Hosts;
+pub(crate) use server::{BACKEND, Backend};
 pub(crate) use sessions::{Session, Sessions, Turn};
+pub(crate) use standby::{MAY_CONFIRM, NEEDED, STANDBYS};
+pub(crate) use transaction::Tx;
+
+/// Counts the savepoints of a connection.
+type Manager = <sqlx::Postgres as sqlx::Database>::TransactionManager;
 
 /// At a higher isolation level, a statement that waited for a row would not see its newest version.
 pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";

@@ -2,15 +2,7 @@
 
 mod sql;
 
-use std::{
-    collections::BTreeSet,
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use idem_core::{
     Error,
@@ -20,7 +12,7 @@ use idem_core::{
 use sqlx::{Postgres, Transaction};
 
 use crate::{
-    connection::{Columns, after_sending, delete, micros},
+    connection::{Columns, Failure, Sessions, delete, micros},
     settings::Settings,
     store::PostgresStore,
 };
@@ -42,7 +34,7 @@ use crate::{
 ///         let sql = "UPDATE account SET balance = balance + $2 WHERE id = $1";
 ///         sqlx::query(sql).bind(account).bind(amount).execute(&mut *tx).await?;
 ///     }
-///     tx.commit().await?;
+///     store.commit(tx).await?;
 ///     Ok(())
 /// }
 /// ```
@@ -86,20 +78,21 @@ pub struct Inbox {
     sql: Arc<sql::Sql>,
     retention: Duration,
     lock_timeout: String,
-    has_names: Arc<AtomicBool>,
+    /// A panic leaves them usable, and the public type is unwind safe.
+    sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
 const MARK: &str = "mark the event";
 
 impl Inbox {
-    pub(crate) fn of(settings: &Settings, has_names: &Arc<AtomicBool>) -> Self {
+    pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
         let table = settings.beside("inbox");
         Self {
             sql: Arc::new(sql::Sql::of(&table)),
             table,
             retention: settings.inbox_retention,
             lock_timeout: settings.lock_timeout_for(None),
-            has_names: Arc::clone(has_names),
+            sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
         }
     }
 
@@ -117,6 +110,7 @@ impl Inbox {
     /// `Invalid` unless both names are 1 to 255 bytes without NUL. `Unavailable` for every temporary failure: the transaction can
     /// no longer be committed, and nothing of it was done, so have the event delivered again. This includes a wait that took too
     /// long. Above READ COMMITTED it also includes a delivery that was committed after this transaction began (40001).
+    /// With a synchronous standby it includes a duplicate whose marker the standby has not confirmed.
     ///
     /// # Cancel safety
     /// A dropped call may have marked the event in the transaction. Roll it back.
@@ -151,14 +145,21 @@ impl Inbox {
             return Ok(Vec::new());
         }
         let sorted: BTreeSet<&str> = events.iter().copied().collect();
-        let query = sqlx::query(self.sql.once.clone())
-            .bind(consumer)
-            .bind(Vec::from_iter(sorted))
-            .bind(micros(self.retention))
-            .bind(&self.lock_timeout)
-            .persistent(self.has_names.load(Ordering::Relaxed));
-        let row = query.fetch_one(&mut **tx).await.map_err(not_done)?;
+        let distinct = sorted.len();
+        let marked = self.sessions.send_in(tx, &self.sql.once, |query| {
+            query
+                .bind(consumer)
+                .bind(Vec::from_iter(sorted))
+                .bind(micros(self.retention))
+                .bind(&self.lock_timeout)
+        });
+        let row =
+            marked.await.map_err(explained)?.pop().ok_or(StoreError::new(StoreErrorKind::Corrupt, MARK))?;
         let first: Vec<String> = Columns::of(&row, MARK).value("fresh")?;
+        // The caller acknowledges a duplicate, perhaps without a commit.
+        if first.len() < distinct {
+            Box::pin(self.sessions.confirm_seen(tx, &row)).await.map_err(explained)?;
+        }
         let mut first: BTreeSet<&str> = first.iter().map(String::as_str).collect();
         Ok(events.iter().map(|event| first.remove(event)).collect())
     }
@@ -182,13 +183,17 @@ pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, Stor
     delete(store, &store.inbox.sql.sweep, limit).await
 }
 
-/// Before COMMIT is sent, an unknown outcome of a statement means that the transaction is rolled back.
-fn not_done(error: sqlx::Error) -> StoreError {
-    let error = after_sending(error).into_error(MARK);
-    if error.kind() != StoreErrorKind::Unknown {
-        return error;
-    }
-    StoreError::new(StoreErrorKind::Unavailable, MARK).because("transaction rolled back").with_source(error)
+/// The caller's error shows only what the store could not do, so that names the usual causes.
+fn explained(failure: Failure) -> StoreError {
+    let what = match &failure {
+        Failure::Locked(_) => "mark the event while another delivery of it, or a lock, holds the inbox",
+        Failure::Again(_) => "mark the event in a transaction that conflicts with another delivery",
+        _ if failure.has_code("42P01") || failure.has_code("3F000") => {
+            "mark the event in a transaction whose database has no inbox"
+        }
+        Failure::Outdated(_) | Failure::Is(..) => MARK,
+    };
+    failure.into_error(what)
 }
 
 /// Shows the name of the table.

@@ -34,6 +34,7 @@ mod schema;
 mod settings;
 mod store;
 
+pub use connection::Hosts;
 pub use idem_core::{
     admin::Wanted,
     outbox::{
@@ -46,6 +47,6 @@ pub use idem_nats::JetStream;
 pub use inbox::Inbox;
 pub use keys::{OperationTx, StepTx};
 pub use outbox::Outbox;
-pub use schema::{Checked, Warning};
+pub use schema::{Checked, Replication, Warning};
 pub use settings::Settings;
 pub use store::PostgresStore;

@@ -7,17 +7,11 @@ pub(crate) mod sql;
 mod store;
 mod wake;
 
-use std::{
-    fmt,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
 use idem_core::{
     Error,
-    error::{StoreError, StoreErrorKind},
+    error::StoreError,
     outbox::{self, Message, MessageId},
     store::{Claim, OperationId},
 };
@@ -25,7 +19,7 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{after_sending, delete},
+    connection::{Sessions, delete},
     settings::Settings,
     store::PostgresStore,
 };
@@ -65,13 +59,18 @@ const RELAY: &str = "relay";
 pub struct Outbox {
     table: String,
     pub(crate) sql: Arc<sql::Sql>,
-    has_names: Arc<AtomicBool>,
+    /// A panic leaves them usable, and the public type is unwind safe.
+    sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
 impl Outbox {
-    pub(crate) fn of(settings: &Settings, has_names: &Arc<AtomicBool>) -> Self {
+    pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
         let table = settings.beside("outbox");
-        Self { sql: Arc::new(sql::Sql::of(&table)), table, has_names: Arc::clone(has_names) }
+        Self {
+            sql: Arc::new(sql::Sql::of(&table)),
+            table,
+            sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
+        }
     }
 
     /// Adds a message in this transaction, and returns its id.
@@ -126,16 +125,17 @@ impl Outbox {
         let content_types: Vec<&str> = messages.iter().map(|(_, it)| it.content_type()).collect();
         let headers: Vec<Vec<u8>> = messages.iter().map(|(_, it)| it.encode_headers().to_vec()).collect();
         let payloads: Vec<&[u8]> = messages.iter().map(|(_, it)| it.payload().as_ref()).collect();
-        let query = sqlx::query(self.sql.add.clone())
-            .bind(ids)
-            .bind(operation.map(|it| Uuid::from_bytes(it.to_bytes())))
-            .bind(topics)
-            .bind(order_keys)
-            .bind(content_types)
-            .bind(headers)
-            .bind(payloads)
-            .persistent(self.has_names.load(Ordering::Relaxed));
-        query.execute(connection).await.map_err(not_done).map(drop)
+        let added = self.sessions.send_in(connection, &self.sql.add, |query| {
+            query
+                .bind(ids)
+                .bind(operation.map(|it| Uuid::from_bytes(it.to_bytes())))
+                .bind(topics)
+                .bind(order_keys)
+                .bind(content_types)
+                .bind(headers)
+                .bind(payloads)
+        });
+        added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
     }
 
     /// The statements by name.
@@ -189,15 +189,6 @@ impl MessageCounter {
         outbox.insert(connection, Some(self.0.operation()), messages).await?;
         Ok(ids)
     }
-}
-
-/// Before COMMIT is sent, an unknown outcome of a statement means that the transaction is rolled back.
-fn not_done(error: sqlx::Error) -> StoreError {
-    let error = after_sending(error).into_error(ADD);
-    if error.kind() != StoreErrorKind::Unknown {
-        return error;
-    }
-    StoreError::new(StoreErrorKind::Unavailable, ADD).because("transaction rolled back").with_source(error)
 }
 
 /// Shows the name of the table.

@@ -3,6 +3,8 @@
 mod check;
 mod find;
 mod migrate;
+mod replication;
 
 pub use check::{Checked, Warning};
 pub(crate) use find::settled;
+pub use replication::Replication;

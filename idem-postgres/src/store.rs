@@ -6,17 +6,27 @@ use std::{
     time::Duration,
 };
 
-use idem_core::error::StoreError;
-use sqlx::postgres::{PgPool, PgPoolOptions};
+use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::{
+    AssertSqlSafe, Connection as _, Postgres, Transaction,
+    postgres::{PgPool, PgPoolOptions},
+};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
 
 use crate::{
-    connection::{Connected, Sessions, connecting},
+    connection::{BACKEND, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
     inbox::Inbox,
     keys::{group::Groups, parts::Parts, sql::Sql},
     outbox::Outbox,
     schema,
     settings::Settings,
 };
+
+/// How long the default pool waits for a connection, and for a rollback.
+const POOL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
@@ -60,8 +70,7 @@ impl PostgresStore {
         let settings = schema::settled(&sessions, settings).await?;
         let sql =
             Arc::new(Sql::of(&settings.qualified(), &settings.beside("late"), &settings.beside("decision")));
-        let names = sessions.names();
-        let (inbox, outbox) = (Inbox::of(&settings, names), Outbox::of(&settings, names));
+        let (inbox, outbox) = (Inbox::of(&settings, &sessions), Outbox::of(&settings, &sessions));
         let groups = Groups::new(&sessions, &settings);
         let parts = Arc::new(Parts::of(&settings, &sql));
         Ok(Self { pool, settings, sessions, groups, sql, parts, inbox, outbox, next_table: Arc::default() })
@@ -69,12 +78,83 @@ impl PostgresStore {
 
     /// Connects a store that has its own pool of at most 32 connections.
     ///
+    /// The URL may name several [`Hosts`]. The pool then follows the primary.
+    ///
     /// # Errors
     /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server refuses the user or the
     /// database in it. Also as for [`with`](Self::with).
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
-        let options = PgPoolOptions::new().max_connections(32).acquire_timeout(Duration::from_secs(5));
-        Self::new(options.connect(url).await.map_err(connecting)?).await
+        let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
+        let most = pool.get_max_connections() - u32::from(hosts.are_several());
+        Self::connect_with(hosts, pool.max_connections(most), Settings::new()).await
+    }
+
+    /// Like [`connect`](Self::connect), with your settings. Start from [`pool_options`](Self::pool_options).
+    ///
+    /// With several hosts, one connection beside the pool watches the primary.
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    pub async fn connect_with(
+        hosts: Hosts,
+        pool: PgPoolOptions,
+        settings: Settings,
+    ) -> Result<Self, StoreError> {
+        let pool = pool.connect_with(Box::pin(hosts.primary()).await?).await.map_err(connecting)?;
+        let store = Self::with(pool, settings).await?;
+        if hosts.are_several() {
+            Handle::current().spawn(hosts.follow(Arc::downgrade(store.sessions.server())));
+        }
+        Ok(store)
+    }
+
+    /// The options of the pool that [`connect`](Self::connect) makes: 32 connections, and 5 s to get one.
+    ///
+    /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no answer
+    /// within 5 s. Otherwise a silent server would keep that place of the pool for ever.
+    pub fn pool_options() -> PgPoolOptions {
+        PgPoolOptions::new().max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(
+            |connection, _| {
+                Box::pin(async move {
+                    if connection.should_flush() {
+                        timeout(POOL_TIMEOUT, connection.ping())
+                            .await
+                            .map_err(|_| sqlx::Error::PoolTimedOut)??;
+                    }
+                    Ok(true)
+                })
+            },
+        )
+    }
+
+    /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`].
+    ///
+    /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait for a
+    /// synchronous standby was cancelled. This one does not, and it overrides `synchronous_commit = off`. It
+    /// costs one more round trip, and two with such a standby.
+    ///
+    /// # Errors
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error nothing
+    /// was done. `Invalid` if a savepoint is still open.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have committed.
+    pub async fn commit(&self, tx: Transaction<'static, Postgres>) -> Result<(), StoreError> {
+        let failed = |failure: Failure| failure.into_error("commit");
+        let refused = |kind, reason: &'static str| Err(StoreError::new(kind, "commit").because(reason));
+        if !tx.is_in_transaction() {
+            return refused(StoreErrorKind::Unavailable, "transaction rolled back");
+        }
+        let last = format!(
+            "SELECT {BACKEND}, {STANDBYS}, CASE WHEN current_setting('synchronous_commit') = 'off'
+               THEN set_config('synchronous_commit', 'on', true) END"
+        );
+        let (tx, _) = Tx::join(&self.sessions, tx, sqlx::query(AssertSqlSafe(last))).await.map_err(failed)?;
+        if tx.has_savepoint() {
+            return refused(StoreErrorKind::Invalid, "a savepoint is still open");
+        }
+        self.sessions.greet().await.map_err(failed)?;
+        tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)
     }
 
     /// The connection pool, for your own statements.

@@ -223,6 +223,7 @@ async fn run_work<E: Send + 'static>(
         },
         never = run.keep_lease() => match never {},
         () = stopped(run, admission) => Returned::Stopped,
+        _ = run.stranded.acquire() => Returned::Stopped,
     };
     finish(run, has_client, returned).await
 }

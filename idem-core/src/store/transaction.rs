@@ -67,6 +67,22 @@ impl InTransaction {
         self.run.policy.retention_span()
     }
 
+    /// Returns a future that makes the engine drop the work when `lost` returns the reason.
+    ///
+    /// Use it for a transaction that can no longer commit, while the work may wait for ever on its connection.
+    /// Poll the future in another task, and drop it before the transaction ends.
+    pub fn stop_when<F>(&self, lost: F) -> impl Future<Output = ()> + Send + use<F>
+    where
+        F: Future<Output = StoreError> + Send,
+    {
+        let run = Arc::clone(&self.run);
+        async move {
+            let reason = lost.await;
+            run.noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(reason));
+            run.stranded.close();
+        }
+    }
+
     /// Ends the operation with an answer. `commit` gets the answer to store, writes it into the record, and commits.
     ///
     /// `commit` may outlive its caller, and has to return `ClaimLost` if the record did not match the fence, `Unknown` if the

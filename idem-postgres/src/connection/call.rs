@@ -15,6 +15,11 @@ use crate::connection::{Columns, Failure, Sessions, Turn};
 /// How often a statement is sent if it meets conflicts or its row changes. Then the caller gets an error.
 pub(crate) const ATTEMPTS: usize = 16;
 
+/// The calls that need no confirmation of a standby: an operator has to see the records while it is away, and a
+/// lost renewal or sweep does no harm.
+const UNCONFIRMED: [&str; 9] =
+    ["check", "find", "search", "stuck", "decisions", "outbox_depth", "dead_letters", "renew", "sweep"];
+
 /// A statement with its values.
 pub(crate) type Bound<'q> = Query<'q, Postgres, PgArguments>;
 
@@ -27,6 +32,7 @@ pub(crate) trait Connected: Sync {
 pub(crate) struct Call<'s> {
     sessions: &'s Sessions,
     operation: &'static str,
+    turn: Turn,
     since: Instant,
     /// Set when the first statement is sent.
     until: OnceLock<Instant>,
@@ -34,7 +40,17 @@ pub(crate) struct Call<'s> {
 
 impl<'s> Call<'s> {
     pub(crate) fn start(store: &'s impl Connected, operation: &'static str) -> Self {
-        Self { sessions: store.sessions(), operation, since: Instant::now(), until: OnceLock::new() }
+        Self {
+            sessions: store.sessions(),
+            operation,
+            turn: Turn::of(operation),
+            since: Instant::now(),
+            until: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn in_turn(self, turn: Turn) -> Self {
+        Self { turn, ..self }
     }
 
     /// Sends one statement, and sends it again after a conflict of transactions.
@@ -58,9 +74,19 @@ impl<'s> Call<'s> {
         sql: &SqlStr,
         bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
     ) -> Result<Vec<PgRow>, Failure> {
-        let mut session = self.sessions.enter(Turn::of(self.operation), self.since).await?;
+        // A claim that has begun does not queue behind new ones again.
+        let turn = if self.until.get().is_some() { self.turn.min(Turn::Other) } else { self.turn };
+        let mut session = self.sessions.enter(turn, self.since).await?;
         let until = *self.until.get_or_init(|| Instant::now() + self.sessions.call_timeout());
-        session.send(bind(sqlx::query(sql.clone())), until).await
+        if Instant::now() >= until {
+            return Err(Failure::unsent(sqlx::Error::PoolTimedOut));
+        }
+        let query = bind(sqlx::query(sql.clone()));
+        if UNCONFIRMED.contains(&self.operation) {
+            session.send(query, until).await
+        } else {
+            session.decide(query, until).await
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::{borrow::Cow, io, sync::Arc};
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
+use tokio::time::{Instant, timeout_at};
 
 /// The reason why a statement returned no rows.
 #[derive(Clone, Debug)]
@@ -22,7 +23,34 @@ pub(crate) enum Failure {
 impl Failure {
     /// The statement was not sent.
     pub(crate) fn unsent(error: sqlx::Error) -> Self {
-        Self::Is(StoreErrorKind::Unavailable, Arc::new(error))
+        let kind =
+            if remedy(&error).is_some() { StoreErrorKind::Invalid } else { StoreErrorKind::Unavailable };
+        Self::Is(kind, Arc::new(error))
+    }
+
+    /// The same failure before COMMIT is sent. An unknown outcome then means that nothing was done.
+    pub(crate) fn not_done(self) -> Self {
+        match self {
+            Self::Is(StoreErrorKind::Unknown, error) => Self::Is(StoreErrorKind::Unavailable, error),
+            other @ (Self::Again(_) | Self::Outdated(_) | Self::Locked(_) | Self::Is(..)) => other,
+        }
+    }
+
+    fn source(&self) -> &sqlx::Error {
+        let (Self::Again(error) | Self::Outdated(error) | Self::Locked(error) | Self::Is(_, error)) = self;
+        error
+    }
+
+    pub(crate) fn has_code(&self, code: &str) -> bool {
+        Refusal::of(self.source()).is_some_and(|it| it.code == code)
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.has_code(READ_ONLY)
+    }
+
+    pub(crate) fn is_timeout(&self) -> bool {
+        matches!(self.source(), sqlx::Error::PoolTimedOut) || lateness(self.source()).is_some()
     }
 
     /// The server did not answer in time.
@@ -70,12 +98,43 @@ impl Failure {
     }
 }
 
+/// Waits for the answer to what was sent.
+pub(crate) async fn in_time<T>(
+    until: Instant,
+    answer: impl Future<Output = Result<T, sqlx::Error>> + Send,
+) -> Result<T, Failure> {
+    timeout_at(until, answer).await.map_err(|_| Failure::timed_out())?.map_err(after_sending)
+}
+
+fn lateness(error: &sqlx::Error) -> Option<&io::Error> {
+    let sqlx::Error::Io(error) = error else { return None };
+    (error.kind() == io::ErrorKind::TimedOut).then_some(error)
+}
+
+/// What to change if a connection fails in a way that no retry cures.
+fn remedy(error: &sqlx::Error) -> Option<&'static str> {
+    if matches!(error, sqlx::Error::Tls(why) if why.to_string().contains("without TLS")) {
+        return Some(
+            "sslmode needs TLS: turn on a TLS feature of sqlx, such as tls-rustls or tls-native-tls",
+        );
+    }
+    Refusal::of(error).filter(|it| it.message.contains("extra_float_digits")).map(|_| {
+        "the pooler refuses a parameter of sqlx: use PgConnectOptions::extra_float_digits(None) for your pool"
+    })
+}
+
 /// Adds what an operator needs: the server's error code, or that the connection failed.
 fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Error>) -> StoreError {
     let error = StoreError::new(kind, operation);
+    if let Some(remedy) = remedy(&source) {
+        return error.because(remedy).with_source(source);
+    }
+    if let Some(lateness) = lateness(&source) {
+        return error.because(lateness.to_string()).with_source(source);
+    }
     match Refusal::of(&source) {
         // These messages name only tables and schemas.
-        Some(refusal) if matches!(&*refusal.code, "3F000" | "42501" | "42P01") => {
+        Some(refusal) if matches!(&*refusal.code, READ_ONLY | "3F000" | "42501" | "42P01") => {
             error.because(refusal.to_string()).with_source(refusal)
         }
         Some(refusal) => {
@@ -83,6 +142,9 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         }
         None if matches!(*source, sqlx::Error::Configuration(_)) => {
             error.because("not a Postgres URL; use postgres://user@host/database").with_source(source)
+        }
+        None if matches!(*source, sqlx::Error::Tls(_)) => {
+            error.because(source.to_string()).with_source(source)
         }
         None if kind == StoreErrorKind::Unavailable => {
             error.because("the connection to Postgres failed or timed out").with_source(source)
@@ -96,8 +158,9 @@ pub(crate) fn connecting(error: sqlx::Error) -> StoreError {
     let code =
         error.as_database_error().and_then(|answer| answer.code().map(Cow::into_owned)).unwrap_or_default();
     // Wrong credentials, a missing database or schema, and a malformed URL fail again the next time.
-    let is_wrong =
-        matches!(error, sqlx::Error::Configuration(_)) || matches!(code.get(..2), Some("28" | "3D" | "3F"));
+    let is_wrong = matches!(error, sqlx::Error::Configuration(_))
+        || matches!(code.get(..2), Some("28" | "3D" | "3F"))
+        || remedy(&error).is_some();
     let kind = if is_wrong { StoreErrorKind::Invalid } else { StoreErrorKind::Unavailable };
     described(kind, "connect", Arc::new(error))
 }

@@ -10,13 +10,14 @@ use std::{
 };
 
 use sqlx::{
-    Connection as _, Postgres,
+    AssertSqlSafe, Connection as _, Executor as _, Postgres, Row as _,
     pool::PoolConnection,
     postgres::{PgConnection, PgPool},
 };
 use tokio::time::{Instant, timeout};
 
-use crate::{connection::Failure, settings::Settings};
+use super::{BACKEND, Backend, Failure, MAY_CONFIRM, STANDBYS, server::Server};
+use crate::settings::Settings;
 
 /// The settings of a direct connection.
 ///
@@ -35,6 +36,10 @@ const PLANS: [(&str, &str); 6] = [
 pub(super) struct Own {
     pub(super) place: PoolConnection<Postgres>,
     pub(super) opened: Instant,
+    /// The primary that was known when it was opened.
+    pub(super) started: i64,
+    /// Whether a statement was sent that may still be at work.
+    pub(super) is_awaited: bool,
     /// The moment at which the last statement was sent that it answered.
     pub(super) used: Instant,
     /// Whether its last statement was answered.
@@ -44,12 +49,12 @@ pub(super) struct Own {
 }
 
 pub(super) struct Opener {
-    application: PgPool,
+    pub(super) server: Arc<Server>,
     /// Connects as the application's pool does, with its hooks.
     own: PgPool,
     settings: Vec<(&'static str, String)>,
     is_pooled: AtomicBool,
-    pub(super) has_names: Arc<AtomicBool>,
+    pub(super) has_names: AtomicBool,
 }
 
 impl Opener {
@@ -66,11 +71,11 @@ impl Opener {
         // The server gives a statement up before its caller does, so that the caller knows that it was not done.
         all.push(("statement_timeout", format!("{}ms", (settings.call_timeout * 9 / 10).as_millis().max(1))));
         Self {
-            application: application.clone(),
+            server: Arc::new(Server::new(application, settings.call_timeout)),
             own,
             settings: all,
             is_pooled: AtomicBool::new(false),
-            has_names: Arc::default(),
+            has_names: false.into(),
         }
     }
 
@@ -85,19 +90,20 @@ impl Opener {
     }
 
     pub(super) fn lifetime(&self) -> Duration {
-        self.application.options().get_max_lifetime().unwrap_or(Duration::MAX)
+        self.server.pool.options().get_max_lifetime().unwrap_or(Duration::MAX)
     }
 
     /// Opens a connection in a place of the application's pool, or in a place that the store has already.
     pub(super) async fn open(&self, place: Option<PoolConnection<Postgres>>) -> Result<Own, Failure> {
-        let has_room = self.application.options().get_max_connections() > 1;
+        let has_room = self.server.pool.options().get_max_connections() > 1;
         // The only place stays free for the application.
         let place = match place.filter(|_| has_room) {
-            None if has_room => Some(self.application.acquire().await.map_err(Failure::unsent)?),
+            None if has_room => Some(self.place().await.map_err(Failure::unsent)?),
             place => place,
         };
         let opened = Instant::now();
         let mut new = self.connect().await?;
+        let started = self.server.started();
         let place = if let Some(mut place) = place {
             place.close_on_drop();
             let old = mem::replace(&mut *place, new.detach());
@@ -107,27 +113,37 @@ impl Opener {
             new.close_on_drop();
             new
         };
-        Ok(Own { place, opened, used: opened, is_ready: true, is_new: true })
+        Ok(Own { place, opened, started, is_awaited: false, used: opened, is_ready: true, is_new: true })
+    }
+
+    async fn place(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
+        let pool = &self.server.pool;
+        // Its connection is replaced, so it needs no test.
+        match pool.try_acquire() {
+            Some(place) => Ok(place),
+            None if self.server.is_full() => pool.acquire().await,
+            None => self.soon(pool.acquire()).await,
+        }
     }
 
     pub(super) async fn connect(&self) -> Result<PoolConnection<Postgres>, Failure> {
         if self.is_direct() {
-            let options = (*self.application.connect_options()).clone();
+            let options = self.server.options();
             self.own.set_connect_options(
                 options.options(self.settings.iter().map(|(name, value)| (name, value))),
             );
-            match self.soon(self.planned()).await {
-                Ok(Some(connection)) => {
+            match self.soon(self.greeted()).await {
+                Ok((connection, true)) => {
                     self.has_names.store(true, Ordering::Relaxed);
                     return Ok(connection);
                 }
                 // A pooler refuses or ignores the settings.
-                Ok(None) => {}
-                Err(sqlx::Error::Database(refusal)) if refusal.code().as_deref() == Some("08P01") => {}
+                Ok((_, false)) => {}
+                Err(sqlx::Error::Database(refusal))
+                    if refusal.code().is_some_and(|code| !is_servers(&code)) => {}
                 Err(error) => return Err(Failure::unsent(error)),
             }
             let mut connection = self.plain().await?;
-            connection.close_on_drop();
             let are_tracked = match self.soon(are_names_tracked(&mut connection)).await {
                 // Another client has left a statement with the same name.
                 Err(sqlx::Error::Database(_)) => false,
@@ -149,19 +165,36 @@ impl Opener {
     }
 
     async fn plain(&self) -> Result<PoolConnection<Postgres>, Failure> {
-        self.own.set_connect_options((*self.application.connect_options()).clone());
-        self.own.acquire().await.map_err(Failure::unsent)
+        self.own.set_connect_options(self.server.options());
+        Ok(self.soon(self.greeted()).await.map_err(Failure::unsent)?.0)
     }
 
-    /// Connects, and returns the connection if the settings have reached the server.
-    async fn planned(&self) -> Result<Option<PoolConnection<Postgres>>, sqlx::Error> {
+    /// Connects, and learns about the server. Also returns whether the settings have reached it.
+    ///
+    /// The question is a simple query, which no pooler can divide.
+    async fn greeted(&self) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
         let mut connection = self.own.acquire().await?;
         connection.close_on_drop();
-        let mode =
-            sqlx::query_scalar::<_, String>("SELECT current_setting('plan_cache_mode')").persistent(false);
-        let mode = mode.fetch_one(&mut *connection).await?;
-        Ok((mode == "force_generic_plan").then_some(connection))
+        let question = format!(
+            "SELECT current_setting('plan_cache_mode') = 'force_generic_plan' AS is_planned, {BACKEND}, {STANDBYS},
+               NOT pg_is_in_recovery() AS is_primary,
+               current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
+        );
+        let rows = connection.fetch_all(AssertSqlSafe(question)).await?;
+        let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
+        if row.try_get("is_primary")? {
+            self.server.standby.note(row);
+            self.server.standby.set_awaited(row.try_get("is_awaited")?);
+            self.server.reached(Backend::of(row)?.started);
+        }
+        Ok((connection, row.try_get("is_planned")?))
     }
+}
+
+/// Whether a connection was refused for its login, its database, or the state of the server. Proxies refuse
+/// settings with various other codes.
+fn is_servers(code: &str) -> bool {
+    matches!(code.get(..2), Some("28" | "3D" | "53" | "57"))
 }
 
 /// Whether the pooler tracks named statements and sends them to one server.
@@ -171,7 +204,9 @@ impl Opener {
 async fn are_names_tracked(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     let mut transaction = connection.begin().await?;
     let query = "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE name LIKE 'PGBOUNCER%')";
-    let are_tracked = sqlx::query_scalar(query).fetch_one(&mut *transaction).await?;
+    let has_names: bool = sqlx::query_scalar(query).fetch_one(&mut *transaction).await?;
+    // The names may be another client's. Without its cache, the driver gives no statement a name.
+    let are_tracked = has_names && transaction.cached_statements_size() > 0;
     // Otherwise the name stays on the server's connection, and the next client gets it.
     transaction.clear_cached_statements().await?;
     transaction.rollback().await?;

@@ -1,5 +1,7 @@
 //! The store's own connections, and the order in which calls get them.
 
+mod session;
+
 use std::{
     collections::BTreeMap,
     mem,
@@ -10,31 +12,28 @@ use std::{
     time::Duration,
 };
 
-use sqlx::{
-    Connection as _,
-    postgres::{PgConnection, PgPool, PgRow},
-};
+use sqlx::postgres::{PgConnection, PgPool};
 use tokio::{
     runtime::Handle,
     sync::oneshot,
-    time::{Instant, timeout, timeout_at},
+    time::{Instant, timeout},
 };
 
-use super::opening::{Opener, Own};
-use crate::{
-    connection::{Bound, Failure, after_sending},
-    settings::Settings,
+use super::{
+    Failure,
+    gate::Gate,
+    opening::{Opener, Own},
+    server::Server,
 };
+use crate::settings::Settings;
+pub(crate) use session::Session;
 
 /// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
 const USUAL: usize = 2;
 
-/// After a call has waited for this long, the store opens another connection. While such connections exist, one is closed in each of
-/// these spans, and its place goes to the next in the pool's queue, which may be the application.
+/// After a call has waited for this long, the store opens another connection. While the pool has no free place, one of
+/// them is closed in each of these spans, and its place goes to the next in the pool's queue.
 const STRAIN: Duration = Duration::from_millis(100);
-
-/// A connection that was idle for this long is tested before it is used.
-const TESTED_AFTER: Duration = Duration::from_secs(1);
 
 /// The order of the calls that wait for a connection.
 ///
@@ -45,6 +44,8 @@ pub(crate) enum Turn {
     End,
     Mark,
     Other,
+    /// A claim, which also waits while transactions wait long for the pool.
+    Claim,
 }
 
 impl Turn {
@@ -68,7 +69,9 @@ struct Shared {
     /// Closes the connections of a store that is dropped outside a runtime.
     runtime: Handle,
     call_timeout: Duration,
+    /// The size of the pool.
     most: usize,
+    gate: Gate,
     always_grouped: AtomicBool,
     state: Mutex<State>,
 }
@@ -79,6 +82,8 @@ struct State {
     /// The connections that exist or are being opened.
     open: usize,
     opening: usize,
+    /// The connections whose callers have given up, and whose backends may wait for a standby.
+    abandoned: usize,
     /// The moment at which an additional connection last gave its place back.
     returned: Option<Instant>,
     /// The moment at which a connection last broke. The others may have broken with it.
@@ -91,8 +96,10 @@ struct State {
 impl Sessions {
     /// Opens no connection yet. Call it within a runtime.
     pub(crate) fn new(pool: &PgPool, settings: &Settings) -> Self {
+        let opener = Opener::new(pool, settings);
         let sessions = Self(Arc::new(Shared {
-            opener: Opener::new(pool, settings),
+            gate: Gate::new(opener.server.moment().min(Duration::from_secs(1))),
+            opener,
             runtime: Handle::current(),
             call_timeout: settings.call_timeout,
             most: usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX),
@@ -139,18 +146,30 @@ impl Sessions {
 
     /// Whether prepared statements may have names. They may not behind a pooler that does not track them.
     pub(crate) fn has_names(&self) -> bool {
-        self.names().load(Ordering::Relaxed)
+        self.0.opener.has_names.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn names(&self) -> &Arc<AtomicBool> {
-        &self.0.opener.has_names
+    pub(crate) fn server(&self) -> &Arc<Server> {
+        &self.0.opener.server
+    }
+
+    pub(crate) fn gate(&self) -> &Gate {
+        &self.0.gate
+    }
+
+    /// Opens a first connection if only that can tell whether commits have to be confirmed.
+    pub(crate) async fn greet(&self) -> Result<(), Failure> {
+        if self.server().standby.is_synchronous() && self.server().started() == 0 {
+            drop(self.connect().await?);
+        }
+        Ok(())
     }
 
     /// How long a call may wait for its turn. After this time nothing was sent. An end and a mark keep their place.
     pub(crate) fn patience(&self, turn: Turn) -> Duration {
         match turn {
             Turn::End | Turn::Mark => Duration::MAX,
-            Turn::Other => self.0.call_timeout * 2,
+            Turn::Other | Turn::Claim => self.0.call_timeout * 2,
         }
     }
 
@@ -179,6 +198,10 @@ impl Sessions {
             if state.is_closed {
                 return Err(Failure::unsent(sqlx::Error::PoolClosed));
             }
+            // During an outage, no connection comes to take away the calls that have given up.
+            if state.arrivals.is_multiple_of(1024) {
+                state.waiting.retain(|_, waiting| !waiting.is_closed());
+            }
             let number = state.arrivals;
             state.arrivals += 1;
             state.waiting.insert((turn, number), tell);
@@ -198,21 +221,25 @@ impl Sessions {
 
     /// Gives idle connections to the calls that wait, and opens another one if there are too few.
     fn serve(&self, is_strained: bool) {
+        let last = if self.0.gate.has_backlog() { Turn::Other } else { Turn::Claim };
         let mut state = self.0.state();
         while let Some(own) = state.idle.pop() {
-            let Some((_, waiting)) = state.waiting.pop_first() else {
+            let Some(waiting) = state.waiting.first_entry().filter(|first| first.key().0 <= last) else {
                 state.idle.push(own);
                 return;
             };
             // A caller that has gone away does not take the connection.
-            if let Err(Ok(mut session)) = waiting.send(Ok(Session { sessions: self.clone(), own: Some(own) }))
+            if let Err(Ok(mut session)) =
+                waiting.remove().send(Ok(Session { sessions: self.clone(), own: Some(own) }))
             {
                 state.idle.extend(session.own.take());
             }
         }
-        let is_short =
-            state.open < self.0.usual() || is_strained && state.opening == 0 && state.open < self.0.most;
-        if is_short && !state.waiting.is_empty() {
+        let is_short = state.open < self.0.usual() || is_strained && state.opening == 0;
+        // A quarter of the pool stays for transactions.
+        let has_room = state.open + state.abandoned < self.0.most - self.0.most / 4;
+        if is_short && has_room && state.waiting.first_key_value().is_some_and(|((turn, _), _)| *turn <= last)
+        {
             state.open += 1;
             state.opening += 1;
             drop(state);
@@ -230,6 +257,15 @@ impl Sessions {
         });
     }
 
+    fn abandon(&self, mut own: Own) {
+        let sessions = self.clone();
+        Handle::current().spawn(async move {
+            sessions.server().outwait(&mut own.place, own.started).await;
+            drop(own);
+            sessions.0.state().abandoned -= 1;
+        });
+    }
+
     /// Takes a connection back.
     fn release(&self, own: Own) {
         let shared = &self.0;
@@ -239,8 +275,13 @@ impl Sessions {
         }
         let is_additional = state.open - state.opening > shared.usual();
         let is_due = |since: Option<Instant>| since.is_none_or(|since| since.elapsed() >= STRAIN);
-        if is_additional && (state.idle.len() >= shared.usual() || is_due(state.returned)) || state.is_closed
-        {
+        let is_spare = is_due(state.returned) && (state.waiting.is_empty() || self.server().is_busy());
+        if own.is_awaited && self.server().standby.is_synchronous() {
+            state.open -= 1;
+            state.abandoned += 1;
+            drop(state);
+            self.abandon(own);
+        } else if is_additional && (state.idle.len() >= shared.usual() || is_spare) || state.is_closed {
             state.open -= 1;
             state.returned = Some(Instant::now());
         } else if own.is_ready && own.opened.elapsed() < shared.opener.lifetime() {
@@ -311,73 +352,4 @@ impl Drop for Opening {
             }
         }
     }
-}
-
-/// A connection for one call. Dropping it gives it back. It is closed unless its last statement was answered, because a dropped
-/// future does not stop a statement that was sent.
-pub(crate) struct Session {
-    sessions: Sessions,
-    own: Option<Own>,
-}
-
-impl Session {
-    /// Sends one statement.
-    pub(crate) async fn send(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
-        let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
-        let is_new = mem::replace(&mut own.is_new, false);
-        own.is_ready = false;
-        let sent = Instant::now();
-        let connection: &mut PgConnection = &mut own.place;
-        let has_names = self.sessions.has_names();
-        let query = query.persistent(has_names);
-        let answer = async {
-            if has_names {
-                query.fetch_all(connection).await
-            } else {
-                in_transaction(connection, query).await
-            }
-        };
-        let failure = match timeout_at(until, answer).await {
-            Ok(Ok(rows)) => {
-                (own.is_ready, own.used) = (true, sent);
-                return Ok(rows);
-            }
-            Ok(Err(error)) => after_sending(error),
-            Err(_) => Failure::timed_out(),
-        };
-        own.is_ready = failure.spares_connection();
-        // Another connection would not be better than a new one.
-        Err(if is_new { failure.lasting() } else { failure })
-    }
-
-    async fn is_alive(&mut self) -> bool {
-        let limit = self.sessions.0.call_timeout;
-        let Some(own) = &mut self.own else { return false };
-        let broken = self.sessions.0.state().broken;
-        if own.used.elapsed() >= TESTED_AFTER || broken.is_some_and(|broken| own.used <= broken) {
-            own.is_ready = false;
-            own.is_ready = matches!(timeout(limit, own.place.ping()).await, Ok(Ok(())));
-        }
-        own.is_ready
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        if let Some(own) = self.own.take() {
-            let _runtime = self.sessions.0.runtime.enter();
-            self.sessions.release(own);
-        }
-    }
-}
-
-/// Prepares an unnamed statement and runs it.
-///
-/// The driver does this in two round trips. Between them, a pooler may give the server's connection to another client, whose
-/// unnamed statement would then run with our values. Within a transaction the pooler keeps the connection.
-async fn in_transaction(connection: &mut PgConnection, query: Bound<'_>) -> Result<Vec<PgRow>, sqlx::Error> {
-    let mut transaction = connection.begin().await?;
-    let rows = query.fetch_all(&mut *transaction).await?;
-    transaction.commit().await?;
-    Ok(rows)
 }

@@ -2,6 +2,8 @@
 
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
+use crate::connection::{BACKEND, STANDBYS};
+
 /// The statements of one inbox.
 #[derive(Clone, Debug)]
 pub(crate) struct Sql {
@@ -13,7 +15,8 @@ impl Sql {
     /// `inbox` is a quoted, schema-qualified name.
     pub(crate) fn of(inbox: &str) -> Self {
         let sql = |template: &str| AssertSqlSafe(template.replace("{inbox}", inbox)).into_sql_str();
-        Self { once: sql(ONCE), sweep: sql(SWEEP) }
+        let once = ONCE.replace("{backend}", BACKEND).replace("{standbys}", STANDBYS);
+        Self { once: sql(&once), sweep: sql(SWEEP) }
     }
 
     /// Each with its name.
@@ -46,7 +49,7 @@ ins AS (
   ON CONFLICT (consumer, event) DO NOTHING
   RETURNING event),
 n AS MATERIALIZED (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins)
-SELECT n.fresh, set_config('lock_timeout', was.lock_timeout, true) AS lock_timeout FROM n, was";
+SELECT n.fresh, set_config('lock_timeout', was.lock_timeout, true) AS lock_timeout, {backend}, {standbys} FROM n, was";
 
 /// Deletes at most `$1` expired rows, the oldest first.
 ///

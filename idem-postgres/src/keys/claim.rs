@@ -11,7 +11,8 @@ use sqlx::{SqlStr, postgres::PgRow};
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Call, Columns, Failure, bigint, micros},
+    connection::{ATTEMPTS, Bound, Call, Columns, Failure, Turn, bigint, micros},
+    keys::transaction::Open,
     store::PostgresStore,
 };
 
@@ -35,8 +36,12 @@ pub(crate) enum Write {
 }
 
 /// Sends a claim without a group.
-pub(crate) async fn claim(store: &PostgresStore, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-    let (call, bound) = (Call::start(store, "claim"), Values::of(store, request));
+pub(crate) async fn claim(
+    store: &PostgresStore,
+    request: &ClaimRequest,
+    turn: Turn,
+) -> Result<ClaimOutcome, StoreError> {
+    let (call, bound) = (Call::start(store, "claim").in_turn(turn), Values::of(store, request));
     let name = request.id.name();
     for _ in 0..ATTEMPTS {
         let judged =
@@ -61,6 +66,24 @@ pub(crate) async fn claim(store: &PostgresStore, request: &ClaimRequest) -> Resu
         }
     }
     Err(StoreError::new(StoreErrorKind::Unavailable, "claim").because("the record changed in every attempt"))
+}
+
+/// While transactions cannot begin, answers a claim that starts no run. Returns `None` if a run may start.
+pub(crate) async fn at_gate(
+    store: &PostgresStore,
+    request: &ClaimRequest,
+) -> Result<Option<ClaimOutcome>, StoreError> {
+    let rows = Values::of(store, request).look(store, &Call::start(store, "claim")).await?;
+    match first(&rows, request)? {
+        Found::Answer(outcome) => Ok(Some(outcome)),
+        Found::Write(Write::Reissue, _) => claim(store, request, Turn::End).await.map(Some),
+        Found::Write(..) | Found::Again => match store.sessions.gate().pass(Open::trial(store)).await {
+            Ok(()) => Ok(None),
+            Err(failure) => Err(StoreError::new(StoreErrorKind::Unavailable, "claim")
+                .because("no transaction can begin on the pool, so no operation is started")
+                .with_source(failure.into_error("begin"))),
+        },
+    }
 }
 
 /// Returns the answer that a claim would get, or `None` if the claim would write. Sends a look without a group.

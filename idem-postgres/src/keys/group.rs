@@ -11,7 +11,6 @@ use std::{
     collections::VecDeque,
     mem,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
 use idem_core::error::{StoreError, StoreErrorKind};
@@ -31,7 +30,6 @@ const MOST_BYTES: usize = 1 << 20;
 /// A call as one row of a group's statement.
 pub(crate) trait Row: Sized + Send + Sync + 'static {
     type Answer: Send;
-    const TURN: Turn;
 
     fn bytes(&self) -> usize;
 
@@ -52,12 +50,12 @@ pub(crate) struct Groups {
 
 impl Groups {
     pub(crate) fn new(sessions: &Sessions, settings: &Settings) -> Self {
-        let (table, call_timeout) = (settings.qualified(), settings.call_timeout);
+        let table = settings.qualified();
         Self {
-            ends: Group::new(sessions, sql::ends(&table), call_timeout),
-            marks: Group::new(sessions, sql::marks(&table), call_timeout),
-            claims: Group::new(sessions, sql::seeks(&table), call_timeout),
-            looks: Group::new(sessions, sql::seeks(&table), call_timeout),
+            ends: Group::new(sessions, sql::ends(&table), Turn::End),
+            marks: Group::new(sessions, sql::marks(&table), Turn::Mark),
+            claims: Group::new(sessions, sql::seeks(&table), Turn::Claim),
+            looks: Group::new(sessions, sql::seeks(&table), Turn::Other),
         }
     }
 
@@ -76,7 +74,7 @@ pub(crate) struct Group<R: Row>(Arc<Shared<R>>);
 struct Shared<R: Row> {
     sessions: Sessions,
     sql: SqlStr,
-    call_timeout: Duration,
+    turn: Turn,
     waiting: Mutex<Waiting<R>>,
 }
 
@@ -111,9 +109,9 @@ impl<R: Row> Clone for Group<R> {
 }
 
 impl<R: Row> Group<R> {
-    fn new(sessions: &Sessions, sql: SqlStr, call_timeout: Duration) -> Self {
+    fn new(sessions: &Sessions, sql: SqlStr, turn: Turn) -> Self {
         let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
-        Self(Arc::new(Shared { sessions: sessions.clone(), sql, call_timeout, waiting }))
+        Self(Arc::new(Shared { sessions: sessions.clone(), sql, turn, waiting }))
     }
 
     /// Sends the call in a group if it would have to wait for a connection. Otherwise, and if the group cannot answer it, sends it
@@ -164,12 +162,12 @@ impl<R: Row> Group<R> {
         let mut task = Task(Some(self.clone()));
         Handle::current().spawn(async move {
             let Some(Group(shared)) = &task.0 else { return };
-            let session = shared.sessions.enter(R::TURN, since).await;
+            let session = shared.sessions.enter(shared.turn, since).await;
             if let Some(group) = task.0.take() {
                 match session {
                     Ok(session) => group.deliver(session).await,
                     // The first call has waited for too long, and the others may not have.
-                    Err(_) if since.elapsed() >= group.0.sessions.patience(R::TURN) => {
+                    Err(_) if since.elapsed() >= group.0.sessions.patience(group.0.turn) => {
                         group.go_on(group.not_late());
                     }
                     Err(failure) => group.dismiss(|| Reply::Unsent(failure.clone())),
@@ -185,7 +183,7 @@ impl<R: Row> Group<R> {
         }
         let began = Instant::now();
         let query = R::bind(&rows, sqlx::query(self.0.sql.clone()));
-        let sent = session.send(query, began + self.0.call_timeout).await;
+        let sent = session.decide(query, began + self.0.sessions.call_timeout()).await;
         self.waiting().size.learn(rows.len(), began.elapsed(), sent.is_ok());
         let answers = sent.as_ref().map_or_else(|_| Vec::new(), |found| R::answers(&rows, found));
         let is_lost = matches!(sent, Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _)));
@@ -207,7 +205,7 @@ impl<R: Row> Group<R> {
         let (mut rows, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut waiting = self.not_late();
         while let Some(call) = waiting.calls.pop_front() {
-            if R::TURN == Turn::Other && call.reply.is_closed() {
+            if self.0.turn >= Turn::Other && call.reply.is_closed() {
                 continue;
             }
             bytes += call.row.bytes();
@@ -224,7 +222,7 @@ impl<R: Row> Group<R> {
 
     /// Refuses the calls that have waited for too long, and returns the others.
     fn not_late(&self) -> MutexGuard<'_, Waiting<R>> {
-        let patience = self.0.sessions.patience(R::TURN);
+        let patience = self.0.sessions.patience(self.0.turn);
         let mut waiting = self.waiting();
         while let Some(late) = waiting.calls.pop_front_if(|call| call.since.elapsed() >= patience) {
             drop(late.reply.send(Reply::Unsent(Failure::unsent(sqlx::Error::PoolTimedOut))));

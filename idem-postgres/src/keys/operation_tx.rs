@@ -8,6 +8,7 @@ use std::{
 
 use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
+use tokio::task::JoinSet;
 
 use crate::{
     Message, MessageId,
@@ -29,6 +30,9 @@ use crate::{
 /// The isolation level is READ COMMITTED. You may use savepoints. Do not send a `COMMIT` yourself, since later statements would
 /// be committed alone. A dropped transaction is rolled back. The handler may then still end the operation with a refusal, such as
 /// 409, but not with a success, since its rows are gone: the client gets a 503, and the log gives the reason.
+///
+/// Your statements may take any time. If the server is restarted or replaced while the transaction is open, the
+/// handler is dropped, since its statement might wait for ever. A retry resumes the operation.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
@@ -53,6 +57,8 @@ use crate::{
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
     store: PostgresStore,
+    /// Stops the handler if the transaction is lost. Dropping it ends its task.
+    watch: JoinSet<()>,
     // Dropped before the operation, so that the rollback has started when the run goes on.
     open: Open,
     operation: InTransaction,
@@ -62,7 +68,9 @@ pub struct OperationTx {
 impl OperationTx {
     fn of(store: &PostgresStore, open: Open, operation: InTransaction) -> Self {
         let messages = MessageCounter::of(operation.claim(), "");
-        Self { store: store.clone(), open, operation, messages }
+        let mut watch = JoinSet::new();
+        watch.spawn(operation.stop_when(open.lost()));
+        Self { store: store.clone(), watch, open, operation, messages }
     }
 }
 
@@ -153,7 +161,8 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { store, open, operation, messages: _ } = self;
+        let Self { store, open, operation, watch, messages: _ } = self;
+        drop(watch);
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let commit = |kept: StoredResponse| async move {
             let wait = store.settings.lock_timeout_for(None);
@@ -168,7 +177,8 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call rolls the transaction back too.
     pub async fn rollback(self) -> Operation {
-        let Self { open, operation, .. } = self;
+        let Self { open, operation, watch, .. } = self;
+        drop(watch);
         open.roll_back().await;
         operation.rolled_back()
     }

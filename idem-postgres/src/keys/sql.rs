@@ -11,6 +11,7 @@ mod operators;
 
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
+use crate::connection::{BACKEND, STANDBYS};
 pub(crate) use operators::RECORD;
 use operators::{DECISIONS, FIND, FLAG, RESOLVE, STUCK, SWEEP};
 
@@ -43,6 +44,8 @@ impl Sql {
                 .replace("{record}", RECORD)
                 .replace("{judge}", JUDGE)
                 .replace("{begun}", BEGUN)
+                .replace("{standbys}", STANDBYS)
+                .replace("{backend}", BACKEND)
                 .replace("{table}", table)
                 .replace("{late}", late)
                 .replace("{decision}", decision);
@@ -132,16 +135,17 @@ ins AS (
   ON CONFLICT (scope, key) DO NOTHING
   RETURNING operation, token, fingerprint)
 SELECT 'new' AS judged, operation, token, fingerprint, NULL::smallint AS response_code,
-  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  {standbys}
 FROM ins
 UNION ALL
-SELECT {judge}
+SELECT {judge}, {standbys}
 FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)";
 
 /// Judges without an insert: for callers that only look, and for a claim whose insert waited too long for another insert.
 const LOOK: &str = "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
-SELECT {judge}
+SELECT {judge}, {standbys}
 FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
   AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL";
 
@@ -310,6 +314,7 @@ l AS MATERIALIZED (
     AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
 h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)
 SELECT t.isolation = 'read committed' AS read_committed, h.lease_until IS NOT NULL AS held, t.has_written,
+  {backend}, {standbys},
   set_config('lock_timeout', t.before, true) AS lock_timeout,
   CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
   CASE WHEN h.lease_until IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(

@@ -100,6 +100,7 @@ impl PostgresStore {
     /// ```
     ///
     /// This function does not retry. After a deadlock, the step is not done, and the next request resumes here.
+    /// `work` is dropped if the server is restarted or replaced meanwhile, since its statement might wait for ever.
     ///
     /// # Errors
     /// `RolledBack` with the error of `work`, or if the server did not answer before the commit or rolled it back: nothing was
@@ -134,8 +135,14 @@ impl PostgresStore {
             }
             Err(error) => return Err(step.failed(error)),
         };
-        match work(&mut tx).await {
-            Ok(value) => self.commit(step, tx, value).await,
+        let lost = tx.open.lost();
+        let worked = tokio::select! {
+            biased;
+            worked = work(&mut tx) => worked,
+            error = lost => return Err(step.failed(error)),
+        };
+        match worked {
+            Ok(value) => self.commit_step(step, tx, value).await,
             Err(error) => {
                 tx.open.roll_back().await;
                 Err(step.not_done(error))
@@ -143,7 +150,7 @@ impl PostgresStore {
         }
     }
 
-    async fn commit<T>(&self, step: InStep, tx: StepTx, value: T) -> Result<T, Error>
+    async fn commit_step<T>(&self, step: InStep, tx: StepTx, value: T) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned + Send,
     {

@@ -15,7 +15,7 @@ use sqlx::SqlStr;
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Call, Columns, bigint, micros},
+    connection::{ATTEMPTS, Bound, Call, Columns, Turn, bigint, micros},
     keys::{
         claim,
         group::{End, Mark, Seek, repetition},
@@ -117,7 +117,12 @@ pub(crate) fn completed<'q>(query: Bound<'q>, response: &StoredResponse, retenti
 impl KeyStore for PostgresStore {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         check_claim(request)?;
-        let alone = async { claim::claim(self, request).await.map(Some) };
+        if !self.sessions.gate().is_open()
+            && let Some(outcome) = Box::pin(claim::at_gate(self, request)).await?
+        {
+            return Ok(outcome);
+        }
+        let alone = async { claim::claim(self, request, Turn::Claim).await.map(Some) };
         let outcome = self.groups.claims.send("claim", || Seek::new(request, true), alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }

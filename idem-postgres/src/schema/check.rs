@@ -5,7 +5,10 @@ use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use crate::{
     connection::{Call, Columns, after_sending},
-    schema::migrate::{Applied, VERSION},
+    schema::{
+        migrate::{Applied, VERSION, unlisted},
+        replication::{Replication, examine},
+    },
     store::PostgresStore,
 };
 
@@ -15,10 +18,10 @@ use crate::{
 /// Citus puts its trigger on every table that it plans the statements of.
 const SERVER: &str = "
 WITH t AS MATERIALIZED (
-  SELECT c.oid AS id, format('%I.%I', n.nspname, c.relname) AS name, t.suffix, t.rights
+  SELECT c.oid AS id, format('%I.%I', n.nspname, c.relname) AS name, t.suffix, t.rights, c.relpersistence
   FROM (VALUES ('', '{SELECT,INSERT,UPDATE,DELETE}'::text[]), ('_late', '{SELECT,UPDATE}'), ('_decision', '{SELECT,INSERT}'),
     ('_inbox', '{SELECT,INSERT,UPDATE,DELETE}'), ('_outbox', '{SELECT,INSERT,UPDATE,DELETE}'),
-    ('_migration', '{SELECT}')) AS t (suffix, rights)
+    ('_migration', '{SELECT}'), ('_part', '{SELECT,INSERT,DELETE}')) AS t (suffix, rights)
   JOIN pg_namespace n ON n.nspname = $1
   JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = $2 || t.suffix)
 SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writes') = 'on' AS full_page_writes,
@@ -31,7 +34,12 @@ SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writ
         UNION ALL
         SELECT format('GRANT %s ON %s TO %I', string_agg(r, ', '), name, current_user)
         FROM t, unnest(rights) r WHERE NOT has_table_privilege(id, r) GROUP BY name) AS grants,
-  ARRAY(SELECT name FROM t WHERE row_security_active(id)) AS filtered,
+  EXISTS (SELECT FROM t, unnest(rights) r WHERE suffix = '_part' AND NOT has_table_privilege(id, r)) AS lacks_parts,
+  EXISTS (SELECT FROM t WHERE suffix = '_part' AND row_security_active(id)) AS filters_parts,
+  EXISTS (SELECT FROM t WHERE relpersistence = 'u') AS unlogged, EXISTS (SELECT FROM t WHERE suffix = '') AS has_keys,
+  EXISTS (SELECT FROM pg_class WHERE relname = $2 || '_migration'
+          AND NOT has_schema_privilege(relnamespace, 'USAGE')) AS hidden,
+  ARRAY(SELECT name FROM t WHERE suffix <> '_part' AND row_security_active(id)) AS filtered,
   ARRAY(SELECT name FROM t WHERE EXISTS (
     SELECT FROM pg_trigger g JOIN pg_proc p ON p.oid = g.tgfoid
     WHERE g.tgrelid = t.id AND p.proname = 'citus_truncate_trigger')) AS distributed,
@@ -44,6 +52,8 @@ SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writ
 pub struct Checked {
     /// The server's version number, such as 150018 for Postgres 15.18.
     pub server_version: i32,
+    /// The standbys that get the commits.
+    pub replication: Replication,
     /// Settings that the operator should change.
     pub warnings: Vec<Warning>,
 }
@@ -65,6 +75,26 @@ pub enum Warning {
     /// A migration is pending. The store works, except for the features that the migration adds. Call
     /// [`PostgresStore::migrate`], or apply [`PostgresStore::migration`].
     MigrationPending,
+    /// A synchronous standby is named, but `synchronous_commit` is `local`, so a failover can lose keys. Set it to
+    /// `on`.
+    StandbyIgnored,
+    /// The synchronous standby does not answer, so every commit waits. Start it, or take it out of
+    /// `synchronous_standby_names`.
+    StandbyAbsent,
+    /// This role cannot see the positions of the standbys, so it tells a cancelled wait only by its duration.
+    /// Grant it `pg_read_all_stats`.
+    StandbyUnseen,
+    /// This role cannot confirm that a standby has a commit. Grant it `EXECUTE` on `pg_logical_emit_message`,
+    /// `pg_stat_get_wal_senders` and `pg_current_wal_flush_lsn`.
+    CannotConfirm,
+    /// A table is unlogged, so a crash or a failover empties it. Use `ALTER TABLE … SET LOGGED`.
+    UnloggedTable,
+    /// A schema that this role may not use has such tables too, whose keys this store does not know. Name the
+    /// right schema with [`Settings::schema`](crate::Settings::schema).
+    HiddenTables,
+    /// This role cannot use the table with the suffix `_part`, which long journals need. Grant it `SELECT`,
+    /// `INSERT` and `DELETE` there, without row level security.
+    PartsDenied,
 }
 
 /// The tested versions of Postgres.
@@ -98,7 +128,11 @@ impl PostgresStore {
         let is = |name| server.value::<bool>(name);
         let names = |name| server.value::<Vec<String>>(name);
         let server_version: i32 = server.value("version")?;
-        let grants = names("grants")?;
+        let mut grants = names("grants")?;
+        // The store works without the table of parts.
+        if grants.len() == 1 && is("lacks_parts")? {
+            grants.clear();
+        }
         let applied = match server.value::<Option<String>>("log")? {
             Some(log) if grants.is_empty() => {
                 let rows =
@@ -122,6 +156,7 @@ impl PostgresStore {
             (when(server_version < OLDEST), "the server is older than Postgres 14: upgrade it"),
             (these(grants), "this role lacks rights"),
             (applied.unknown_to(VERSION), ""),
+            ((applied.is_empty() && is("has_keys")?).then(|| unlisted(settings)), ""),
             (applied.too_old().map(str::to_owned), ""),
             (
                 these(names("filtered")?),
@@ -159,6 +194,11 @@ impl PostgresStore {
         if applied.tables < VERSION {
             warnings.push(Warning::MigrationPending);
         }
-        Ok(Checked { server_version, warnings })
+        warnings.extend(is("unlogged")?.then_some(Warning::UnloggedTable));
+        warnings.extend((settings.schema_found && is("hidden")?).then_some(Warning::HiddenTables));
+        warnings.extend((is("lacks_parts")? || is("filters_parts")?).then_some(Warning::PartsDenied));
+        let (replication, warning) = examine(self).await?;
+        warnings.extend(warning);
+        Ok(Checked { server_version, replication, warnings })
     }
 }

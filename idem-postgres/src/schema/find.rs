@@ -14,7 +14,9 @@ use crate::{
 const FIND: &str = "
 SELECT current_schema()::text AS first, current_schemas(false)::text[] AS path,
   ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-        WHERE c.relname = $1 AND has_schema_privilege(n.oid, 'USAGE') ORDER BY 1) AS found";
+        WHERE c.relname = $1 AND has_schema_privilege(n.oid, 'USAGE') ORDER BY 1) AS found,
+  ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+        WHERE c.relname = $1 AND NOT has_schema_privilege(n.oid, 'USAGE') ORDER BY 1) AS hidden";
 
 /// Returns the settings with the only schema that has the tables, if it is in the search path. If no schema has them, takes the first
 /// schema of the search path. A schema that the operator has named is not looked for.
@@ -27,7 +29,13 @@ pub(crate) async fn settled(sessions: &Sessions, settings: Settings) -> Result<S
     let columns = Columns::of(row, "connect");
     let (found, path): (Vec<String>, Vec<String>) = (columns.value("found")?, columns.value("path")?);
     let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, "connect").because(reason));
+    let hidden: Vec<String> = columns.value("hidden")?;
     match (found.as_slice(), columns.value::<Option<String>>("first")?) {
+        // A role with a schema of its own may be another tenant. For it, `check` only warns.
+        ([], Some(first)) if first == "public" && !hidden.is_empty() => refused(format!(
+            "there are tables of a store in {hidden:?}, which this role may not use, and new tables would not \
+             know their keys: grant it USAGE there, or name the schema of this store with Settings::schema",
+        )),
         ([], Some(first)) => Ok(settings.found_in(first)),
         ([], None) => refused("the search path has no schema that this role may use: create one".to_owned()),
         ([only], _) if path.contains(only) => Ok(settings.found_in(only.clone())),

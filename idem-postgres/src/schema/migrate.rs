@@ -5,11 +5,12 @@ use std::time::Duration;
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{
     AssertSqlSafe, Connection as _, Executor as _, Row as _,
-    postgres::{PgConnection, PgRow},
+    postgres::{PgConnection, PgRow, PgTransaction},
 };
+use tokio::time::Instant;
 
 use crate::{
-    connection::{BEGIN, Failure, after_sending},
+    connection::{BACKEND, BEGIN, Backend, Failure, after_sending, in_time},
     settings::Settings,
     store::PostgresStore,
 };
@@ -94,9 +95,7 @@ impl PostgresStore {
     async fn applied(&self) -> Result<Applied, StoreError> {
         let failed = |failure: Failure| failure.into_error("migrate");
         let mut connection = self.sessions.connect().await.map_err(failed)?;
-        let log = self.settings.beside(LOG);
-        let applied =
-            Applied::read(&mut connection, &log).await.map_err(|error| failed(after_sending(error)))?;
+        let applied = self.apply(&mut connection, &[]).await.map_err(failed)?.unwrap_or_default();
         drop(connection.close().await);
         applied.known_to(VERSION).map(|()| applied)
     }
@@ -120,6 +119,9 @@ impl PostgresStore {
                     return Ok(());
                 }
                 Ok(None) | Err(Failure::Locked(_) | Failure::Again(_)) => {}
+                Err(failure) if failure.has_code("42P07") => {
+                    return Err(failure.into_error("migrate").because(unlisted(&self.settings)));
+                }
                 Err(failure) => return Err(failure.into_error("migrate")),
             }
         }
@@ -132,20 +134,44 @@ impl PostgresStore {
     async fn try_to_migrate(&self, migrations: &[Migration]) -> Result<Option<Applied>, Failure> {
         // The connection is used only once, since an error can leave a transaction open on it.
         let mut connection = self.sessions.connect().await?;
-        let applied = migrate(&mut connection, &self.settings, migrations).await.map_err(after_sending)?;
+        let applied = self.apply(&mut connection, migrations).await?;
         drop(connection.close().await);
         Ok(applied)
     }
+
+    /// A migration may take any time, as long as the server shows its session.
+    async fn apply(
+        &self,
+        connection: &mut PgConnection,
+        migrations: &[Migration],
+    ) -> Result<Option<Applied>, Failure> {
+        let until = Instant::now() + self.settings.call_timeout;
+        let mut transaction = in_time(until, connection.begin_with(BEGIN)).await?;
+        let row = in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND}")))).await?;
+        let backend = Backend::of(&row).map_err(after_sending)?;
+        tokio::select! {
+            applied = migrate(transaction, &self.settings, migrations) => applied.map_err(after_sending),
+            () = Box::pin(self.sessions.server().gone(backend, true)) => Err(Failure::timed_out()),
+        }
+    }
+}
+
+/// The remedy for tables that exist although the log does not list them.
+pub(super) fn unlisted(settings: &Settings) -> String {
+    let (log, late) = (settings.beside(LOG), settings.beside("late"));
+    format!(
+        "a table exists that {log} does not list. If it is not idem's, choose another name. After a dump of the \
+         schema alone, copy the rows of {log} and {late} too, or drop the empty tables and migrate"
+    )
 }
 
 /// The statements are unnamed and in one transaction, so a pooler keeps the connection until its end.
 async fn migrate(
-    connection: &mut PgConnection,
+    mut transaction: PgTransaction<'_>,
     settings: &Settings,
     migrations: &[Migration],
 ) -> Result<Option<Applied>, sqlx::Error> {
     let log = settings.beside(LOG);
-    let mut transaction = connection.begin_with(BEGIN).await?;
     let applied = Applied::read(&mut transaction, &log).await?;
     if applied.tables >= migrations.len() || applied.unknown_to(migrations.len()).is_some() {
         transaction.commit().await?;
@@ -250,6 +276,10 @@ impl Applied {
                  {tables} and need code of version {oldest_code}; this code has version {code}"
             )
         })
+    }
+
+    pub(crate) fn is_empty(self) -> bool {
+        self.tables == 0 && self.legacy.is_none()
     }
 
     fn known_to(self, code: usize) -> Result<(), StoreError> {

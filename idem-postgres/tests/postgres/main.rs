@@ -13,6 +13,7 @@ mod completing;
 mod connections;
 mod crashes;
 mod deaths;
+mod discipline;
 mod doubts;
 mod faults;
 mod groups;

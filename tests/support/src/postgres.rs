@@ -57,7 +57,8 @@ impl Postgres {
         let options: Result<PgConnectOptions, _> = self.url().parse();
         let options = options.unwrap_or_else(|error| panic!("{variable} cannot be used: {error}"));
         assert!(options.get_socket().is_none(), "{variable} needs a host and a port, not a socket");
-        options
+        // PgBouncer refuses this parameter.
+        options.extra_float_digits(None)
     }
 }
 

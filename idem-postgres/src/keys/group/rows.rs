@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::Row;
 use crate::{
-    connection::{Bound, Columns, Turn, bigint, micros},
+    connection::{Bound, Columns, bigint, micros},
     keys::claim::{Found, judge},
 };
 
@@ -34,7 +34,6 @@ impl End {
 
 impl Row for End {
     type Answer = ();
-    const TURN: Turn = Turn::End;
 
     fn bytes(&self) -> usize {
         ROW + self.response.body().len()
@@ -69,7 +68,6 @@ impl Mark {
 
 impl Row for Mark {
     type Answer = ();
-    const TURN: Turn = Turn::Mark;
 
     fn bytes(&self) -> usize {
         ROW + self.point.data().len()
@@ -129,7 +127,6 @@ impl Seek {
 impl Row for Seek {
     /// `None` if the call is a look, and a claim would write.
     type Answer = Option<ClaimOutcome>;
-    const TURN: Turn = Turn::Other;
 
     fn bytes(&self) -> usize {
         ROW + self.request.as_ref().map_or(0, |request| request.data().len())

@@ -6,12 +6,15 @@
 
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
-use crate::keys::sql::{BEGUN, JUDGE};
+use crate::{
+    connection::STANDBYS,
+    keys::sql::{BEGUN, JUDGE},
+};
 
 fn sql(template: &str, table: &str) -> SqlStr {
     let text = template
         .replace("{begin}", "WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)")
-        .replace("{begun}", BEGUN)
+        .replace("{begun}", BEGUN).replace("{standbys}", STANDBYS)
         .replace("{judge}", &JUDGE.replace("$3", "k.by").replace("$5::bytea[]", "ARRAY[k.print]"))
         .replace("{table}", table);
     AssertSqlSafe(text).into_sql_str()
@@ -41,10 +44,11 @@ ins AS (
   ON CONFLICT (scope, key) DO NOTHING
   RETURNING attempt, operation, token, fingerprint)
 SELECT NULL::bigint AS n, attempt, 'new' AS judged, operation, token, fingerprint, NULL::smallint AS response_code,
-  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  {standbys}
 FROM ins
 UNION ALL
-SELECT k.n, NULL, {judge}
+SELECT k.n, NULL, {judge}, {standbys}
 FROM f k, t WHERE k.status IS NOT NULL",
         table,
     )

@@ -1,0 +1,73 @@
+//! Statements of the store in a transaction whose connection it has only borrowed.
+
+use std::io;
+
+use futures_util::FutureExt as _;
+use sqlx::{
+    Connection as _, SqlSafeStr as _, SqlStr,
+    postgres::{PgConnection, PgRow},
+};
+use sqlx_core::transaction::TransactionManager as _;
+use tokio::time::Instant;
+
+use super::{Backend, Bound, Failure, Manager, Sessions, Turn, after_sending};
+
+/// The role that has logged in may always end its own session.
+const END: &str = "BEGIN; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())";
+
+impl Sessions {
+    /// Sends a statement. After any failure the transaction cannot be committed, and nothing of it was done.
+    pub(crate) async fn send_in<'q>(
+        &self,
+        connection: &mut PgConnection,
+        sql: &SqlStr,
+        bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
+    ) -> Result<Vec<PgRow>, Failure> {
+        let query = bind(sqlx::query(sql.clone())).persistent(self.has_names());
+        let sent = tokio::select! {
+            biased;
+            rows = query.fetch_all(&mut *connection) => rows.map_err(after_sending),
+            () = Box::pin(self.server().not_running(sql.as_str())) => Err(Failure::timed_out()),
+        };
+        sent.map_err(|failure| {
+            if failure.is_timeout() || failure.is_read_only() {
+                end_session(connection);
+                self.server().close_idle(usize::MAX);
+            }
+            failure.not_done()
+        })
+    }
+
+    /// Confirms that the synchronous standbys have what a statement in an open transaction has seen. Its row has
+    /// the columns [`BACKEND`](super::BACKEND) and [`STANDBYS`](super::STANDBYS).
+    pub(crate) async fn confirm_seen(
+        &self,
+        connection: &mut PgConnection,
+        row: &PgRow,
+    ) -> Result<(), Failure> {
+        self.confirm_beside(row).await.inspect_err(|_| end_session(connection))
+    }
+
+    async fn confirm_beside(&self, row: &PgRow) -> Result<(), Failure> {
+        let standby = &self.server().standby;
+        standby.note(row);
+        if !standby.is_synchronous() {
+            return Ok(());
+        }
+        let mut session = self.enter(Turn::Other, Instant::now()).await?;
+        if session.started() != Some(Backend::of(row).map_err(Failure::unsent)?.started) {
+            return Err(Failure::unsent(io::Error::other("another server is the primary by now").into()));
+        }
+        session.confirm(Instant::now() + self.call_timeout()).await.map_err(Failure::not_done)
+    }
+}
+
+/// Stands in for closing a borrowed connection. Queues a rollback and the end of the session, and does not wait.
+/// So a statement that arrives late is never committed, and the pool's next test of the connection fails.
+pub(super) fn end_session(connection: &mut PgConnection) {
+    while connection.is_in_transaction() {
+        Manager::start_rollback(connection);
+    }
+    // Only this call of the driver queues a text before it waits for earlier answers.
+    drop(Manager::begin(connection, Some(END.into_sql_str())).now_or_never());
+}

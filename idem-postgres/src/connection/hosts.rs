@@ -1,0 +1,206 @@
+//! URLs with several hosts, and the search for the primary among them.
+
+use std::{cmp::Reverse, fmt, str::FromStr, sync::Weak, time::Duration};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::{
+    Connection as _, Executor as _, Row as _,
+    postgres::{PgConnectOptions, PgConnection},
+};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+
+use super::{
+    connecting,
+    server::{LOOK_WITHIN, Server, Sight},
+};
+
+/// Between two questions to the primary.
+const EVERY: Duration = Duration::from_millis(500);
+/// How long the other hosts may take after a primary has answered.
+const GRACE: Duration = Duration::from_millis(250);
+
+/// The servers of one database, of which one is the primary.
+///
+/// Parse it from a URL in libpq's form. Several hosts are reached over TCP, and share all other options.
+///
+/// ```
+/// let url = "postgres://shop@db1:5432,db2:5432/shop?target_session_attrs=read-write";
+/// assert!(url.parse::<idem_postgres::Hosts>().is_ok());
+/// ```
+#[derive(Clone)]
+pub struct Hosts {
+    options: PgConnectOptions,
+    /// Empty if the options name the only host.
+    several: Vec<(String, u16)>,
+}
+
+struct Found {
+    options: PgConnectOptions,
+    connection: PgConnection,
+    sight: Sight,
+}
+
+impl Hosts {
+    /// Changes the options that all hosts share.
+    #[must_use]
+    pub fn map_options(self, change: impl FnOnce(PgConnectOptions) -> PgConnectOptions) -> Self {
+        Self { options: change(self.options), ..self }
+    }
+
+    /// Returns the options for the host that accepts writes now. A single host is not asked.
+    ///
+    /// # Errors
+    /// `Unavailable` if no such host answers within 5 s, with the reason of each. `Invalid` if a host refuses
+    /// the user or the database, and no other is the primary.
+    pub async fn primary(&self) -> Result<PgConnectOptions, StoreError> {
+        if !self.are_several() {
+            return Ok(self.options.clone());
+        }
+        let found = self.search(&self.options, Duration::from_secs(5)).await?;
+        drop(found.connection.close().await);
+        Ok(found.options)
+    }
+
+    pub(crate) fn are_several(&self) -> bool {
+        !self.several.is_empty()
+    }
+
+    /// Asks all hosts at once. Of two primaries, the one with the later timeline was promoted later.
+    async fn search(&self, shared: &PgConnectOptions, within: Duration) -> Result<Found, StoreError> {
+        let mut asked = FuturesUnordered::new();
+        for (place, (host, port)) in self.several.iter().enumerate() {
+            let answer = ask(shared.clone().host(host).port(*port));
+            asked.push(async move { (place, answer.await) });
+        }
+        let mut reasons = vec!["no answer".to_owned(); self.several.len()];
+        let (mut until, mut kind, mut found) = (Instant::now() + within, StoreErrorKind::Unavailable, vec![]);
+        while let Ok(Some((place, answer))) = timeout_at(until, asked.next()).await {
+            let reason = match answer {
+                Ok(Some((timeline, primary))) => {
+                    until = until.min(Instant::now() + GRACE);
+                    found.push(((timeline, Reverse(place)), primary));
+                    continue;
+                }
+                Ok(None) => "read-only".to_owned(),
+                Err(error) => {
+                    let reason = error.to_string();
+                    if connecting(error).kind() == StoreErrorKind::Invalid {
+                        kind = StoreErrorKind::Invalid;
+                    }
+                    reason
+                }
+            };
+            if let Some(its) = reasons.get_mut(place) {
+                *its = reason;
+            }
+        }
+        found.into_iter().max_by(|a, b| a.0.cmp(&b.0)).map(|(_, primary)| primary).ok_or_else(|| {
+            let each =
+                self.several.iter().zip(reasons).map(|((host, port), why)| format!("{host}:{port}: {why}"));
+            let each = each.collect::<Vec<_>>().join("; ");
+            StoreError::new(kind, "connect").because(format!("no host is the primary: {each}"))
+        })
+    }
+
+    /// Keeps the pool pointed at the primary, for as long as the store exists.
+    pub(crate) async fn follow(self, server: Weak<Server>) {
+        let mut watched: Option<PgConnection> = None;
+        while let Some(server) = server.upgrade().filter(|server| !server.pool.is_closed()) {
+            let sight = match &mut watched {
+                Some(connection) => {
+                    timeout(LOOK_WITHIN, Sight::of(connection)).await.ok().and_then(Result::ok)
+                }
+                None => None,
+            };
+            // The commits of a former primary stall when its standby has been promoted.
+            if !sight.is_some_and(|it| it.is_writable && !it.is_stalled && it.started == server.started()) {
+                drop(watched.take());
+                match self.search(&server.pool.connect_options(), LOOK_WITHIN).await {
+                    Ok(Found { options, connection, sight }) => {
+                        // The application may have changed the password meanwhile.
+                        let shared = (*server.pool.connect_options()).clone();
+                        server
+                            .pool
+                            .set_connect_options(shared.host(options.get_host()).port(options.get_port()));
+                        server.reached(sight.started);
+                        watched = Some(connection);
+                    }
+                    Err(error) => tracing::debug!(%error, "searching again"),
+                }
+            }
+            drop(server);
+            sleep_until(Instant::now() + EVERY).await;
+        }
+    }
+}
+
+/// Returns a host that accepts writes, with its timeline if it tells it.
+async fn ask(options: PgConnectOptions) -> Result<Option<(Option<String>, Found)>, sqlx::Error> {
+    let mut connection = PgConnection::connect_with(&options).await?;
+    let sight = Sight::of(&mut connection).await?;
+    if !sight.is_writable {
+        return connection.close().await.map(|()| None);
+    }
+    let timeline = connection.fetch_one("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)").await;
+    Ok(Some((timeline.and_then(|row| row.try_get(0)).ok(), Found { options, connection, sight })))
+}
+
+/// One host. The driver's start-up parameter `extra_float_digits` is left out: `PgBouncer` refuses it, and the
+/// server's default has the same effect.
+impl From<PgConnectOptions> for Hosts {
+    fn from(options: PgConnectOptions) -> Self {
+        Self { options: options.extra_float_digits(None), several: Vec::new() }
+    }
+}
+
+impl FromStr for Hosts {
+    type Err = StoreError;
+
+    fn from_str(url: &str) -> Result<Self, StoreError> {
+        let parse = |url: &str| url.parse::<PgConnectOptions>().map_err(connecting);
+        let invalid =
+            |why: &'static str| Err(StoreError::new(StoreErrorKind::Invalid, "connect").because(why));
+        let Some((scheme, rest)) = url.split_once("://") else { return parse(url).map(Self::from) };
+        let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (user, hosts) = authority.split_at(authority.rfind('@').map_or(0, |at| at + 1));
+        let list = |name: &str| -> Vec<&str> {
+            let value = query.rsplit('&').find_map(|pair| pair.strip_prefix(name));
+            value.into_iter().flat_map(|it| it.split(',')).flat_map(|it| it.split("%2C")).collect()
+        };
+        let lists = [("", hosts.split(',').collect()), ("host=", list("host=")), ("port=", list("port="))];
+        let count = lists.iter().map(|(_, list)| list.len()).max().unwrap_or(1);
+        if count == 1 {
+            return parse(url).map(Self::from);
+        }
+        if lists.iter().any(|(_, list)| ![0, 1, count].contains(&list.len())) {
+            return invalid("the URL needs one port, or one for each host");
+        }
+        if !matches!(list("target_session_attrs=")[..], [] | ["read-write" | "primary" | "any"]) {
+            return invalid("the store needs the primary: use target_session_attrs=read-write");
+        }
+        let is_shared =
+            |pair: &&str| !matches!(pair.split('=').next(), Some("host" | "port" | "target_session_attrs"));
+        let shared = query.split('&').filter(is_shared).collect::<Vec<_>>().join("&");
+        let one = |place: usize| {
+            let [address, host, port] = lists.each_ref().map(|(name, list)| {
+                list.get(place).or(list.first()).map_or_else(String::new, |value| format!("{name}{value}"))
+            });
+            parse(&format!("{scheme}://{user}{address}{path}?{shared}&{host}&{port}"))
+        };
+        let all = (0..count).map(one).collect::<Result<Vec<_>, _>>()?;
+        if all.iter().any(|it| it.get_socket().is_some()) || !list("hostaddr=").is_empty() {
+            return invalid("several hosts need names or IP addresses, without sockets and without hostaddr");
+        }
+        let several = all.iter().map(|it| (it.get_host().to_owned(), it.get_port())).collect();
+        Ok(Self { several, ..one(0)?.into() })
+    }
+}
+
+/// Shows nothing of the addresses or the password.
+impl fmt::Debug for Hosts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hosts").field("count", &self.several.len().max(1)).finish_non_exhaustive()
+    }
+}

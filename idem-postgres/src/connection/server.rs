@@ -1,0 +1,223 @@
+//! What the store knows about the server behind its pool, and how it finds out that a wait is in vain.
+//!
+//! A silent connection tells nothing: its server may be busy, or may have been replaced. Only a new connection
+//! can tell which.
+
+use std::{
+    ops::DerefMut,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use sqlx::{
+    Connection as _, Executor as _, FromRow as _, Row as _,
+    postgres::{PgConnectOptions, PgConnection, PgPool, PgRow},
+};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep_until, timeout},
+};
+use tracing::warn;
+
+use super::standby::Standby;
+
+/// The columns from which [`Backend::of`] reads.
+pub(crate) const BACKEND: &str =
+    "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
+
+const SIGHT: &str = "
+SELECT NOT pg_is_in_recovery(), current_setting('transaction_read_only') = 'off',
+  count(*) FILTER (WHERE wait_event = 'SyncRep' AND state_change < now() - interval '100 ms') > 0,
+  array_agg(pid),
+  coalesce(array_agg(left(query, 200)) FILTER (WHERE state = 'active' AND state_change < now() - interval '100 ms'), '{}'),
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
+FROM pg_stat_activity WHERE datname = current_database()";
+
+/// The time for a new connection and its first answer.
+pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(2);
+
+/// A process of a server. The time of the server's start stands for the server.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Backend {
+    pid: i32,
+    pub(super) started: i64,
+}
+
+impl Backend {
+    pub(crate) fn of(row: &PgRow) -> Result<Self, sqlx::Error> {
+        let started: Vec<u8> = row.try_get("started")?;
+        Ok(Self { pid: row.try_get("pid")?, started: started.try_into().map_or(0, i64::from_be_bytes) })
+    }
+}
+
+/// What a connection sees of its server.
+pub(super) struct Sight {
+    pub(super) started: i64,
+    is_primary: bool,
+    pub(super) is_writable: bool,
+    /// Whether a commit waits long for a standby.
+    pub(super) is_stalled: bool,
+    pids: Vec<i32>,
+    /// The beginnings of the statements that take long.
+    running: Vec<String>,
+}
+
+impl Sight {
+    pub(super) async fn of(connection: &mut PgConnection) -> Result<Self, sqlx::Error> {
+        let row = connection.fetch_one(SIGHT).await?;
+        let (is_primary, is_writable, is_stalled, pids, running) = <(_, _, _, _, _)>::from_row(&row)?;
+        Ok(Self { started: Backend::of(&row)?.started, is_primary, is_writable, is_stalled, pids, running })
+    }
+}
+
+#[derive(Clone)]
+enum Look {
+    Primary(Arc<Sight>),
+    /// A server answered with an error, or is a standby.
+    Unclear,
+    Silence,
+}
+
+pub(crate) struct Server {
+    /// The application's pool.
+    pub(super) pool: PgPool,
+    pub(super) call_timeout: Duration,
+    pub(crate) standby: Standby,
+    /// The primary that a new connection has last reached, or 0.
+    started: AtomicI64,
+    /// The last look, with its beginning and its end. All who wait share it.
+    last: Mutex<Option<(Look, Instant, Instant)>>,
+}
+
+impl Server {
+    pub(super) fn new(pool: &PgPool, call_timeout: Duration) -> Self {
+        let standby = Standby::new(call_timeout);
+        Self { pool: pool.clone(), call_timeout, standby, started: 0.into(), last: Mutex::default() }
+    }
+
+    /// The time for an answer that takes the server no work.
+    pub(super) fn moment(&self) -> Duration {
+        (self.call_timeout / 5).max(self.call_timeout.min(Duration::from_millis(250)))
+    }
+
+    pub(super) fn options(&self) -> PgConnectOptions {
+        (*self.pool.connect_options()).clone().extra_float_digits(None)
+    }
+
+    pub(super) fn started(&self) -> i64 {
+        self.started.load(Relaxed)
+    }
+
+    /// Notes the primary that a new connection has reached.
+    pub(super) fn reached(&self, started: i64) {
+        if ![0, started].contains(&self.started.swap(started, Relaxed)) {
+            warn!("Postgres has restarted, or another server is the primary; replacing the connections");
+            self.close_idle(usize::MAX);
+        }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.pool.size() >= self.pool.options().get_max_connections()
+    }
+
+    /// Whether a further caller would have to queue for the pool.
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_full() && self.pool.num_idle() == 0
+    }
+
+    /// Closes idle connections of the pool, since each dead one would cost a request its time.
+    pub(super) fn close_idle(&self, most: usize) {
+        for mut idle in (0..most.min(self.pool.num_idle())).map_while(|_| self.pool.try_acquire()) {
+            idle.close_on_drop();
+        }
+    }
+
+    /// Waits, and then asks on a new connection.
+    async fn look_after(&self, pause: Duration) -> Look {
+        let since = Instant::now();
+        sleep_until(since + pause).await;
+        let mut last = self.last.lock().await;
+        if let Some((look, began, ended)) = &*last
+            && *began > since
+            && ended.elapsed() < self.moment() / 2
+        {
+            return look.clone();
+        }
+        self.close_idle(self.is_full().into());
+        let began = Instant::now();
+        let seen = timeout(LOOK_WITHIN, async {
+            let mut connection = PgConnection::connect_with(&self.options()).await?;
+            let sight = Sight::of(&mut connection).await;
+            drop(connection.close().await);
+            sight
+        });
+        let look = match seen.await {
+            Ok(Ok(sight)) if sight.is_primary => {
+                self.reached(sight.started);
+                Look::Primary(Arc::new(sight))
+            }
+            Ok(Ok(_) | Err(sqlx::Error::Database(_))) => Look::Unclear,
+            Ok(Err(_)) | Err(_) => Look::Silence,
+        };
+        *last = Some((look.clone(), began, Instant::now()));
+        look
+    }
+
+    /// Returns when the backend's server was replaced, or when the backend has been missing for twelve call
+    /// timeouts. A client that the server has dismissed usually hears of it, and needs no help. With
+    /// `or_silent`, a server that does not answer counts like a missing backend.
+    pub(crate) async fn gone(&self, backend: Backend, or_silent: bool) {
+        let (mut seen, mut pause) = (Instant::now(), self.call_timeout / 2);
+        loop {
+            let look = self.look_after(pause).await;
+            pause = if matches!(look, Look::Silence) { self.moment() } else { self.call_timeout / 2 };
+            let is_missing = match look {
+                Look::Primary(sight) if sight.started != backend.started => return,
+                Look::Primary(sight) => !sight.pids.contains(&backend.pid),
+                Look::Unclear => false,
+                Look::Silence => or_silent,
+            };
+            if !is_missing {
+                seen = Instant::now();
+            } else if seen.elapsed() >= self.call_timeout * 12 {
+                return;
+            }
+        }
+    }
+
+    /// Returns after the call timeout, unless and until the server is seen at work on this statement.
+    pub(super) async fn not_running(&self, sql: &str) {
+        let mut pause = self.call_timeout;
+        while let Look::Primary(sight) = self.look_after(pause).await
+            && sight.running.iter().any(|start| sql.starts_with(start))
+        {
+            pause = self.call_timeout / 2;
+        }
+    }
+
+    /// Keeps a connection whose commit may wait for a standby, and so its place in the pool. Closing it would
+    /// not end its backend, and each replacement would add one.
+    pub(super) async fn outwait(
+        &self,
+        held: &mut (impl DerefMut<Target = PgConnection> + Send),
+        started: i64,
+    ) {
+        let over = async {
+            loop {
+                if let Look::Primary(sight) = self.look_after(self.moment()).await
+                    && (sight.started != started || !sight.is_stalled)
+                {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            _ = held.ping() => {}
+            () = over => {}
+            () = self.pool.close_event() => {}
+        }
+    }
+}

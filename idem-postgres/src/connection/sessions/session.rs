@@ -1,0 +1,120 @@
+//! One of the store's own connections, while a call has it.
+
+use std::{mem, time::Duration};
+
+use sqlx::{
+    Connection as _,
+    postgres::{PgConnection, PgRow},
+};
+use tokio::time::Instant;
+
+use super::Sessions;
+use crate::connection::{Bound, Failure, in_time, opening::Own};
+
+/// A connection that was idle for this long is tested before it is used.
+const TESTED_AFTER: Duration = Duration::from_secs(1);
+
+/// A connection for one call. Dropping it gives it back. It is closed unless its last statement was answered, because a dropped
+/// future does not stop a statement that was sent.
+pub(crate) struct Session {
+    pub(super) sessions: Sessions,
+    pub(super) own: Option<Own>,
+}
+
+impl Session {
+    /// Sends one statement.
+    pub(crate) async fn send(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
+        let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
+        let is_new = mem::replace(&mut own.is_new, false);
+        (own.is_ready, own.is_awaited) = (false, true);
+        let sent = Instant::now();
+        let connection: &mut PgConnection = &mut own.place;
+        let has_names = self.sessions.has_names();
+        let query = query.persistent(has_names);
+        let answer = async {
+            if has_names {
+                query.fetch_all(connection).await
+            } else {
+                in_transaction(connection, query).await
+            }
+        };
+        let failure = match in_time(until, answer).await {
+            Ok(rows) => {
+                (own.is_ready, own.is_awaited, own.used) = (true, false, sent);
+                if let Some(row) = rows.first() {
+                    self.sessions.server().standby.note(row);
+                }
+                return Ok(rows);
+            }
+            Err(failure) => failure,
+        };
+        // Without names, the rollback of the statement's transaction is only queued, and a pooler waits for it.
+        own.is_ready =
+            failure.spares_connection() && (has_names || in_time(until, own.place.ping()).await.is_ok());
+        own.is_awaited = failure.is_timeout();
+        if failure.is_read_only() && !is_new {
+            self.sessions.server().close_idle(usize::MAX);
+        }
+        // Another connection would not be better than a new one.
+        Err(if is_new { failure.lasting() } else { failure })
+    }
+
+    /// Sends a statement whose rows decide something, and returns them once they would survive a failover.
+    pub(crate) async fn decide(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
+        let rows = self.send(query, until).await?;
+        if !rows.is_empty() {
+            self.confirm(until).await?;
+        }
+        Ok(rows)
+    }
+
+    /// Confirms that the synchronous standbys have everything that is visible on this server.
+    pub(crate) async fn confirm(&mut self, until: Instant) -> Result<(), Failure> {
+        let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
+        (own.is_ready, own.is_awaited) = (false, true);
+        let confirmed = self.sessions.server().standby.confirm(&mut own.place, until).await;
+        (own.is_ready, own.is_awaited) =
+            (confirmed.is_ok(), confirmed.as_ref().is_err_and(Failure::is_timeout));
+        confirmed
+    }
+
+    pub(crate) fn started(&self) -> Option<i64> {
+        self.own.as_ref().map(|own| own.started)
+    }
+
+    pub(super) async fn is_alive(&mut self) -> bool {
+        let server = self.sessions.server();
+        let Some(own) = &mut self.own else { return false };
+        let broken = self.sessions.0.state().broken;
+        if own.started != server.started() {
+            own.is_ready = false;
+        } else if own.used.elapsed() >= TESTED_AFTER || broken.is_some_and(|broken| own.used <= broken) {
+            // Another connection would not be faster than a new one.
+            let is_fresh = own.is_new && own.opened.elapsed() < server.call_timeout;
+            let limit = if is_fresh { server.call_timeout } else { server.moment() };
+            own.is_ready = false;
+            own.is_ready = in_time(Instant::now() + limit, own.place.ping()).await.is_ok();
+        }
+        own.is_ready
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(own) = self.own.take() {
+            let _runtime = self.sessions.0.runtime.enter();
+            self.sessions.release(own);
+        }
+    }
+}
+
+/// Prepares an unnamed statement and runs it.
+///
+/// The driver does this in two round trips. Between them, a pooler may give the server's connection to another client, whose
+/// unnamed statement would then run with our values. Within a transaction the pooler keeps the connection.
+async fn in_transaction(connection: &mut PgConnection, query: Bound<'_>) -> Result<Vec<PgRow>, sqlx::Error> {
+    let mut transaction = connection.begin().await?;
+    let rows = query.fetch_all(&mut *transaction).await?;
+    transaction.commit().await?;
+    Ok(rows)
+}

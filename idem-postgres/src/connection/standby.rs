@@ -1,0 +1,128 @@
+//! Confirms that the synchronous standbys have everything that a connection has written or seen.
+//!
+//! A commit is visible without them if its wait was cancelled, its backend was terminated, or the server has
+//! restarted. After a cancel its client even gets a success, with a warning that the driver only logs.
+
+use std::{
+    io,
+    sync::{
+        Arc, LazyLock,
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use idem_core::error::StoreErrorKind;
+use sqlx::{
+    Executor as _, FromRow as _, Row as _,
+    postgres::{PgConnection, PgRow},
+};
+use tokio::time::{Instant, timeout_at};
+
+use super::{Failure, micros};
+
+/// The column from which [`Standby::note`] reads. A reload changes the setting while connections live.
+pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') AS standbys";
+
+/// The number of standbys that a commit waits for.
+pub(crate) const NEEDED: &str = "
+CASE WHEN current_setting('synchronous_standby_names') = '' THEN 0 ELSE coalesce(
+  substring(current_setting('synchronous_standby_names') FROM '([0-9]+)[[:space:]]*[(]')::int, 1) END";
+
+/// Whether this role may send [`CONFIRM`]. Every role may, unless the right was revoked.
+pub(crate) const MAY_CONFIRM: &str = "
+(SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) FROM pg_proc
+ WHERE proname IN ('pg_logical_emit_message', 'pg_stat_get_wal_senders', 'pg_current_wal_flush_lsn'))";
+
+/// A commit waits for the standbys only if its transaction wrote WAL, and then it waits for all WAL before it.
+/// The message is rolled back, so logical decoding never delivers it. It is left out if the standbys are seen to
+/// be up to date. The whole text is one round trip, which a pooler does not divide.
+static CONFIRM: LazyLock<String> = LazyLock::new(|| {
+    let reached = format!(
+        "(array_agg(lsn ORDER BY lsn DESC NULLS LAST) FILTER (WHERE sync_state IN ('sync', 'quorum')))[{NEEDED}]"
+    );
+    let senders = "(SELECT sync_state,
+      CASE current_setting('synchronous_commit') WHEN 'remote_write' THEN write_lsn ELSE flush_lsn END AS lsn
+      FROM pg_stat_get_wal_senders()) s";
+    format!(
+        "BEGIN;
+         SELECT (pg_current_wal_flush_lsn() - '0/0')::bigint,
+           CASE WHEN current_setting('synchronous_commit') IN ('off', 'local')
+                THEN set_config('synchronous_commit', 'on', true) END;
+         SAVEPOINT confirm;
+         SELECT CASE WHEN ({reached} >= pg_current_wal_flush_lsn()) IS NOT TRUE
+                     THEN pg_logical_emit_message(true, 'idem', '') IS NULL END FROM {senders};
+         ROLLBACK TO confirm;
+         COMMIT;
+         SELECT ({NEEDED})::bigint, ({reached} - '0/0')::bigint, count(*) - count(sync_state),
+           (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000000)::bigint FROM {senders}"
+    )
+});
+
+/// A confirmation that takes fewer microseconds is always quick.
+const QUICK: i64 = 10_000;
+
+#[derive(Debug, thiserror::Error)]
+#[error("the synchronous standby has not confirmed the commit")]
+struct Unconfirmed;
+
+pub(crate) struct Standby {
+    is_named: AtomicBool,
+    /// Whether the store's commits wait for named standbys, and its role may confirm them.
+    is_awaited: AtomicBool,
+    /// The last confirmation that counted, and the longest that can, in microseconds.
+    usual: AtomicI64,
+    longest: i64,
+}
+
+impl Standby {
+    pub(super) fn new(call_timeout: Duration) -> Self {
+        let longest = micros(call_timeout / 10);
+        Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest }
+    }
+
+    /// Learns from a row that has the column [`STANDBYS`].
+    pub(super) fn note(&self, row: &PgRow) {
+        if let Ok(names) = row.try_get::<&str, _>("standbys") {
+            self.is_named.store(!names.is_empty(), Relaxed);
+        }
+    }
+
+    pub(super) fn set_awaited(&self, is_awaited: bool) {
+        self.is_awaited.store(is_awaited, Relaxed);
+    }
+
+    pub(crate) fn is_synchronous(&self) -> bool {
+        self.is_named.load(Relaxed) && self.is_awaited.load(Relaxed)
+    }
+
+    /// Sends nothing if there is no synchronous standby. After a failure the connection has to be closed.
+    pub(super) async fn confirm(&self, connection: &mut PgConnection, until: Instant) -> Result<(), Failure> {
+        if !self.is_synchronous() {
+            return Ok(());
+        }
+        let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, Unconfirmed).into());
+        let confirmed = timeout_at(until, Box::pin(self.repeat(connection))).await.unwrap_or_else(late);
+        confirmed.map_err(|error| Failure::Is(StoreErrorKind::Unknown, Arc::new(error)))
+    }
+
+    /// The wait of a confirmation can be cancelled too. The standbys' positions show it. If they are hidden from
+    /// this role, only a quick confirmation counts, since a cancel is aimed at a commit that hangs. The limit
+    /// grows, so that a standby that has become slower still counts.
+    async fn repeat(&self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+        let mut quick = (self.usual.load(Relaxed) * 3).max(QUICK);
+        loop {
+            let rows = connection.fetch_all(CONFIRM.as_str()).await?;
+            let [first, _, last] = rows.as_slice() else { return Err(sqlx::Error::RowNotFound) };
+            let (needed, reached, hidden, took) = <(i64, Option<i64>, i64, i64)>::from_row(last)?;
+            if needed == 0 || reached >= Some(first.try_get(0)?) {
+                return Ok(());
+            }
+            if hidden >= needed && took <= quick.min(self.longest) {
+                self.usual.store(took, Relaxed);
+                return Ok(());
+            }
+            quick = quick.saturating_add(quick / 2);
+        }
+    }
+}

@@ -1,0 +1,233 @@
+//! Transactions on connections of the application's pool.
+
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
+
+use sqlx::{
+    Connection as _, Postgres, Row as _, SqlSafeStr as _, Transaction,
+    pool::PoolConnection,
+    postgres::{PgConnection, PgRow},
+};
+use sqlx_core::transaction::TransactionManager as _;
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout, timeout_at},
+};
+
+use super::{BEGIN, Backend, Bound, Failure, Manager, Sessions, guest::end_session, in_time, server::Server};
+
+/// How many connections are tried, besides those that other code has spoiled.
+const CONNECTIONS: u32 = 4;
+
+/// An open transaction. It is rolled back when it is dropped.
+pub(crate) struct Tx {
+    held: Held,
+    server: Arc<Server>,
+    backend: Backend,
+}
+
+enum Held {
+    /// Begun here.
+    Ours { connection: PoolConnection<Postgres>, is_spoiled: bool },
+    /// Begun by the application.
+    Theirs(Transaction<'static, Postgres>),
+}
+
+impl Tx {
+    /// Begins a transaction and sends its first statement, which has the columns `has_written`,
+    /// [`BACKEND`](super::BACKEND) and [`STANDBYS`](super::STANDBYS).
+    ///
+    /// Other code uses these connections too, and may have left a transaction open or a setting that spoils this
+    /// one. Nothing is done before the commit, so the connection is closed, and the next one is tried.
+    pub(crate) async fn begin<'q>(
+        sessions: &Sessions,
+        first: impl Fn() -> Bound<'q> + Send + Sync,
+    ) -> Result<(Self, PgRow), Failure> {
+        let (server, since) = (sessions.server(), Instant::now());
+        let (mut failed, mut spoiled) = (0, 0);
+        loop {
+            let failure = match Self::begun(sessions, first(), since, failed == 0).await {
+                begun @ (Ok(_) | Err(Failure::Locked(_))) => {
+                    sessions.gate().set_failed(false);
+                    return begun;
+                }
+                Err(failure) => failure,
+            };
+            *if failure.is_passing() { &mut spoiled } else { &mut failed } += 1;
+            // One broken connection may be an accident. Silence and a second one are not.
+            if failure.is_timeout() || failed + spoiled == 2 {
+                server.close_idle(usize::MAX);
+            }
+            if failed == CONNECTIONS
+                || spoiled > server.pool.options().get_max_connections()
+                || since.elapsed() >= server.call_timeout * if server.is_busy() { CONNECTIONS } else { 1 }
+            {
+                sessions.gate().set_failed(true);
+                return Err(failure);
+            }
+        }
+    }
+
+    async fn begun(
+        sessions: &Sessions,
+        first: Bound<'_>,
+        since: Instant,
+        is_hasty: bool,
+    ) -> Result<(Self, PgRow), Failure> {
+        let server = sessions.server();
+        let is_idle = is_hasty && server.pool.num_idle() > 0;
+        let within = if is_idle { server.moment() } else { server.call_timeout };
+        // The operation may have charged already, so it keeps its place in the queue for longer than a claim.
+        let until = if server.is_busy() {
+            since + server.call_timeout * CONNECTIONS
+        } else {
+            Instant::now() + within
+        };
+        let queued = sessions.gate().queue();
+        let connection = timeout_at(until, server.pool.acquire()).await;
+        let connection = connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(Failure::unsent)?;
+        let mut tx = Self::of(sessions, Held::Ours { connection, is_spoiled: false });
+        let begun =
+            in_time(Instant::now() + within, Manager::begin(&mut tx, Some(BEGIN.into_sql_str()))).await;
+        drop(queued);
+        begun.map_err(|failure| tx.spoiled(failure.not_done()))?;
+        match tx.first(sessions, first).await {
+            Ok(row) if row.try_get("has_written").unwrap_or(true) => {
+                let stray = "other code has left a transaction open on a connection of the pool";
+                Err(tx.spoiled(Failure::Outdated(Arc::new(sqlx::Error::Protocol(stray.to_owned())))))
+            }
+            Ok(row) => Ok((tx, row)),
+            Err(failure @ Failure::Locked(_)) => Err(failure),
+            Err(failure) => Err(tx.spoiled(failure)),
+        }
+    }
+
+    /// Takes a transaction of the application over, and sends the store's first statement in it.
+    pub(crate) async fn join(
+        sessions: &Sessions,
+        transaction: Transaction<'static, Postgres>,
+        first: Bound<'_>,
+    ) -> Result<(Self, PgRow), Failure> {
+        let mut tx = Self::of(sessions, Held::Theirs(transaction));
+        let row = tx.first(sessions, first).await?;
+        Ok((tx, row))
+    }
+
+    fn of(sessions: &Sessions, held: Held) -> Self {
+        Self { held, server: Arc::clone(sessions.server()), backend: Backend::default() }
+    }
+
+    async fn first(&mut self, sessions: &Sessions, query: Bound<'_>) -> Result<PgRow, Failure> {
+        let mut rows = self.send(sessions, query, Instant::now() + self.server.call_timeout).await?;
+        let row = rows.pop().ok_or_else(|| Failure::unsent(sqlx::Error::RowNotFound))?;
+        self.backend = Backend::of(&row).map_err(Failure::unsent)?;
+        self.server.standby.note(&row);
+        Ok(row)
+    }
+
+    /// Sends a statement. After any failure, nothing of the transaction was done.
+    pub(crate) async fn send(
+        &mut self,
+        sessions: &Sessions,
+        query: Bound<'_>,
+        until: Instant,
+    ) -> Result<Vec<PgRow>, Failure> {
+        let rows = in_time(until, query.persistent(sessions.has_names()).fetch_all(&mut **self)).await;
+        rows.map_err(|it| if it.spares_connection() { it } else { self.spoiled(it.not_done()) })
+    }
+
+    /// Returns when the transaction is lost although its connection has not said so.
+    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
+        let (server, backend) = (Arc::clone(&self.server), self.backend);
+        async move { Box::pin(server.gone(backend, false)).await }
+    }
+
+    /// With an open savepoint, the driver would release the savepoint instead of committing.
+    pub(crate) fn has_savepoint(&self) -> bool {
+        Manager::get_transaction_depth(self) != 1
+    }
+
+    /// Commits, and has the commit confirmed by the synchronous standbys.
+    pub(crate) async fn commit(mut self, until: Instant) -> Result<(), Failure> {
+        let server = Arc::clone(&self.server);
+        let mut committed = in_time(until, Manager::commit(&mut self)).await;
+        if committed.is_ok() {
+            committed = server.standby.confirm(&mut self, until).await;
+        }
+        if committed.as_ref().is_err_and(|failure| !failure.spares_connection()) {
+            Handle::current().spawn(async move {
+                if server.standby.is_synchronous() {
+                    let started = self.backend.started;
+                    server.outwait(&mut self, started).await;
+                }
+                self.spoil();
+            });
+        }
+        committed
+    }
+
+    /// Rolls back. If the server does not answer in time, the connection is closed, which rolls back too.
+    pub(crate) async fn roll_back(mut self) {
+        let until = Instant::now() + self.server.call_timeout;
+        while self.is_in_transaction() {
+            if in_time(until, Manager::rollback(&mut self)).await.is_err() {
+                return self.spoil();
+            }
+        }
+    }
+
+    fn spoil(&mut self) {
+        match &mut self.held {
+            Held::Ours { is_spoiled, .. } => *is_spoiled = true,
+            Held::Theirs(transaction) => end_session(transaction),
+        }
+    }
+
+    fn spoiled(&mut self, failure: Failure) -> Failure {
+        self.spoil();
+        failure
+    }
+}
+
+impl Drop for Tx {
+    /// Starts the rollback. The pool tests each connection that returns, and a silent network or a dropped
+    /// statement can make that test endless. Here it has a time limit, after which the connection is closed.
+    fn drop(&mut self) {
+        let Held::Ours { connection, is_spoiled } = &mut self.held else { return };
+        // Such a session was ended, or its server replaced, or it has not answered yet.
+        if *is_spoiled
+            || connection.should_flush() && !connection.is_in_transaction()
+            || ![0, self.backend.started].contains(&self.server.started())
+        {
+            return connection.close_on_drop();
+        }
+        while connection.is_in_transaction() {
+            Manager::start_rollback(connection);
+        }
+        if let Ok(runtime) = Handle::try_current() {
+            runtime.spawn(timeout(self.server.call_timeout, connection.return_to_pool()));
+        }
+    }
+}
+
+impl Deref for Tx {
+    type Target = PgConnection;
+
+    fn deref(&self) -> &PgConnection {
+        match &self.held {
+            Held::Ours { connection, .. } => connection,
+            Held::Theirs(transaction) => transaction,
+        }
+    }
+}
+
+impl DerefMut for Tx {
+    fn deref_mut(&mut self) -> &mut PgConnection {
+        match &mut self.held {
+            Held::Ours { connection, .. } => connection,
+            Held::Theirs(transaction) => transaction,
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Tables that would forget keys.
+
+use idem_postgres::{PostgresStore, Warning};
+use idem_test_support::{Postgres, postgres};
+
+use super::{settings, shop};
+use crate::rig::{pool, pool_to};
+
+async fn warns(store: &PostgresStore, warning: Warning) -> bool {
+    store.check().await.unwrap().warnings.contains(&warning)
+}
+
+#[tokio::test]
+async fn an_unlogged_table_gets_a_warning() {
+    let rig = shop(postgres()).await;
+    let store = PostgresStore::with(pool(&rig.database, 2), settings(30_000)).await.unwrap();
+    for suffix in ["", "_inbox", "_outbox", "_part"] {
+        for (how, is_warned) in [("UNLOGGED", true), ("LOGGED", false)] {
+            rig.sql(format!("ALTER TABLE idempotency_key{suffix} SET {how}")).await;
+            assert_eq!(warns(&store, Warning::UnloggedTable).await, is_warned, "{suffix} {how}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_dump_of_the_schema_alone_is_told_which_rows_it_lacks() {
+    let rig = shop(postgres()).await;
+    rig.sql("TRUNCATE idempotency_key_migration, idempotency_key_late").await;
+    for error in [rig.store.check().await.unwrap_err(), rig.store.migrate().await.unwrap_err()] {
+        let rows =
+            r#"copy the rows of "public"."idempotency_key_migration" and "public"."idempotency_key_late""#;
+        assert!(error.to_string().contains(rows), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_new_role_is_told_of_tables_that_it_cannot_use() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(
+        "CREATE ROLE service; ALTER SCHEMA public RENAME TO old; REVOKE ALL ON SCHEMA old FROM PUBLIC;
+         CREATE SCHEMA public; GRANT ALL ON SCHEMA public TO service",
+    )
+    .await;
+    let options = rig.database.options().options([("role", "service")]);
+    let open = |settings| PostgresStore::with(pool_to(options.clone(), 2), settings);
+    let refused = open(settings(30_000)).await.unwrap_err().to_string();
+    assert!(refused.contains(r#"["old"]"#) && refused.contains("USAGE"), "{refused}");
+
+    rig.sql("CREATE SCHEMA AUTHORIZATION service").await;
+    let tenant = open(settings(30_000)).await.expect("it may be another tenant");
+    tenant.migrate().await.unwrap();
+    assert!(warns(&tenant, Warning::HiddenTables).await);
+    let named = open(settings(30_000).schema("service").unwrap()).await.unwrap();
+    assert!(!warns(&named, Warning::HiddenTables).await && !warns(&named, Warning::PartsDenied).await);
+    rig.sql("REVOKE DELETE ON service.idempotency_key_part FROM service").await;
+    assert!(warns(&named, Warning::PartsDenied).await);
+}
