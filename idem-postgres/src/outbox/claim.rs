@@ -29,6 +29,7 @@ pub(super) struct Place {
     /// The order keys that cannot go on yet.
     stopped: BTreeSet<String>,
     backlogs: Backlogs,
+    has_claimed: bool,
 }
 
 #[derive(Default)]
@@ -50,22 +51,21 @@ impl Place {
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         self.backlogs.read_ahead(store, request.limit).await?;
         let mut batch = self.take(store, request).await?;
-        if batch.due_until.is_none() && (self.from.is_some() || !self.backlogs.floors().0.is_empty()) {
-            (self.from, self.backlogs) = Default::default();
+        // A late commit may lie before this place, and stop its key.
+        if batch.due_until.is_none() && self.has_claimed {
+            *self = Self::default();
             batch = self.take(store, request).await?;
         }
         if batch.due_until.is_none() {
             return Ok(None);
         }
         self.batches = (self.batches + 1) % BATCHES;
-        // A late commit before `from` also stops its key. The next claim finds it, or finds the key held.
-        let looks_again = self.from.is_some() && batch.messages.is_empty();
-        self.from = batch.due_until.filter(|_| self.batches > 0 && !looks_again);
+        self.from = batch.due_until.filter(|_| self.batches > 0);
+        self.has_claimed |= !batch.messages.is_empty();
         if batch.stopped.is_empty() {
             self.stopped.clear();
-        } else if !looks_again {
-            self.stopped.append(&mut batch.stopped);
         }
+        self.stopped.append(&mut batch.stopped);
         let unproven = self.backlogs.verify(&mut batch.messages);
         if !unproven.is_empty() {
             store.release_messages(request.token, &unproven).await?;
