@@ -8,6 +8,7 @@
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
 mod by_hand;
+mod full_stream;
 mod ours;
 
 use std::sync::Arc;
@@ -102,6 +103,18 @@ async fn measure(plan: Plan) {
     for (how, messages, statements) in ours::statements(&database).await {
         println!("  {how:<24} {messages:>9} {statements:>9}");
     }
+
+    println!("\nmilliseconds from the start of a relay until a healthy topic is in its NATS stream");
+    let streams = full_stream::Streams::new(&pool).await;
+    let backlogs = [0, plan.relayed];
+    let times = take_turns(plan.rounds, &backlogs, async |&backlog| {
+        empty(&pool).await;
+        streams.delay(backlog).await.as_secs_f64() * 1000.0
+    });
+    let [alone, behind] = times.await;
+    line("alone", &Spread::of(alone.clone()), 1);
+    line(&format!("behind {} for a full stream", plan.relayed), &Spread::of(behind.clone()), 1);
+    line("  behind / alone", &Spread::of_ratios(&behind, &alone), 1);
     pool.close().await;
 }
 
