@@ -13,7 +13,7 @@ use idem_core::{
     engine::{Completed, EffectName},
     error::StoreError,
     outbox::{DeadLetter, Depth, MessageId},
-    store::{Record, State, StoredRequest},
+    store::{Record, StoredRequest},
 };
 use idem_memory::{ManualClock, MemoryStore};
 use tokio::time::Instant;

@@ -34,11 +34,8 @@ async fn a_doubt_in_a_file_is_found_and_answered() {
     assert_eq!(idem(&url, &["--check"]).await.code, 5);
     let shown = idem(&url, &["show", "order-1"]).await;
     let seen = shown.text.split_whitespace().find(|word| word.contains('@')).expect("a command to paste");
-    let said = idem(
-        &url,
-        &["answer", seen, "--status=201", "--body=7", "--by=me", "--reason=in the ledger", "--yes"],
-    )
-    .await;
+    let said =
+        idem(&url, &["answer", seen, "201", "--body=7", "--by=me", "--why=in the ledger", "--yes"]).await;
     assert_eq!(said.code, 0, "{said:?}");
     assert!(matches!(send().await, Ok(Answer::Replayed(it)) if it.body() == "7"));
     assert!(idem(&url, &["log"]).await.text.contains("in the ledger"));

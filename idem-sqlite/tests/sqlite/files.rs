@@ -10,7 +10,8 @@ use crate::rig::{HOUR, Rig, answer, claim, complete, id, is_replayed, request};
 
 #[track_caller]
 fn says(result: Result<impl Debug, StoreError>, cause: &str) {
-    assert!(result.as_ref().is_err_and(|it| it.to_string().contains(cause)), "{cause}: {result:?}");
+    let error = result.unwrap_err();
+    assert!(error.to_string().contains(cause), "{cause}: {error:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,7 +49,7 @@ async fn a_wrong_file_is_refused_by_name_and_stays_as_it_is() {
         (url("nowhere/keys.db"), "cannot create"),
         (url("keys.db?mode=rw"), "cannot open"),
         (url("keys.db?mode=memory"), "mode must be"),
-        (url(""), "is a folder"),
+        (url("."), "is a folder"),
         ("sqlite::memory:".to_owned(), "must be a file"),
         ("postgres://localhost/shop".to_owned(), "not a SQLite URL"),
     ] {
@@ -115,7 +116,7 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
                     .status()
                     .unwrap()
                     .success()
-            )
+            );
         };
         rig.sql(&format!("VACUUM INTO '{}'", rig.file("-old").display())).await;
         shell("cp keys.db keys.db-copy");

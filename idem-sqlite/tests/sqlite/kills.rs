@@ -27,11 +27,11 @@ use crate::{
     watched::Watched,
 };
 
-fn ledger(store: &SqliteStore) -> PathBuf {
+pub(crate) fn ledger(store: &SqliteStore) -> PathBuf {
     store.pool().connect_options().get_filename().with_file_name("ledger")
 }
 
-async fn buy(mut op: Operation, store: SqliteStore) -> Result<Completed, BoxError> {
+pub(crate) async fn buy(mut op: Operation, store: SqliteStore) -> Result<Completed, BoxError> {
     store
         .step(&mut op, "draft", async |tx| Ok(sqlx::query(ORDER).execute(&mut **tx).await.map(drop)?))
         .await?;

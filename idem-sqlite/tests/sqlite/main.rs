@@ -13,6 +13,7 @@ mod kills;
 mod locks;
 mod remote;
 mod rig;
+mod stored;
 mod suite;
 mod watched;
 mod wire;

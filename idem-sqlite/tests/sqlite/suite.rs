@@ -59,10 +59,6 @@ impl Harness for Sqlite {
     }
 }
 
-mod one_process {
-    idem_conformance::suite!(super::SqliteHarness);
-}
-
 #[test]
 fn sqlite_goes_in_step_with_the_state_functions() {
     println!("{}{}", lockstep::run::<SqliteHarness>(30, 40), lockstep::run::<Sqlite>(30, 40));

@@ -15,7 +15,7 @@ use idem::{
     engine::Answer,
     postgres::Message,
     store::Key,
-    testing::{Harness, PostgresHarness, Provider, SqliteHarness, Trial, crash_test},
+    testing::{Harness, Provider, SqliteHarness, Trial, crash_test},
 };
 use tokio::time::Instant;
 
