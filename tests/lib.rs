@@ -29,6 +29,8 @@ mod snippets {
     struct Queue;
     #[doc = include_str!("../docs/guides/rows.md")]
     struct Rows;
+    #[doc = include_str!("../docs/guides/sqlite.md")]
+    struct Sqlite;
     #[doc = include_str!("../docs/guides/testing.md")]
     struct Testing;
     #[doc = include_str!("../docs/guides/webhooks.md")]
