@@ -16,11 +16,11 @@ use super::{
 /// A scenario failed. The other scenarios still run.
 pub(crate) async fn play(store: Option<String>) -> Result<(), BoxError> {
     if let Some(url) = store {
-        return play_on(url).await;
+        return Box::pin(play_on(url)).await;
     }
     let folder = env::temp_dir().join(format!("idem-demo-{}", Uuid::new_v4()));
     fs::create_dir(&folder)?;
-    let played = play_on(format!("sqlite://{}", folder.join("keys.db").display())).await;
+    let played = Box::pin(play_on(format!("sqlite://{}", folder.join("keys.db").display()))).await;
     // Windows keeps a file until its last connection has closed.
     drop(fs::remove_dir_all(folder));
     played

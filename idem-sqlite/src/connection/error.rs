@@ -7,6 +7,7 @@ use idem_core::error::{
     StoreErrorKind::{self, Corrupt, Invalid, Unavailable, Unknown},
 };
 
+const FULL: &str = "the disk is full";
 const BUSY: &str = "the database file is busy: another transaction was open for longer than lock_timeout";
 
 /// An error that all calls of a group can share.
@@ -42,9 +43,9 @@ impl Failure {
         self.reason == BUSY
     }
 
-    /// A commit that failed may still be in the log, unless SQLite refused it for its content.
+    /// A commit that failed may still be in the log, unless it was refused or had no room there.
     pub(crate) fn at_commit(self) -> Self {
-        Self { kind: if self.kind == Invalid { Invalid } else { Unknown }, ..self }
+        if self.kind == Invalid || self.reason == FULL { self } else { Self { kind: Unknown, ..self } }
     }
 
     pub(crate) fn of(self, operation: &'static str) -> StoreError {
@@ -71,7 +72,7 @@ impl From<sqlx::Error> for Failure {
             }
             Some(10) => (Unavailable, "the disk has failed, or is full"),
             Some(11) => (Corrupt, "the database file is damaged; restore a backup"),
-            Some(13) => (Unavailable, "the disk is full"),
+            Some(13) => (Unavailable, FULL),
             Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
             Some(19) => (Invalid, "a constraint is violated"),
             Some(26) => (Corrupt, "the file is no SQLite database"),
