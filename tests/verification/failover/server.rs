@@ -1,0 +1,136 @@
+//! The service of `tests/verification/run failover`. Its standard output is the provider's ledger and the
+//! broker's log.
+//!
+//! Arguments: the URL of the database, the lease in milliseconds, and `true` for `doubt_unseen`.
+
+#![expect(clippy::print_stdout, reason = "the driver reads it")]
+
+use std::{sync::LazyLock, time::Duration};
+
+use axum::{
+    Json, Router,
+    extract::{FromRequest, Request, State, rejection::JsonRejection},
+    http::StatusCode,
+    routing::post,
+};
+use idem::{
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, Scope,
+    StoredResponse,
+    postgres::{Message, Outgoing, Publisher, Relay},
+    worker::Worker,
+};
+use tokio::{net::TcpListener, sync::watch};
+
+static IS_HOLDING: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
+
+/// Holds an item whose name ends with `write`, so that the driver can aim a fault at that write.
+async fn before(write: &str, item: &str) {
+    if item.ends_with(write) && *IS_HOLDING.borrow() {
+        println!("held {item} {write}");
+        let _ = IS_HOLDING.subscribe().wait_for(|is_holding| !is_holding).await;
+    }
+}
+
+async fn hold(Json(is_holding): Json<bool>) {
+    IS_HOLDING.send_replace(is_holding);
+}
+
+/// Extractors run between the claim and the mark.
+struct Item(String);
+
+impl<S: Send + Sync> FromRequest<S> for Item {
+    type Rejection = JsonRejection;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, JsonRejection> {
+        let Json(item) = Json::<String>::from_request(request, state).await?;
+        before("mark", &item).await;
+        Ok(Self(item))
+    }
+}
+
+async fn charge_card(item: &str, key: &str) -> String {
+    println!("charged {item} {key}");
+    before("result", item).await;
+    format!("ch_{key}")
+}
+
+/// The handler of the README, with a message. The order's random id shows whether its row was written again.
+async fn charge(
+    mut op: Operation,
+    State(store): State<PostgresStore>,
+    Item(item): Item,
+) -> Result<Reply, Problem> {
+    let keyed = Effect::keyed(Duration::from_hours(6));
+    let charge: String =
+        op.effect("charge", keyed, async |key| Ok(charge_card(&item, &key.hex()).await)).await?;
+    let mut tx = store.begin(op).await?;
+    before("insert", &item).await;
+    let insert = sqlx::query_scalar("INSERT INTO orders (item, charge) VALUES ($1, $2) RETURNING id::text");
+    let order: String = insert.bind(&item).bind(&charge).fetch_one(&mut *tx).await?;
+    before("emit", &item).await;
+    tx.emit(Message::json("order.placed", &item)?).await?;
+    before("commit", &item).await;
+    Ok(tx.complete(StoredResponse::json(201, &order)?).await?.into())
+}
+
+/// Its provider takes no key, so each call is a charge.
+async fn once(Item(item): Item) -> (StatusCode, String) {
+    (StatusCode::CREATED, charge_card(&item, "none").await)
+}
+
+/// The consumer of the guide. 201 acknowledges the delivery.
+async fn consume(
+    State(store): State<PostgresStore>,
+    Json(event): Json<String>,
+) -> Result<StatusCode, Problem> {
+    let mut tx = store.pool().begin().await?;
+    if store.inbox().once(&mut tx, "shipping", event.as_str()).await? {
+        sqlx::query("INSERT INTO parcels (event) VALUES ($1)").bind(&event).execute(&mut *tx).await?;
+    }
+    before("commit", &event).await;
+    tx.commit().await?;
+    Ok(StatusCode::CREATED)
+}
+
+#[derive(Debug)]
+struct Broker;
+
+#[async_trait::async_trait]
+impl Publisher for Broker {
+    async fn publish(&self, message: &Outgoing) -> Result<(), BoxError> {
+        println!("published {} {}", serde_json::from_slice::<String>(message.payload())?, message.id());
+        Ok(())
+    }
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let arguments: Vec<String> = std::env::args().collect();
+    let [_, url, lease, doubt_unseen] = arguments.as_slice() else {
+        return Err("start it with `tests/verification/run failover`".into());
+    };
+    let store = PostgresStore::connect(url).await?;
+    store.migrate().await?;
+    store.check().await?;
+    let lease = Duration::from_millis(lease.parse()?);
+    let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(300)).lease(lease);
+    Worker::new(&store).with(relay).spawn();
+
+    let mut idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok())
+        .policy(Policy::default().lease(lease));
+    if doubt_unseen.parse()? {
+        idem = idem.doubt_unseen();
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    println!("{} {}", listener.local_addr()?.port(), store.pool().options().get_max_connections());
+    let app = Router::new()
+        .route("/charges", post(idem.resumable(charge)))
+        .route("/once", post(idem.at_most_once(once)))
+        .route("/consume", post(consume))
+        .route("/hold", post(hold))
+        // Once the driver has read this line, it has read all earlier ones.
+        .route("/flush", post(async |Json(name): Json<String>| println!("flushed {name} -")))
+        .with_state(store);
+    Ok(axum::serve(listener, app).await?)
+}
