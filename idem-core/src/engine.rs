@@ -13,7 +13,7 @@
 //! | `idem_unknown_total` | counter | `operation` | calls whose outcome was unknown and that were repeated |
 //! | `idem_unsettled_total` | counter | `operation` | calls whose outcome could not be confirmed in time |
 //! | `idem_corrupt_total` | counter | `operation` | corrupt records |
-//! | `idem_unseen_total` | counter | | requests that the caller marked as retries and that had no record; they are in doubt |
+//! | `idem_unseen_total` | counter | | requests that the caller marked as retries and that had no record, or no mark of at-most-once work; they are in doubt |
 //! | `idem_renewals_failed_total` | counter | | renewals that failed and were tried again |
 //! | `idem_diverged_total` | counter | | runs whose work returned a different answer than the committed one |
 //! | `idem_panics_total` | counter | | runs whose work panicked |

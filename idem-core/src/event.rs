@@ -87,6 +87,11 @@ pub(crate) fn unseen(id: &KeyId) {
     warn!(key = ?id, "a retry has no record; nothing ran, and the operation is in doubt");
 }
 
+pub(crate) fn unmarked(id: &KeyId, effect: Option<&str>) {
+    counter!("idem_unseen_total").increment(1);
+    warn!(key = ?id, effect, "a retry finds no mark, which may be lost; nothing was called, and the effect is in doubt");
+}
+
 pub(crate) fn unknown(operation: &'static str) {
     counter!("idem_unknown_total", "operation" => operation).increment(1);
     debug!(operation, "the outcome of the call is unknown; repeating the call");

@@ -170,6 +170,12 @@ impl Journal {
         note.expected = Some(expected[..expected.floor_char_boundary(160)].to_owned());
     }
 
+    /// Puts an effect in doubt that this run has not called. The note keeps the mark from being withdrawn.
+    pub(crate) fn suspect(&mut self, name: &str) {
+        let entry = self.own(name);
+        (entry.open, entry.note, entry.unsettled) = (Some(Open::Never), Some(Note::default()), true);
+    }
+
     /// Notes that the last checkpoint is committed.
     pub(crate) fn settled(&mut self) {
         for entry in &mut self.effects {

@@ -63,6 +63,12 @@ impl Operation {
         self.run.has_effects
     }
 
+    /// Treats a worker's run like that of a resent request. Not a stable interface.
+    #[doc(hidden)]
+    pub fn doubt_unseen(&self) {
+        self.run.doubt_unseen();
+    }
+
     /// Says that this code cannot finish the operation. From now on the run begins nothing and stores no
     /// answer. `cause` is logged, and operators see the operation as blocked, unless nothing was done and the
     /// client is told so. A later request runs the work again.
@@ -243,7 +249,8 @@ impl Operation {
     ///
     /// # Errors
     /// `Invalid`: an effect or a step has begun. `EffectNotDone`, `ClaimLost` or `Unavailable`: the mark was not committed in
-    /// time. After an error, stop the work and return [`Ending::NotStarted`](crate::engine::Ending::NotStarted).
+    /// time. `EffectUnknown`: the request was [resent](crate::engine::Prepared::resent), and its mark may be lost.
+    /// After an error, stop the work and return [`Ending::NotStarted`](crate::engine::Ending::NotStarted).
     ///
     /// # Cancel safety
     /// If the future is dropped, the mark is removed at the end of the run.

@@ -5,6 +5,7 @@ mod effects;
 pub(crate) mod failure;
 pub(crate) mod lease;
 mod results;
+mod unseen;
 
 use std::{
     sync::{Arc, Mutex as StdMutex, PoisonError, atomic::AtomicBool},
@@ -45,6 +46,8 @@ pub(crate) struct Run {
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
     pub(crate) stranded: Semaphore,
+    /// The record may lack the last writes of an earlier owner.
+    doubts_unseen: AtomicBool,
     failure: StdMutex<Option<Failure>>,
     started: Instant,
     place: StdMutex<Option<Place>>,
@@ -60,7 +63,7 @@ pub(crate) struct Progress {
     pub(crate) journal: Journal,
     pub(crate) stage: Stage,
     /// Set if an answer of the work cannot end the operation. `Invalid`: a call or the answer was refused. `RolledBack`: the
-    /// transaction that was to end the operation was rolled back.
+    /// transaction that was to end the operation was rolled back. `EffectUnknown`: a mark may be lost.
     pub(crate) refused: Option<ErrorKind>,
     /// The transaction that was to end the operation was dropped.
     pub(crate) dropped_transaction: bool,
@@ -123,6 +126,7 @@ impl Run {
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
             stranded: Semaphore::new(0),
+            doubts_unseen: AtomicBool::new(false),
             failure: StdMutex::new(None),
             started: sent,
             place: StdMutex::new(Some(place)),

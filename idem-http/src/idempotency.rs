@@ -311,6 +311,9 @@ impl Idempotency {
     /// have no record for another reason: the first attempt was lost on its way, or a proxy refused it with a 503. These retries
     /// need a decision too. `idem-client` does not count attempts that did not leave, or that got 425, 429 or
     /// `store-unavailable`.
+    ///
+    /// A record may also lack only its last writes. So a retry, or a worker, that reaches an at-most-once handler
+    /// or effect without a mark puts it in doubt too, unless it is known not to be done.
     #[must_use]
     pub fn doubt_unseen(self) -> Self {
         self.set(|settings| settings.doubt_unseen = true)

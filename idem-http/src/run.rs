@@ -232,6 +232,9 @@ impl Settings {
             {
                 return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
             }
+            if self.doubt_unseen && slot.from_worker.is_some() {
+                operation.doubt_unseen();
+            }
             return Ok(Admitted::Unkeyed(Some(operation)));
         }
         if !parts.method.is_safe() && parts.headers.contains_key("early-data") {

@@ -39,9 +39,51 @@ async fn work_does_not_start_on_a_claim_that_was_answered_after_its_lease() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_claim_that_was_answered_after_its_lease_is_released() {
+async fn a_claim_that_has_waited_in_a_queue_does_its_work() {
+    const SHORT: Duration = Duration::from_secs(1);
+    for quarters in [1, 2, 3, 4, 36] {
+        let rig = Rig::new();
+        let mut held = rig.faulty.hold(Call::Claim);
+        let work = async |mut op: idem::Operation| {
+            tokio::time::sleep(SHORT).await;
+            op.at_most_once().await?;
+            pay(op).await
+        };
+        let slow = tokio::spawn({
+            let rig = rig.clone();
+            async move { rig.run(resumable().lease(SHORT), work).await }
+        });
+        held.arrived().await;
+        rig.elapse(SHORT * quarters / 4).await;
+        held.release();
+        let late = slow.await.expect("no panic");
+        assert!(executed(&late, "paid"), "after {quarters} quarters of the lease: {late:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_is_done_although_each_call_waits_longer_than_the_lease() {
     const SHORT: Duration = Duration::from_secs(1);
     let rig = Rig::new();
+    let queue = [Call::Claim, Call::Renew, Call::Checkpoint].map(|call| rig.faulty.hold(call));
+    let slow = tokio::spawn({
+        let rig = rig.clone();
+        async move { rig.run(at_most_once().lease(SHORT), pay).await }
+    });
+    for mut held in queue {
+        held.arrived().await;
+        rig.elapse(SHORT * 3).await;
+        held.release();
+    }
+    let late = slow.await.expect("no panic");
+    assert!(executed(&late, "paid"), "{late:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_claim_that_cannot_be_renewed_is_released() {
+    const SHORT: Duration = Duration::from_secs(1);
+    let rig = Rig::new();
+    rig.faulty.lose_request(Call::Renew);
     let mut held = rig.faulty.hold_reply(Call::Claim);
     let slow = tokio::spawn({
         let rig = rig.clone();

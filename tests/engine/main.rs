@@ -29,6 +29,7 @@ mod shop;
 mod telemetry;
 mod transactions;
 mod unknown;
+mod unseen;
 mod waiting;
 mod week;
 mod working;

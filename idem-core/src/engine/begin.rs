@@ -111,10 +111,17 @@ impl<E: Send + 'static> Begin<E> {
         let run = Run::new(store, (request, claim, sent), policy, journal, place);
         let has_client = only.is_none();
         let running = async move {
+            run.renew_late_claim().await;
+            // The first owner has begun the operation, so no record existed before.
+            let is_unseen = resent && run.claim.fence().token == 1;
+            if resent && !is_unseen {
+                run.doubt_unseen();
+            }
             let answer = match refusal(&run, read, only) {
+                // The next retry must not take this record for that of the first attempt.
+                Some((_, error)) if is_unseen => Err(abort(&run, End::Free, error).await),
                 Some((end, error)) => Err(abort(&run, end, error).await),
-                // The first owner has begun the operation, so no record existed before.
-                None if resent && run.claim.fence().token == 1 => put_in_doubt(&run).await,
+                None if is_unseen => put_in_doubt(&run).await,
                 None => run_work(&run, &admission, has_client, work).await,
             };
             // The work may have moved the operation into another task, which keeps the run alive.

@@ -82,6 +82,10 @@ impl<'e> Prepared<'e> {
     /// If there is no record, the store may have lost it, or the earlier attempt never arrived. The engine cannot decide this, so
     /// it runs nothing and puts the operation in doubt. This call returns [`Answer::InProgress`]. Later calls return
     /// [`Answer::InDoubt`] until a decision.
+    ///
+    /// A record may also have lost only its last writes. So the work does not start anything that runs at most
+    /// once, unless a decision or the effect's own call has said that it was not done. The work gets
+    /// `EffectUnknown` there, and the operation is in doubt. Keyed and repeatable effects are called as usual.
     pub fn resent(mut self, resent: bool) -> Self {
         self.resent = resent;
         self

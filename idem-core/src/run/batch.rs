@@ -39,7 +39,7 @@ impl Run {
         effect.check(&self.policy)?;
         let labels: Vec<Label<'_>> = names.iter().map(EffectName::label).collect::<Result<_, _>>()?;
         let _calling = self.calling().await?;
-        let mut results: Vec<Option<T>> = self.begin_batch(&labels).await?;
+        let mut results: Vec<Option<T>> = self.begin_batch(&labels, effect).await?;
         let mut waiting = labels.into_iter().zip(items).zip(&mut results);
         let (mut calls, mut failure, call) = (FuturesUnordered::new(), None::<Error>, &call);
         loop {
@@ -72,6 +72,7 @@ impl Run {
     async fn begin_batch<T: DeserializeOwned + Send>(
         &self,
         labels: &[Label<'_>],
+        effect: Effect,
     ) -> Result<Vec<Option<T>>, Error> {
         let mut progress = self.lock_running().await?;
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
@@ -99,6 +100,15 @@ impl Run {
             progress.journal.admit(&new, self.limits())?;
         }
         progress.journal.is_extended = true;
+        if self.doubts(effect) && !new.is_empty() {
+            // Together, since each doubt costs a decision and a retry.
+            progress.check_blocked()?;
+            new.truncate(MAX_CONCURRENCY);
+            for &label in &new {
+                progress.journal.begin(label, self.limits())?;
+            }
+            return Err(self.put_in_doubt(&mut progress, &new).await);
+        }
         Ok(results)
     }
 }

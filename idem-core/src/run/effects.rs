@@ -38,9 +38,13 @@ impl Run {
         let key = ProviderKey::new(self.claim.id(), self.claim.fingerprint(), name);
         let open = {
             let mut progress = self.lock_running().await?;
+            let is_unseen = self.doubts(effect) && progress.journal.entry(name).is_none();
             let open = match self.begin_entry(&mut progress, label).await? {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
                 EntryState::Open(open) => Some(open),
+                EntryState::Nothing if is_unseen => {
+                    return Err(self.put_in_doubt(&mut progress, &[label]).await);
+                }
                 EntryState::Nothing => None,
             };
             effect.check(&self.policy)?;
@@ -77,6 +81,9 @@ impl Run {
         if progress.journal.has_begun() || !progress.journal.is_blank() {
             let message = "an effect or a step has begun, so the work cannot run at most once; nothing ran";
             return Err(Error::new(ErrorKind::Invalid, message));
+        }
+        if self.doubts(Effect::at_most_once()) {
+            return Err(self.put_in_doubt(&mut progress, &[Label::of(HANDLER)]).await);
         }
         let late = planted("a mark, then a pin");
         if late {

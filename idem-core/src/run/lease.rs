@@ -29,7 +29,11 @@ impl Lease {
 
     /// Extends the lease after a renewal that was sent at `sent`.
     pub(crate) fn renewed(&self, sent: Instant) {
-        self.ends.send_modify(|ends| *ends = ends.map(|ends| ends.max(end(self.span, sent))));
+        self.extend(self.span, sent);
+    }
+
+    fn extend(&self, span: Duration, sent: Instant) {
+        self.ends.send_modify(|ends| *ends = ends.map(|ends| ends.max(end(span, sent))));
     }
 
     pub(crate) fn lose(&self) {
@@ -58,12 +62,25 @@ fn end(span: Duration, sent: Instant) -> Instant {
 }
 
 impl Run {
+    /// Renews a claim that has spent half of its lease in a queue. If it were given up, its retry would join the
+    /// same queue, and a backlog would never shrink. The store refuses if another owner has come in between.
+    pub(crate) async fn renew_late_claim(&self) {
+        let (span, waited) = (self.policy.lease_span(), self.started.elapsed());
+        if waited >= span / 2 {
+            let (_progress, within) = (self.lock().await, self.policy.settle_span());
+            // The renewal and the first mark may each wait as long again.
+            self.renew_for(span + waited.min(within) * 2, Instant::now() + within).await;
+        }
+    }
+
     /// Renews the lease until it is lost. Never returns, because the work may continue without a lease.
     pub(crate) async fn keep_lease(self: &Arc<Self>) -> Infallible {
         let span = self.policy.lease_span();
         let last = Instant::now() + self.policy.max_execution_span();
         let mut next = Instant::now() + span / 3;
         while let Some(ends) = self.lease.ends() {
+            // The longer lease of a late claim needs no renewal yet.
+            next = next.max(ends - span * 2 / 3);
             sleep_until(next.min(ends).min(last)).await;
             let due = Instant::now();
             // A transaction holds this lock until it has ended. Its row lock prevents a takeover in the meantime.
@@ -106,11 +123,15 @@ impl Run {
 
     /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in time.
     pub(crate) async fn renew(&self, answered_by: Instant) -> bool {
+        self.renew_for(self.policy.lease_span(), answered_by).await
+    }
+
+    async fn renew_for(&self, span: Duration, answered_by: Instant) -> bool {
         let sent = Instant::now();
-        let renewal = catch_panic("renew", self.store.renew(&self.claim, self.policy.lease_span()));
+        let renewal = catch_panic("renew", self.store.renew(&self.claim, span));
         match timeout_at(answered_by, renewal).await {
             Ok(Ok(())) => {
-                self.lease.renewed(sent);
+                self.lease.extend(span, sent);
                 return true;
             }
             Ok(Err(error)) if error.kind() == StoreErrorKind::ClaimLost => {

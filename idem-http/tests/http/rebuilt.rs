@@ -93,3 +93,27 @@ async fn a_request_with_another_fingerprint_is_left_to_its_client() {
     let secret = |idem: Idempotency| idem.fingerprint_header(HeaderName::from_static("x-api-key"));
     assert!(blocked(of_shop, secret).await.expect("blocked").contains("another fingerprint"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn with_doubt_unseen_a_worker_does_not_trust_a_missing_mark() {
+    async fn pay(mut op: Operation) -> Result<String, Problem> {
+        let is_resumed = op.has_effects();
+        op.record("price", 5).await?;
+        if !is_resumed {
+            return Err(Problem::not_done());
+        }
+        Ok(op.effect("pay", Effect::at_most_once(), async |_| Ok("paid".to_owned())).await?)
+    }
+    for (doubts, status) in [(false, 200), (true, 409)] {
+        let bench = Bench::new();
+        let idem = if doubts { bench.idem().doubt_unseen() } else { bench.idem() };
+        let pay = restoring(idem).completable("payouts").resumable(pay);
+        let worker = Worker::new(&bench.store).finish("payouts", pay.finisher("/payouts", ()));
+        let app = Router::new().route("/payouts", post(pay));
+        let request = || charge().uri("/payouts").header("idempotency-key", "k").body("5".into());
+        assert_eq!(send(&app, request().expect("a request")).await.status, 503);
+        bench.clock.advance(Worker::GRACE);
+        worker.pass().await.expect("no fault is planned");
+        assert_eq!(send(&app, request().expect("a request")).await.status, status);
+    }
+}

@@ -38,6 +38,7 @@ sometimes! {
     Kept: "a result is recorded while another mark is open",
     LeaseOverBeforeCall: "an owner finds its lease over before it calls",
     ClaimAnsweredLate: "a claim is answered after its lease",
+    LateClaimRenewed: "an owner whose lease is over renews it before its first mark",
     SlowOwnerCompletes: "a slow owner completes an operation in doubt",
     ResolvedComplete: "a reconciler completes",
     ResolvedFail: "a reconciler fails",

@@ -153,6 +153,10 @@ impl Model {
             world.faults += 1;
             world.send_late(renew);
         } else if self.land(world, renew)? == Reply::Done {
+            let attempt = &world.attempts[number];
+            if world.clock >= attempt.lease && attempt.checkpoint == 0 && matches!(attempt.at, At::Mark(_)) {
+                self.reached(Sometimes::LateClaimRenewed);
+            }
             world.attempts[number].lease = world.clock + lease;
         }
         Some(())

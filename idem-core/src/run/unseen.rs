@@ -1,0 +1,37 @@
+//! Retries on a store that may have lost its last writes, so that a missing mark proves nothing.
+
+use std::sync::atomic::Ordering;
+
+use super::{Progress, Run};
+use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origin};
+
+impl Run {
+    /// Says that an earlier owner may have come further than the record shows.
+    pub(crate) fn doubt_unseen(&self) {
+        let claim = &self.claim;
+        // Only the decision "not done" removes a recovery point. It does not cover an owner who came after it.
+        let is_decided =
+            claim.checkpoint() > 0 && claim.point().is_none() && claim.origin() != Origin::TakenOver;
+        self.doubts_unseen.store(!is_decided, Ordering::Relaxed);
+    }
+
+    /// Returns whether such an effect is in doubt if the record has no entry for it. An entry without mark and
+    /// result says that the effect was not done.
+    pub(super) fn doubts(&self, effect: Effect) -> bool {
+        effect == Effect::at_most_once() && self.doubts_unseen.load(Ordering::Relaxed)
+    }
+
+    /// Marks effects as if they had been called, and returns the error for the work.
+    pub(super) async fn put_in_doubt(&self, progress: &mut Progress, labels: &[Label<'_>]) -> Error {
+        event::unmarked(self.claim.id(), labels.first().map(|label| label.name));
+        for label in labels {
+            progress.journal.suspect(label.name);
+        }
+        progress.refused = Some(ErrorKind::EffectUnknown);
+        // If this write fails, the next retry finds no entry either.
+        let _ = self.settle_earlier(progress).await;
+        let message =
+            "an earlier attempt may have done the effect, and its mark may be lost; nothing was called";
+        Error::new(ErrorKind::EffectUnknown, message).reported()
+    }
+}
