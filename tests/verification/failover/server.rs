@@ -68,7 +68,7 @@ async fn charge(
     let insert = sqlx::query_scalar("INSERT INTO orders (item, charge) VALUES ($1, $2) RETURNING id::text");
     let order: String = insert.bind(&item).bind(&charge).fetch_one(&mut *tx).await?;
     before("emit", &item).await;
-    tx.emit(Message::json("order.placed", &item)?).await?;
+    tx.emit(Message::json("order.placed", &item)?.stable_id()).await?;
     before("commit", &item).await;
     Ok(tx.complete(StoredResponse::json(201, &order)?).await?.into())
 }
