@@ -30,7 +30,7 @@ ON CONFLICT DO NOTHING RETURNING event";
 ///     if store.inbox().once(&mut tx, "ledger", event).await? {
 ///         sqlx::query("UPDATE account SET balance = balance + 1").execute(&mut *tx).await?;
 ///     }
-///     Ok(tx.commit().await?)
+///     Ok(store.commit(tx).await?)
 /// }
 /// ```
 #[derive(Clone, Debug)]

@@ -3,7 +3,11 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{SqlitePool, sqlite::SqliteConnectOptions};
+use sqlx::{
+    Sqlite, SqlitePool, Transaction,
+    sqlite::{SqliteConnectOptions, SqliteTransactionManager},
+};
+use sqlx_core::transaction::TransactionManager as _;
 
 use crate::{
     Settings,
@@ -64,6 +68,29 @@ impl SqliteStore {
     /// transaction, and fail.
     pub fn pool(&self) -> &SqlitePool {
         &self.database.pool
+    }
+
+    /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
+    /// was deleted meanwhile.
+    ///
+    /// # Errors
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. `Unavailable` if the disk
+    /// is full. `Invalid` if the transaction has ended, or a savepoint is still open.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have committed.
+    pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
+        told("commit", async {
+            let depth = SqliteTransactionManager::get_transaction_depth(&tx);
+            if depth != 1 {
+                // Dropping it ends only one level, and the pool would keep the write lock.
+                (1..depth).for_each(|_| SqliteTransactionManager::start_rollback(&mut tx));
+                return Err(Failure::invalid("the transaction has ended, or a savepoint is still open"));
+            }
+            let committed = tx.commit().await.map_err(Failure::from);
+            committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)
+        })
+        .await
     }
 
     /// Moves every stored time into the past, for harnesses. Not a stable interface.

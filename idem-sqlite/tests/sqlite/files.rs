@@ -148,3 +148,12 @@ async fn a_backup_opens_and_maintenance_stops_no_store() {
     restored.check().await.unwrap();
     assert!(is_replayed(&restored, "2").await);
 }
+
+#[tokio::test]
+async fn a_consumer_commits_nothing_to_a_deleted_file() {
+    let rig = Rig::new().await;
+    let mut tx = rig.store.pool().begin().await.unwrap();
+    assert!(rig.store.inbox().once(&mut tx, "ledger", "event").await.unwrap());
+    fs::remove_file(rig.file("")).unwrap();
+    says(rig.store.commit(tx).await, "deleted or replaced");
+}

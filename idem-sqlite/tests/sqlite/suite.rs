@@ -89,7 +89,7 @@ impl OutboxHarness for Sqlite {
         let mut tx = self.rig.store.pool().begin().await.unwrap();
         let ids = self.rig.store.outbox().add_all(&mut tx, messages).await.unwrap();
         if commits {
-            tx.commit().await.unwrap();
+            self.rig.store.commit(tx).await.unwrap();
         }
         ids
     }
@@ -101,7 +101,7 @@ impl InboxHarness for Sqlite {
         let mut tx = self.rig.store.pool().begin().await.unwrap();
         let new = self.rig.store.inbox().once_each(&mut tx, consumer, events).await;
         if commits {
-            tx.commit().await.unwrap();
+            self.rig.store.commit(tx).await.unwrap();
         }
         new
     }
