@@ -1,0 +1,43 @@
+//! The README's handler, and an empty one that runs at most once.
+
+use std::time::Duration;
+
+use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use idem::{Effect, Engine, Idempotency, Operation, PostgresStore, Problem, Reply, Scope, StoredResponse};
+use sqlx::postgres::PgConnectOptions;
+
+use crate::{CHARGE, CONNECTIONS};
+
+pub(crate) const COPY: &str = "
+INSERT INTO idempotency_key
+SELECT (n % 100)::text, gen_random_uuid()::text, gen_random_uuid(), attempt, token, fingerprint, status, version,
+  checkpoint, claimed_at, lease_until, repeat_until, recovery_point, recovery_data, request_route, request_data,
+  response_code, response_headers, response_body, clock_timestamp(), ended_at,
+  clock_timestamp() + interval '1 day', is_late, name
+FROM (SELECT * FROM idempotency_key LIMIT 1) k, generate_series(1, $1) n";
+
+pub(crate) async fn app(server: PgConnectOptions) -> Router {
+    let pool = PostgresStore::pool_options().max_connections(CONNECTIONS).connect_lazy_with(server);
+    let store = PostgresStore::new(pool).await.expect("a store");
+    store.migrate().await.expect("tables");
+    let idem = Idempotency::new(Engine::new(store.clone()), |request| {
+        Scope::new(request.headers.get("account")?.to_str().ok()?).ok()
+    });
+    let once = async |Json(_): Json<String>| (StatusCode::CREATED, Json(CHARGE));
+    Router::new()
+        .route("/charges", post(idem.resumable(charge)))
+        .route("/once", post(idem.at_most_once(once)))
+        .with_state(store)
+}
+
+async fn charge(
+    mut op: Operation,
+    State(store): State<PostgresStore>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let keyed = Effect::keyed(Duration::from_hours(6));
+    let charge: String = op.effect("charge", keyed, async |key| Ok(format!("ch_{key}"))).await?;
+    let mut tx = store.begin(op).await?;
+    sqlx::query(crate::ORDER).bind(&item).bind(&charge).execute(&mut *tx).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
