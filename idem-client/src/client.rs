@@ -6,7 +6,10 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Request, Uri};
 use idem_core::{BoxError, StoredResponse, error::Invalid};
 
-use crate::{Budget, Codec, Draft, Error, ErrorKind, Host, Intent, Journal, Retry, Sender, codec::Plain};
+use crate::{
+    Budget, Codec, Draft, Error, ErrorKind, Host, Intent, Journal, Retry, Sender, codec::Plain,
+    retry::Budgets,
+};
 
 mod attempt;
 mod exchange;
@@ -25,7 +28,7 @@ type EachAttempt = dyn Fn(&mut Request<bytes::Bytes>) -> Result<(), BoxError> + 
 
 /// Records requests in a journal, then sends them until there is a final answer.
 ///
-/// Use one client for a whole process: it is cheap to clone, and its operations share only a budget for retries. All pauses use
+/// Use one client for a whole process: it is cheap to clone, and its operations share only the budgets for retries. All pauses use
 /// tokio's clock, so a test with paused time goes through hours of retries at once.
 ///
 /// ```
@@ -75,7 +78,8 @@ struct Core {
     sender: Arc<dyn Sender>,
     codec: Arc<dyn Codec>,
     retry: Retry,
-    budget: Arc<Budget>,
+    budgets: Arc<Budgets>,
+    max_request: usize,
     host: Arc<Host>,
     hosts: HashMap<String, Arc<Host>>,
     /// Old addresses of servers, and the new ones.
@@ -105,7 +109,8 @@ impl Client {
             sender: Arc::new(sender),
             codec: Arc::new(Plain),
             retry: Retry::default(),
-            budget: Arc::default(),
+            budgets: Arc::default(),
+            max_request: 16 << 20,
             host: Arc::default(),
             hosts: HashMap::new(),
             moved: Vec::new(),
@@ -124,10 +129,16 @@ impl Client {
         self.set(|core| core.retry = retry)
     }
 
-    /// The budget for retries, which all operations of this client and its clones share.
+    /// The budget for retries. Each server gets one of this size, which this client and its clones share.
     #[must_use]
     pub fn budget(self, budget: Budget) -> Self {
-        self.set(|core| core.budget = Arc::new(budget))
+        self.set(|core| core.budgets = Arc::new(Budgets::new(budget)))
+    }
+
+    /// The largest body of a new intent, in bytes; default 16 MiB. Each attempt writes the whole intent again.
+    #[must_use]
+    pub fn max_request(self, bytes: usize) -> Self {
+        self.set(|core| core.max_request = bytes)
     }
 
     /// The rules of all servers that have no rules of their own.
@@ -175,8 +186,8 @@ impl Client {
     /// first key. A name has 1 to 255 bytes, such as `charge order 42`. The request is an `http::Request` or a [`Draft`].
     ///
     /// # Errors
-    /// `OtherDraft` if another request has this name. `Invalid` if the request cannot be sent or holds credentials. `Journal` if
-    /// the journal or the codec failed: make the same call again.
+    /// `OtherDraft` if another request has this name. `Invalid` if the request cannot be sent, is too large
+    /// or holds credentials. `Journal` if the journal or the codec failed: make the same call again.
     ///
     /// # Cancel safety
     /// After a dropped call, the intent is in the journal or not. The next call with this name settles that.

@@ -24,18 +24,37 @@ const SECRET: [&str; 10] = [
 ];
 
 /// Headers that may differ between two drafts of the same request.
-const VOLATILE: [&str; 10] = [
+const VOLATILE: [&str; 25] = [
+    "b3",
+    "baggage",
     "content-length",
+    "correlation-context",
     "correlation-id",
     "date",
+    "elastic-apm-traceparent",
+    "grpc-trace-bin",
+    "newrelic",
+    "request-context",
     "request-id",
+    "sentry-trace",
+    "sw8",
     "traceparent",
     "tracestate",
+    "uber-trace-id",
     "user-agent",
+    "x-amzn-trace-id",
+    "x-cloud-trace-context",
     "x-correlation-id",
+    "x-dynatrace",
+    "x-honeycomb-trace",
+    "x-ot-span-context",
     "x-request-id",
     "x-trace-id",
 ];
+
+/// The same for the families of headers that tracers add.
+const VOLATILE_PREFIXES: [&str; 8] =
+    ["ot-baggage-", "ot-tracer-", "sw8-", "uberctx-", "x-b3-", "x-datadog-", "x-instana-", "x-newrelic-"];
 
 /// A request with its whole body, which is not sent yet.
 ///
@@ -130,20 +149,25 @@ impl Draft {
         Ok(())
     }
 
-    /// Whether both are the same request, apart from headers such as trace ids.
-    pub(crate) fn means(&self, other: &Self) -> bool {
-        let lasting = |draft: &Self| {
-            let mut headers = draft.headers.clone();
-            for name in VOLATILE {
-                headers.remove(name);
-            }
-            headers
-        };
-        self.method == other.method
-            && self.uri == other.uri
-            && self.body == other.body
-            && lasting(self) == lasting(other)
+    /// Names a part in which the requests differ, apart from headers such as trace ids.
+    pub(crate) fn difference(&self, other: &Self) -> Option<String> {
+        let parts = [
+            ("method", self.method != other.method),
+            ("address", self.uri != other.uri),
+            ("body", self.body != other.body),
+        ];
+        if let Some((part, _)) = parts.into_iter().find(|(_, differs)| *differs) {
+            return Some(part.to_owned());
+        }
+        let mut names =
+            self.headers.keys().chain(other.headers.keys()).filter(|name| !is_volatile(name.as_str()));
+        let name = names.find(|name| self.headers.get_all(*name) != other.headers.get_all(*name))?;
+        Some(format!("header {name}"))
     }
+}
+
+fn is_volatile(name: &str) -> bool {
+    VOLATILE.contains(&name) || VOLATILE_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// A random key: a UUID of version 7. Its random bits come from the system's generator.
@@ -234,9 +258,10 @@ mod tests {
     #[test]
     fn a_trace_id_does_not_make_another_request() {
         let (uri, one) = ("https://a.example/b", [("traceparent", "1"), ("accept", "a/b")]);
-        assert!(draft(uri, &one).means(&draft(uri, &[("traceparent", "2"), ("accept", "a/b")])));
-        assert!(!draft(uri, &one).means(&draft(uri, &[("traceparent", "1"), ("accept", "c/d")])));
-        assert!(!draft(uri, &one).means(&draft("https://a.example/c", &one)));
+        let difference = |other| draft(uri, &one).difference(&other);
+        assert_eq!(difference(draft(uri, &[("traceparent", "2"), ("accept", "a/b")])), None);
+        assert_eq!(difference(draft(uri, &[("accept", "c/d")])).as_deref(), Some("header accept"));
+        assert_eq!(difference(draft("https://a.example/c", &one)).as_deref(), Some("address"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::{borrow::Cow, error, fmt};
 
 use idem_core::{
     BoxError, StoredResponse,
-    error::{Invalid, StoreError},
+    error::{Invalid, StoreError, StoreErrorKind},
 };
 
 /// The kind of an error, which says what to do next.
@@ -17,7 +17,8 @@ pub enum ErrorKind {
     OtherDraft,
     /// The intent is no longer in the journal, because another caller removed it. Nothing was sent.
     Gone,
-    /// The journal or the codec failed. Call again: the operation goes on with the same key.
+    /// The journal or the codec failed. Call again: the operation goes on with the same key. If the journal
+    /// is damaged, the text says so.
     Journal,
     /// The server says that the key stands for another request, so it did nothing for this one. This is a bug: two operations
     /// share a key, or the request was changed on its way. [`Error::answer`] has the server's answer.
@@ -95,9 +96,20 @@ impl From<StoreError> for Error {
             cause = deeper;
         }
         // The store's own advice is about the journal, and a reader would take it for the operation.
-        let text = format!(
-            "the journal failed ({cause}); the operation may have happened. Call again with the same name"
-        );
+        let (cause, advice) =
+            (cause.to_string(), StoreError::new(error.kind(), error.operation()).to_string());
+        let cause = cause.strip_prefix(&advice).map_or_else(|| format!(" ({cause})"), ToOwned::to_owned);
+        let text = if error.kind() == StoreErrorKind::Corrupt {
+            format!(
+                "the journal cannot be read{cause}; restore it, and look up the operations that began since"
+            )
+        } else if error.kind() == StoreErrorKind::Invalid {
+            format!("the journal cannot be used{cause}")
+        } else {
+            format!(
+                "the journal failed{cause}; the operation may have happened. Call again with the same name"
+            )
+        };
         Self::new(ErrorKind::Journal, text).with_source(error)
     }
 }

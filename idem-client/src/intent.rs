@@ -14,11 +14,12 @@ use crate::{journal::Entry, retry::Doubt};
 pub struct Intent {
     pub(crate) entry: Box<Entry>,
     pub(crate) doubt: Option<Doubt>,
+    pub(crate) last_answer: Option<Box<StoredResponse>>,
 }
 
 impl Intent {
     pub(crate) fn of(entry: Entry) -> Self {
-        Self { entry: entry.into(), doubt: None }
+        Self { entry: entry.into(), doubt: None, last_answer: None }
     }
 
     /// The name under which it was recorded.
@@ -31,7 +32,8 @@ impl Intent {
         &self.entry.key
     }
 
-    /// How many attempts may have been carried out so far. Zero means that nothing was done.
+    /// How many attempts may have been carried out so far. Those that were not sent, or were turned away
+    /// with a status such as 401 or 429, do not count.
     pub fn attempts(&self) -> u32 {
         self.entry.progress.attempts
     }
@@ -41,17 +43,30 @@ impl Intent {
         self.doubt
     }
 
-    /// Whether a further attempt cannot tell the outcome: the server may have forgotten the key, does not repeat its answers, or may
-    /// ignore keys. Look the operation up, then [`settle`](crate::Client::settle) or [`forget`](crate::Client::forget) the intent.
+    /// The answer after which [`Client::send`](crate::Client::send) gave up. It is not the outcome, and is not
+    /// in the journal, but it may have an id for the look-up.
+    pub fn last_answer(&self) -> Option<&StoredResponse> {
+        self.last_answer.as_deref()
+    }
+
+    /// Whether a further attempt is unlikely to tell the outcome: the server may have forgotten the key, does
+    /// not repeat its answers, may ignore keys, or leaves the outcome open. Look the operation up, then
+    /// [`settle`](crate::Client::settle) or [`forget`](crate::Client::forget) the intent.
     pub fn needs_look_up(&self) -> bool {
-        matches!(self.doubt, Some(Doubt::TooOld | Doubt::DoneBefore | Doubt::Unmarked))
+        matches!(
+            self.doubt,
+            Some(Doubt::TooOld | Doubt::DoneBefore | Doubt::Unmarked | Doubt::Indeterminate(_))
+        )
     }
 }
 
 /// Shows neither the request nor the key.
 impl fmt::Debug for Intent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Intent").field("entry", &self.entry).field("doubt", &self.doubt).finish()
+        f.debug_struct("Intent")
+            .field("entry", &self.entry)
+            .field("doubt", &self.doubt)
+            .finish_non_exhaustive()
     }
 }
 

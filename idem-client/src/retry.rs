@@ -1,6 +1,9 @@
 //! Decides what to do next: a pure function from the outcome of an attempt to the next step.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use http::{Response, StatusCode};
@@ -10,23 +13,37 @@ mod after;
 mod budget;
 mod host;
 mod meaning;
+mod signs;
 
+#[cfg(test)]
+mod table;
 #[cfg(test)]
 mod tests;
 
 pub use after::retry_after;
 pub use budget::Budget;
+pub(crate) use budget::Budgets;
 pub use host::{Conflict, Host, KeyFormat};
-use meaning::{Meaning, is_intercepted, is_unmarked, meaning};
-pub(crate) use meaning::{is_in_progress, is_reuse, is_undone};
+use meaning::{Meaning, meaning};
+pub(crate) use meaning::{is_in_progress, is_proven, is_reuse, is_undone};
 
 /// The outcome of an attempt.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub enum Seen<'a> {
     /// A complete answer.
     Answer(&'a Response<Bytes>),
     /// No answer.
     Failed(Failed),
+}
+
+/// Shows only the status of an answer, because its headers may repeat the key.
+impl fmt::Debug for Seen<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Answer(answer) => f.debug_tuple("Answer").field(&answer.status()).finish_non_exhaustive(),
+            Self::Failed(failed) => f.debug_tuple("Failed").field(failed).finish(),
+        }
+    }
 }
 
 /// How an attempt failed without an answer.
@@ -93,7 +110,7 @@ pub enum Doubt {
     /// The time of the call is over, or would be over before the server wants the next attempt.
     #[error("the time limit of the call is reached; try again later")]
     Time,
-    /// The client already retries too much, because its servers have problems.
+    /// The client already retries too much with this server.
     #[error("the budget for retries is used up; try again later")]
     Budget,
     /// The server may have forgotten the key, and could carry the request out again. Look the operation up.
@@ -120,6 +137,10 @@ pub enum Doubt {
     /// The server did this before, and does not say with which answer. Look the operation up.
     #[error("the server did this before, and does not repeat its answer; look the operation up")]
     DoneBefore,
+    /// The answer has this status, and leaves open what was done: a stored 5xx, or a refusal that may concern
+    /// only the last attempt. Look the operation up.
+    #[error("the answer {0} does not show whether the operation happened; look it up")]
+    Indeterminate(StatusCode),
 }
 
 /// How often, how long and how fast to retry. A time above ten years counts as ten years, so `Duration::MAX` means "for ever".
@@ -220,9 +241,10 @@ const fn bounded(span: Duration) -> Duration {
 /// Everything else depends on the arguments, in this order. A final answer ends the operation. Then come the limits: the server's
 /// memory, the attempts, the time and the budget.
 ///
-/// An answer of a login or a proxy is not final, because neither knows the operation: a redirect, 401, 407 or an HTML page, and after
-/// an attempt that may have been carried out also 403, 404 and 405. With [`Host::marks_answers`], a success is final only if it is marked,
-/// and after such an attempt every answer. An answer that the server marks is always believed.
+/// After an attempt that may have been carried out, a refusal is final only with proof that it comes from the
+/// operation: [`Host::replayed_header`] or [`Host::final_if`]. A redirect, 401, 407 or an HTML page may come
+/// from a login, and is not final in a first attempt either. With [`Host::marks_answers`], the same holds for
+/// an unmarked success, 403, 404 or 405. A 5xx is never final, because it may follow a charge.
 ///
 /// ```
 /// use bytes::Bytes;
@@ -246,22 +268,15 @@ const fn bounded(span: Duration) -> Duration {
 ///
 /// **Source:** RFC 9110, sections 9.2.2 and 10.2.3; draft-ietf-httpapi-idempotency-key-header, section 2.7.
 pub fn next(seen: Seen<'_>, so_far: &History, host: &Host, retry: &Retry, roll: f64) -> Step {
-    let mut intercepted = None;
+    let mut unproven = None;
     let (asked, is_failure) = match seen {
-        Seen::Answer(answer) if is_unmarked(answer, host) => return Step::GiveUp(Doubt::Unmarked),
-        Seen::Answer(answer) if is_intercepted(answer, host, so_far.may_have_arrived) => {
-            let doubt = Doubt::Intercepted(answer.status());
-            // A success or a redirect may be the server's own after all, and each further attempt could do the work again.
-            let may_be_done = answer.status().is_success() || answer.status().is_redirection();
-            if may_be_done || !so_far.may_have_arrived {
-                return Step::GiveUp(doubt);
-            }
-            intercepted = Some(doubt);
-            (retry_after(answer.headers(), so_far.now), true)
-        }
-        Seen::Answer(answer) => match meaning(answer, host) {
+        Seen::Answer(answer) => match meaning(answer, host, so_far.may_have_arrived) {
             Meaning::Final(what) => return Step::Stop(what),
-            Meaning::DoneBefore => return Step::GiveUp(Doubt::DoneBefore),
+            Meaning::GiveUp(doubt) => return Step::GiveUp(doubt),
+            Meaning::Unproven(doubt) => {
+                unproven = Some(doubt);
+                (retry_after(answer.headers(), so_far.now), true)
+            }
             Meaning::InProgress => (retry_after(answer.headers(), so_far.now), false),
             Meaning::TryAgain => (retry_after(answer.headers(), so_far.now), true),
         },
@@ -274,16 +289,16 @@ pub fn next(seen: Seen<'_>, so_far: &History, host: &Host, retry: &Retry, roll: 
         return Step::GiveUp(Doubt::TooOld);
     }
     if is_failure && so_far.failures >= retry.failures {
-        return Step::GiveUp(intercepted.unwrap_or(Doubt::Attempts));
+        return Step::GiveUp(unproven.unwrap_or(Doubt::Attempts));
     }
     if so_far.spent.saturating_add(pause) >= retry.within {
-        return Step::GiveUp(intercepted.unwrap_or(Doubt::Time));
+        return Step::GiveUp(unproven.unwrap_or(Doubt::Time));
     }
     if so_far.age.saturating_add(pause) >= so_far.horizon {
         return Step::GiveUp(Doubt::TooOld);
     }
     if is_failure && !so_far.may_spend {
-        return Step::GiveUp(intercepted.unwrap_or(Doubt::Budget));
+        return Step::GiveUp(unproven.unwrap_or(Doubt::Budget));
     }
     Step::Wait(pause)
 }

@@ -36,9 +36,9 @@ pub trait Sender: Debug + Send + Sync {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, SendError>;
 }
 
-/// Marks a request whose previous attempt was answered 408, because the server gave up on that connection.
+/// Marks a request whose previous attempt broke, timed out, or was answered 408 or 421.
 ///
-/// **Source:** RFC 9110, section 15.5.9.
+/// **Source:** RFC 9110, sections 15.5.9 and 15.5.20.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FreshConnection;
 

@@ -8,9 +8,13 @@ use idem_core::StoredResponse;
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
-use super::{Core, lock::Acquired};
+use super::{
+    Core,
+    lock::{Acquired, IntentLock},
+    record::server,
+};
 use crate::{
-    Error, ErrorKind, Intent, SendError, Sent,
+    Budget, Error, ErrorKind, Intent, SendError, Sent,
     answer::{message, stored},
     journal::Entry,
     retry::{self, Doubt, Failed, History, Seen, Step},
@@ -21,7 +25,7 @@ struct Call {
     begun: Instant,
     failures: u32,
     waits: u32,
-    /// Whether the server gave up on the last connection.
+    /// Whether the last connection broke or fell silent, or the server gave up on it.
     wants_fresh_connection: bool,
 }
 
@@ -34,12 +38,13 @@ impl Core {
             let mut lock = match self.lock(&intent, until).await? {
                 Acquired::Lock(lock) => lock,
                 Acquired::Answered(answer) => return self.answered(&intent, answer),
-                Acquired::Refused(entry, doubt) => return Ok(unknown(entry, doubt)),
+                Acquired::Refused(entry, doubt) => return Ok(unknown(entry, doubt, None)),
             };
             lock.entry().clone_into(&mut *intent);
             let outcome = self.attempt(&intent, call.wants_fresh_connection).await?;
-            let step = call.judge(self, &intent, &outcome);
-            if retry::is_undone(seen(&outcome), self.host_of(&intent.draft.uri)) {
+            let step = call.judge(self, &lock, &outcome);
+            let host = self.host_of(&intent.draft.uri);
+            if retry::is_undone(seen(&outcome), host) {
                 lock.take_back(outcome.is_ok());
                 lock.entry().clone_into(&mut *intent);
             }
@@ -49,7 +54,16 @@ impl Core {
                 self.pause(lock, Duration::ZERO).await?;
                 return Err(Error::new(ErrorKind::Unsendable, format!("{error}: {}", error.cause())));
             }
+            let is_proven = outcome.as_ref().is_ok_and(|answer| retry::is_proven(answer, host));
             match (step, outcome.as_ref().ok().and_then(stored)) {
+                (Step::Stop(_), Some(answer)) if !is_proven => {
+                    let ended = self.end_alone(&intent, answer.clone()).await;
+                    let has_ended = ended.map_err(|error| error.with_answer(answer.clone()))?;
+                    lock.end();
+                    if has_ended {
+                        return self.answered(&intent, answer);
+                    }
+                }
                 (Step::Stop(_), Some(answer)) => {
                     let ended = self.end(&intent, answer.clone()).await;
                     let answer = ended.map_err(|error| error.with_answer(answer))?;
@@ -61,15 +75,15 @@ impl Core {
                     self.pause(lock, pause).await?;
                     sleep_until(then).await;
                 }
-                (Step::GiveUp(doubt), _) => {
+                (Step::GiveUp(doubt), answer) => {
                     if doubt == Doubt::Unmarked {
                         lock.mark();
                     }
                     // The caller decides when to call again, and does not have to wait then.
                     self.pause(lock, Duration::ZERO).await?;
-                    return Ok(unknown(intent, doubt));
+                    return Ok(unknown(intent, doubt, answer));
                 }
-                (Step::Stop(_), None) => return Ok(unknown(intent, Doubt::Attempts)),
+                (Step::Stop(_), None) => return Ok(unknown(intent, Doubt::Attempts, None)),
             }
         }
     }
@@ -90,13 +104,24 @@ impl Core {
 
 impl Call {
     /// Counts an attempt, and decides what to do next.
-    fn judge(&mut self, core: &Core, intent: &Entry, outcome: &Result<Response<Bytes>, SendError>) -> Step {
+    fn judge(
+        &mut self,
+        core: &Core,
+        lock: &IntentLock,
+        outcome: &Result<Response<Bytes>, SendError>,
+    ) -> Step {
+        let intent = lock.entry();
         let host = core.host_of(&intent.draft.uri);
         let seen = seen(outcome);
         let is_wait = retry::is_in_progress(seen, host);
         *(if is_wait { &mut self.waits } else { &mut self.failures }) += 1;
-        self.wants_fresh_connection =
-            outcome.as_ref().is_ok_and(|answer| answer.status() == StatusCode::REQUEST_TIMEOUT);
+        self.wants_fresh_connection = match seen {
+            Seen::Answer(answer) => {
+                matches!(answer.status(), StatusCode::REQUEST_TIMEOUT | StatusCode::MISDIRECTED_REQUEST)
+            }
+            Seen::Failed(failed) => failed == Failed::Broken,
+        };
+        let server = server(core.moved(intent.draft.uri.clone()).authority().map_or("", |it| it.as_str()));
         let now = core.journal.now();
         let so_far = History {
             failures: self.failures,
@@ -104,14 +129,14 @@ impl Call {
             spent: self.begun.elapsed(),
             age: intent.age(now),
             horizon: intent.horizon,
-            may_spend: core.budget.has_some(),
-            may_have_arrived: intent.progress.attempts > 1,
+            may_spend: core.budgets.with(&server, Budget::has_some),
+            may_have_arrived: lock.may_have_arrived(host),
             now,
         };
         let step = retry::next(seen, &so_far, host, &core.retry, roll());
         match step {
-            Step::Wait(_) if !is_wait => core.budget.spend(),
-            Step::Stop(_) => core.budget.earn(),
+            Step::Wait(_) if !is_wait => core.budgets.with(&server, Budget::spend),
+            Step::Stop(_) => core.budgets.with(&server, Budget::earn),
             Step::Wait(_) | Step::GiveUp(_) => {}
         }
         let (key, attempt) = (&intent.key, intent.progress.attempts);
@@ -132,9 +157,9 @@ fn seen(outcome: &Result<Response<Bytes>, SendError>) -> Seen<'_> {
     }
 }
 
-fn unknown(entry: Box<Entry>, doubt: Doubt) -> Sent {
+fn unknown(entry: Box<Entry>, doubt: Doubt, last_answer: Option<StoredResponse>) -> Sent {
     tracing::warn!(key = ?entry.key, attempts = entry.progress.attempts, %doubt, "no answer yet");
-    Sent::Unknown(Intent { entry, doubt: Some(doubt) })
+    Sent::Unknown(Intent { entry, doubt: Some(doubt), last_answer: last_answer.map(Box::new) })
 }
 
 /// A random number from 0 to 1.

@@ -52,6 +52,7 @@ impl Intents {
                 return Ok(Some(Intent {
                     entry: entry.into(),
                     doubt: self.too_old.then_some(Doubt::TooOld),
+                    last_answer: None,
                 }));
             }
         }

@@ -16,7 +16,7 @@ use tokio::{
 
 use super::{Core, TRIES};
 use crate::{
-    Error, ErrorKind, Journal,
+    Error, ErrorKind, Host, Journal,
     journal::{Entry, LockOutcome},
     retry::Doubt,
 };
@@ -130,6 +130,11 @@ impl Core {
         }
     }
 
+    /// Stores a refusal that holds only for a single attempt; `false` if another caller has taken over since.
+    pub(super) async fn end_alone(&self, intent: &Entry, answer: StoredResponse) -> Result<bool, Error> {
+        Ok(self.write(&intent.answered(self.journal.now(), answer), false).await?)
+    }
+
     /// Releases the lock without an answer. No caller sends the intent before the pause is over.
     pub(super) async fn pause(&self, mut lock: IntentLock, pause: Duration) -> Result<(), Error> {
         // If the write fails, the lock had run out and another caller has it.
@@ -142,6 +147,12 @@ impl Core {
 impl IntentLock {
     pub(super) fn entry(&self) -> &Entry {
         &self.entry
+    }
+
+    /// Whether an attempt before this one may have been carried out. A handler of this library can answer 429
+    /// after an effect, so there every attempt that was sent counts.
+    pub(super) fn may_have_arrived(&self, host: &Host) -> bool {
+        self.entry.progress.attempts > 1 || (host.marks_answers && self.first_sent_at.is_some())
     }
 
     /// The attempt did nothing, so it does not count. If no byte of it was sent, the server's retention has not begun either.

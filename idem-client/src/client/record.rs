@@ -22,6 +22,14 @@ impl Core {
         let host = self.host_of(&draft.uri);
         draft.take_key(host)?;
         draft.check()?;
+        if draft.body.len() > self.max_request {
+            // It may have been recorded under a higher limit.
+            if let Some(there) = self.journal.find(name).await? {
+                return self.same(there, &draft).await;
+            }
+            let allowed = format!("at most {} bytes (Client::max_request)", self.max_request);
+            return Err(Invalid::new("draft body", allowed).seen(draft.body.len()).into());
+        }
         let key = draft.key.clone().unwrap_or_else(random_key);
         let hidden = self.codec.hide(draft.clone()).await.map_err(codec_failed)?;
         if hidden.uri.authority() != draft.uri.authority() {
@@ -56,11 +64,12 @@ impl Core {
         let mut first = self.codec.reveal(there.draft.clone()).await.map_err(codec_failed)?;
         first.uri = self.moved(first.uri);
         let has_other_key = draft.key.as_ref().is_some_and(|key| *key != there.key);
-        if has_other_key || !first.means(draft) {
-            return Err(Error::new(
-                ErrorKind::OtherDraft,
-                "another request is recorded under this name; use a new name for a new operation",
-            ));
+        if let Some(part) = first.difference(draft).or_else(|| has_other_key.then(|| "key".to_owned())) {
+            let text = format!(
+                "another request is recorded under this name, and may have been carried out: the {part} \
+                 differs. Record the first request unchanged; use a new name only for a new operation"
+            );
+            return Err(Error::new(ErrorKind::OtherDraft, text));
         }
         Ok(Intent::of(there))
     }

@@ -84,9 +84,9 @@ impl Entry {
     }
 
     fn from_v1(entry: EntryV1) -> Result<Self, BoxError> {
-        let mut headers = HeaderMap::with_capacity(entry.headers.len());
+        let mut headers = HeaderMap::new();
         for (name, value) in entry.headers {
-            headers.append(HeaderName::try_from(name)?, HeaderValue::from_maybe_shared(value)?);
+            headers.try_append(HeaderName::try_from(name)?, HeaderValue::from_maybe_shared(value)?)?;
         }
         let (name, value) = entry.key_header;
         let mut key_header = (HeaderName::try_from(name)?, HeaderValue::from_maybe_shared(value)?);

@@ -1,11 +1,20 @@
-//! A limit for all retries together, so that they do not overload a server in trouble.
+//! A limit for the retries to each server, so that they do not overload one in trouble.
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::{
+    collections::HashMap,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
+};
 
 /// The price of a retry. Each answered operation earns 1.
 const PRICE: u32 = 10;
 
-/// How many retries a client makes in addition to one for every ten answered operations.
+/// How many servers in trouble are remembered. A sender of webhooks meets any number of them.
+const SERVERS: usize = 10_000;
+
+/// How many retries a client makes to one server, in addition to one for every ten answered operations.
 ///
 /// Retries multiply: three layers with three attempts each send 27 requests. When every request fails, a client with a budget
 /// soon sends each operation only once a call, and reports [`Doubt::Budget`](crate::Doubt::Budget).
@@ -49,6 +58,33 @@ impl Default for Budget {
     /// 100 retries.
     fn default() -> Self {
         Self::new(100)
+    }
+}
+
+/// A budget for each server. Full ones are not stored.
+#[derive(Default)]
+pub(crate) struct Budgets {
+    each: Budget,
+    used: Mutex<HashMap<String, Budget>>,
+}
+
+impl Budgets {
+    pub(crate) fn new(each: Budget) -> Self {
+        Self { each, used: Mutex::default() }
+    }
+
+    pub(crate) fn with<T>(&self, server: &str, act: impl FnOnce(&Budget) -> T) -> T {
+        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let most = self.each.most;
+        let budget = used.remove(server).unwrap_or(Budget { left: most.into(), most });
+        let result = act(&budget);
+        if budget.left.load(Relaxed) < most {
+            if used.len() >= SERVERS {
+                used.clear();
+            }
+            used.insert(server.to_owned(), budget);
+        }
+        result
     }
 }
 

@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-use http::{HeaderName, HeaderValue, StatusCode};
+use bytes::Bytes;
+use http::{HeaderName, HeaderValue, Response, StatusCode};
 use idem_core::store::Key;
+
+use super::signs::Document;
 
 /// The time before the end of a server's memory in which a key is no longer sent: a request may be under way, or wait in a queue,
 /// for some time.
@@ -18,7 +21,10 @@ const MARGIN: Duration = Duration::from_mins(5);
 /// | [`Host::idem`], the default | quoted | in progress if it says so or has a `Retry-After` | final, unless it says otherwise | yes |
 /// | [`Host::draft`] | quoted | in progress | the key stands for another request | no |
 /// | [`Host::stripe`] | bare | in progress | final | no |
+/// | [`Host::adyen`] | bare | in progress | in progress with the code 704, else final | no |
 /// | [`Host::done_on_conflict`] | bare | done before: look the operation up | final | no |
+///
+/// After an attempt that may have been carried out, a refusal also needs [proof](Self::final_if).
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) name: HeaderName,
@@ -27,6 +33,7 @@ pub struct Host {
     pub(crate) margin: Option<Duration>,
     pub(crate) replayed: HeaderName,
     pub(crate) marks_answers: bool,
+    pub(crate) is_final: fn(&Response<Bytes>) -> bool,
     pub(crate) should_retry: Option<HeaderName>,
     pub(crate) conflict: Conflict,
     pub(crate) reuse: Option<StatusCode>,
@@ -70,6 +77,7 @@ impl Host {
             margin: None,
             replayed: HeaderName::from_static("idempotent-replayed"),
             marks_answers: true,
+            is_final: |_| false,
             should_retry: None,
             conflict: Conflict::RetryAfter,
             reuse: None,
@@ -89,14 +97,42 @@ impl Host {
         }
     }
 
-    /// Stripe: keys are bare, `Stripe-Should-Retry` decides, and a saved 500 is a final answer.
+    /// Stripe: keys are bare, `Stripe-Should-Retry` decides, and a saved 500 needs a look-up. A replay or a
+    /// `card_error` proves a refusal.
     ///
-    /// **Source:** Stripe's API reference, "Idempotent requests"; stripe-ruby, `should_retry?`.
+    /// **Source:** Stripe's API reference, "Idempotent requests" and "Advanced error handling";
+    /// stripe-ruby, `should_retry?`.
     pub fn stripe() -> Self {
         Self {
             key_format: KeyFormat::Bare,
             marks_answers: false,
+            is_final: |answer| {
+                answer.status() == 402 && Document::of(answer).stripe_type() == Some("card_error")
+            },
             should_retry: Some(HeaderName::from_static("stripe-should-retry")),
+            conflict: Conflict::InProgress,
+            ..Self::idem()
+        }
+    }
+
+    /// Adyen: keys are bare and kept for 7 days, `Transient-Error` decides, and the code 704 means "in
+    /// progress". An `Idempotency-Key` in the answer proves a refusal.
+    ///
+    /// A declined payment has the status 200: read its `resultCode`. A key has at most 64 characters. Regions
+    /// do not share keys, so do not use [`Client::moved`](crate::Client::moved) between them.
+    ///
+    /// **Source:** Adyen's documentation, "API idempotency".
+    pub fn adyen() -> Self {
+        Self {
+            key_format: KeyFormat::Bare,
+            retention: Duration::from_hours(7 * 24),
+            marks_answers: false,
+            // Errors about credentials and conflicts are no results, even if they repeat the header.
+            is_final: |answer| {
+                matches!(answer.status().as_u16(), 400 | 422 | 500)
+                    && answer.headers().contains_key("idempotency-key")
+            },
+            should_retry: Some(HeaderName::from_static("transient-error")),
             conflict: Conflict::InProgress,
             ..Self::idem()
         }
@@ -143,11 +179,24 @@ impl Host {
 
     /// Whether that header is in every answer that ended an operation, as `true` or `false`. Servers with this library do so.
     ///
-    /// Then a success without the header is not believed, and after an attempt that may have been carried out no answer without it: it
-    /// may come from a login page or a proxy.
+    /// Then a success without the header is not believed: it may come from a login page or a proxy.
     #[must_use]
     pub fn marks_answers(self, marks_answers: bool) -> Self {
         Self { marks_answers, ..self }
+    }
+
+    /// Recognises answers that the server gives only after it has looked the key up, such as a declined card.
+    /// It replaces the rule of the preset; only `stripe` and `adyen` have one.
+    ///
+    /// After an attempt that may have been carried out, a refusal is final only by this rule or with the
+    /// [`replayed_header`](Self::replayed_header). Do not accept what a gateway or a validation can answer.
+    ///
+    /// ```
+    /// let host = idem_client::Host::draft().final_if(|answer| answer.status() == 402);
+    /// ```
+    #[must_use]
+    pub fn final_if(self, rule: fn(&Response<Bytes>) -> bool) -> Self {
+        Self { is_final: rule, ..self }
     }
 
     /// A header whose value, `true` or `false`, decides whether to try again.

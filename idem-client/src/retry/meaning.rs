@@ -1,168 +1,153 @@
 //! Decides what an answer means for the next attempt.
 
 use bytes::Bytes;
-use http::{HeaderName, Response, StatusCode, header};
-use serde::Deserialize;
+use http::{Response, StatusCode, header};
 
-use super::{Conflict, Failed, Final, Host, Seen};
+use super::{
+    Conflict, Doubt, Failed, Final, Host, Seen,
+    signs::{Document, is_html, says},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     Final(Final),
     /// Another attempt runs the operation of this key.
     InProgress,
-    /// The operation was done before, and the server does not say with which answer.
-    DoneBefore,
     TryAgain,
+    /// A refusal of this attempt, which says nothing about an earlier one. The next attempt may tell more.
+    Unproven(Doubt),
+    /// Another attempt is useless or dangerous now.
+    GiveUp(Doubt),
 }
 
-/// The fields of error documents that are read: those of RFC 9457, and those of Stripe.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Problem {
-    r#type: Option<String>,
-    error: Option<Detail>,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct Detail {
-    r#type: Option<String>,
-}
-
-const IN_PROGRESS: &str = "urn:idem:problem:in-progress";
-const IN_DOUBT: &str = "urn:idem:problem:in-doubt";
-const MISMATCH: &str = "urn:idem:problem:mismatch";
-const NOT_KEPT: &str = "urn:idem:problem:response-not-kept";
-const STORE_UNAVAILABLE: &str = "urn:idem:problem:store-unavailable";
-
-/// Checks in this order: a success, a replay, a reused key, the header about retries, the error document, the status.
-pub(super) fn meaning(answer: &Response<Bytes>, host: &Host) -> Meaning {
-    let status = answer.status();
-    if status.is_success() || status.is_redirection() {
-        let what = if says(answer, &host.replayed) == Some(true) { Final::Replay } else { Final::Answer };
-        return Meaning::Final(what);
+/// What the answer means for the whole operation. `may_have_arrived` is about the earlier attempts.
+pub(super) fn meaning(answer: &Response<Bytes>, host: &Host, may_have_arrived: bool) -> Meaning {
+    let (status, document) = (answer.status(), Document::of(answer));
+    let said = at_face_value(answer, &document, host);
+    let Meaning::Final(what) = said else { return said };
+    let intercepted = Doubt::Intercepted(status);
+    if what == Final::KeyReused {
+        // The "other request" may be our first attempt, as a proxy or an older deploy saw it.
+        return if may_have_arrived { Meaning::Unproven(Doubt::Indeterminate(status)) } else { said };
     }
-    if says(answer, &host.replayed) == Some(true) {
-        return Meaning::Final(Final::Replay);
+    if is_of_the_operation(answer, host) {
+        return said;
+    }
+    let is_of_a_front = status.is_redirection() || matches!(status.as_u16(), 401 | 407) || is_html(answer);
+    if may_have_arrived && status.is_client_error() {
+        let is_about_access = matches!(status.as_u16(), 403..=405 | 413 | 414 | 421 | 431 | 451);
+        let may_be_the_result =
+            !(host.marks_answers || is_of_a_front || is_about_access) && document.exists();
+        return Meaning::Unproven(if may_be_the_result { Doubt::Indeterminate(status) } else { intercepted });
+    }
+    if should_retry(answer, host).is_some() || document.problem().is_some() {
+        return said;
+    }
+    // A success or a redirect may be the server's own after all, and another attempt could repeat the work.
+    match status.as_u16() {
+        _ if is_of_a_front => Meaning::GiveUp(intercepted),
+        403..=405 if host.marks_answers => Meaning::GiveUp(intercepted),
+        200..=299 if host.marks_answers => Meaning::GiveUp(Doubt::Unmarked),
+        _ => said,
+    }
+}
+
+/// What the answer means if it comes from the operation.
+fn at_face_value(answer: &Response<Bytes>, document: &Document, host: &Host) -> Meaning {
+    let status = answer.status();
+    let (replayed, should_retry) = (says(answer, &host.replayed), should_retry(answer, host));
+    let indeterminate = Meaning::GiveUp(Doubt::Indeterminate(status));
+    let is_conflict = status == StatusCode::CONFLICT;
+    // The work may have failed after its effect.
+    let is_failure = matches!(status.as_u16(), ..200 | 408 | 499..);
+    let ended = |what| if is_failure { indeterminate } else { Meaning::Final(what) };
+    if document.problem() == Some("response-not-kept") {
+        return Meaning::GiveUp(Doubt::DoneBefore);
+    }
+    if replayed == Some(true) {
+        // A compressed body may be that problem too.
+        let is_unread = !document.exists() && answer.headers().contains_key(header::CONTENT_ENCODING);
+        return if is_conflict && is_unread { indeterminate } else { ended(Final::Replay) };
+    }
+    if status.is_success() || status.is_redirection() {
+        return Meaning::Final(Final::Answer);
+    }
+    if matches!(document.problem(), Some("in-progress" | "in-doubt"))
+        || document.adyen_code() == Some("704")
+        || (is_conflict && should_retry == Some(true))
+    {
+        return Meaning::InProgress;
+    }
+    // A 429 never ends an operation, even if the header says that a retry is useless.
+    if should_retry == Some(true)
+        || status == StatusCode::TOO_MANY_REQUESTS
+        || document.problem() == Some("incomplete-body")
+    {
+        return Meaning::TryAgain;
     }
     if is_reuse(answer, host) {
         return Meaning::Final(Final::KeyReused);
     }
-    // A 429 never ends an operation, even if the header says that a retry is useless.
-    if status == StatusCode::TOO_MANY_REQUESTS {
-        return Meaning::TryAgain;
-    }
-    match host.should_retry.as_ref().and_then(|name| says(answer, name)) {
-        Some(true) if status == StatusCode::CONFLICT => return Meaning::InProgress,
-        Some(true) => return Meaning::TryAgain,
-        Some(false) => return Meaning::Final(Final::Answer),
-        None => {}
-    }
-    let problem = Problem::of(answer);
-    match problem.r#type.as_deref() {
-        Some(IN_PROGRESS | IN_DOUBT) => return Meaning::InProgress,
-        Some(NOT_KEPT) => return Meaning::Final(Final::Replay),
-        Some(_) | None => {}
-    }
-    match status {
-        StatusCode::CONFLICT => match host.conflict {
-            Conflict::InProgress => Meaning::InProgress,
-            Conflict::RetryAfter if answer.headers().contains_key(header::RETRY_AFTER) => Meaning::InProgress,
-            Conflict::RetryAfter => Meaning::Final(Final::Answer),
-            Conflict::Done => Meaning::DoneBefore,
-        },
-        StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_EARLY => Meaning::TryAgain,
-        _ if status.is_client_error() => Meaning::Final(Final::Answer),
-        // Errors of the server, and 1xx, which is not an answer.
-        _ => Meaning::TryAgain,
+    let is_last = should_retry == Some(false) || (host.is_final)(answer);
+    match host.conflict {
+        _ if is_last && (!is_conflict || is_of_the_operation(answer, host)) => ended(Final::Answer),
+        Conflict::Done if is_conflict => Meaning::GiveUp(Doubt::DoneBefore),
+        Conflict::InProgress if is_conflict && is_last => indeterminate,
+        Conflict::InProgress if is_conflict => Meaning::InProgress,
+        _ if is_conflict && answer.headers().contains_key(header::RETRY_AFTER) => Meaning::InProgress,
+        _ if is_failure || status == StatusCode::TOO_EARLY => Meaning::TryAgain,
+        Conflict::RetryAfter | Conflict::InProgress | Conflict::Done => Meaning::Final(Final::Answer),
     }
 }
 
-/// Whether the answer may come from a login, a proxy or an ingress in front of the server, and not from the operation.
-pub(super) fn is_intercepted(answer: &Response<Bytes>, host: &Host, may_have_arrived: bool) -> bool {
-    let status = answer.status();
-    // These are repeated in any case, or say more about the key than the other answers.
-    if is_marked(answer, host) || !matches!(meaning(answer, host), Meaning::Final(_)) {
-        return false;
-    }
-    let is_of_a_front = status.is_redirection() || matches!(status.as_u16(), 401 | 407) || is_html(answer);
-    let may_be_of_a_front = matches!(status.as_u16(), 403..=405);
-    is_of_a_front
-        || (may_be_of_a_front && (may_have_arrived || host.marks_answers))
-        || (may_have_arrived && host.marks_answers)
+/// Whether the server looked the key up before it gave this answer. A problem type or advice about retries
+/// is no proof of that: validation and rate limits come first.
+fn is_of_the_operation(answer: &Response<Bytes>, host: &Host) -> bool {
+    says(answer, &host.replayed).is_some() || (host.is_final)(answer)
 }
 
-/// Whether the answer is a success without the mark that the server's rules promise, and no page of a login.
-pub(super) fn is_unmarked(answer: &Response<Bytes>, host: &Host) -> bool {
-    answer.status().is_success() && host.marks_answers && !is_marked(answer, host) && !is_html(answer)
+fn should_retry(answer: &Response<Bytes>, host: &Host) -> Option<bool> {
+    says(answer, host.should_retry.as_ref()?)
 }
 
-/// Whether the answer has a sign of the operation itself.
-fn is_marked(answer: &Response<Bytes>, host: &Host) -> bool {
-    let signs = [Some(&host.replayed), host.should_retry.as_ref()];
-    signs.into_iter().flatten().any(|name| says(answer, name).is_some())
-        || Problem::of(answer).r#type.is_some_and(|name| name.starts_with("urn:idem:problem:"))
-        || is_reuse(answer, host)
-}
-
-fn is_html(answer: &Response<Bytes>) -> bool {
-    let content_type = answer.headers().get(header::CONTENT_TYPE).map_or(&b""[..], |value| value.as_bytes());
-    content_type.get(..9).is_some_and(|start| start.eq_ignore_ascii_case(b"text/html"))
+/// Whether the answer is final whatever other attempts have done.
+pub(crate) fn is_proven(answer: &Response<Bytes>, host: &Host) -> bool {
+    matches!(meaning(answer, host, true), Meaning::Final(_))
 }
 
 /// Whether the server says that the key stands for another request.
 pub(crate) fn is_reuse(answer: &Response<Bytes>, host: &Host) -> bool {
-    if !answer.status().is_client_error() || says(answer, &host.replayed) == Some(true) {
+    let status = answer.status();
+    if !status.is_client_error() || says(answer, &host.replayed) == Some(true) {
         return false;
     }
-    let problem = Problem::of(answer);
-    let is_ours = problem.r#type.as_deref() == Some(MISMATCH);
-    // Stripe's name for a reused key.
-    let is_stripes = problem.error.and_then(|error| error.r#type).as_deref() == Some("idempotency_error")
-        && answer.status() != StatusCode::CONFLICT;
-    is_ours || is_stripes || host.reuse == Some(answer.status())
+    let document = Document::of(answer);
+    document.problem() == Some("mismatch")
+        || (document.stripe_type() == Some("idempotency_error")
+            && document.problem().is_none()
+            && status != StatusCode::CONFLICT)
+        || (host.reuse == Some(status) && !is_of_the_operation(answer, host))
 }
 
 /// Whether the operation is in progress, so that the attempt was not a failure.
 pub(crate) fn is_in_progress(seen: Seen<'_>, host: &Host) -> bool {
-    matches!(seen, Seen::Answer(answer) if meaning(answer, host) == Meaning::InProgress)
+    matches!(seen, Seen::Answer(answer) if meaning(answer, host, true) == Meaning::InProgress)
 }
 
-/// Whether the attempt certainly did nothing: the request was not sent, or was refused before any work began. A 503 counts only if
-/// it has this library's own problem type.
+/// Whether the attempt did nothing: the request was not sent, or was refused before any work began. A 503
+/// counts only if it has this library's own problem type.
 ///
 /// **Source:** RFC 9110, sections 15.5.2 and 15.5.8; RFC 8470, section 5.2; RFC 6585, section 4.
 pub(crate) fn is_undone(seen: Seen<'_>, host: &Host) -> bool {
     match seen {
         Seen::Failed(failed) => failed != Failed::Broken,
-        Seen::Answer(answer) => {
-            let is_refusal = matches!(answer.status().as_u16(), 401 | 407 | 425 | 429);
-            (is_refusal && !is_marked(answer, host))
-                || Problem::of(answer).r#type.as_deref() == Some(STORE_UNAVAILABLE)
-        }
-    }
-}
-
-fn says(answer: &Response<Bytes>, name: &HeaderName) -> Option<bool> {
-    match answer.headers().get(name)?.as_bytes().trim_ascii() {
-        value if value.eq_ignore_ascii_case(b"true") => Some(true),
-        value if value.eq_ignore_ascii_case(b"false") => Some(false),
-        _ => None,
-    }
-}
-
-impl Problem {
-    /// The maximum length of a document that is read. Real error documents are short.
-    const MOST: usize = 1 << 16;
-
-    fn of(answer: &Response<Bytes>) -> Self {
-        let content_type =
-            answer.headers().get(header::CONTENT_TYPE).map_or(&b""[..], |value| value.as_bytes());
-        let is_json = content_type.windows(4).any(|part| part.eq_ignore_ascii_case(b"json"));
-        if !is_json || answer.body().len() > Self::MOST {
-            return Self::default();
-        }
-        serde_json::from_slice(answer.body()).unwrap_or_default()
+        Seen::Answer(answer) if is_of_the_operation(answer, host) => false,
+        Seen::Answer(answer) => match Document::of(answer).problem() {
+            Some(problem) => matches!(problem, "store-unavailable" | "incomplete-body" | "early-data"),
+            None => {
+                matches!(answer.status().as_u16(), 401 | 407 | 425 | 429)
+                    && should_retry(answer, host).is_none()
+            }
+        },
     }
 }

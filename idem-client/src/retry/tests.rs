@@ -6,7 +6,7 @@ use super::*;
 
 const NOW: SystemTime = SystemTime::UNIX_EPOCH;
 
-fn so_far() -> History {
+pub(super) fn so_far() -> History {
     History {
         failures: 1,
         waits: 0,
@@ -96,7 +96,7 @@ fn a_fraction_of_a_second_counts() {
 fn every_status_with_every_retry_after() {
     const SIGNS: [(&str, Headers, &str); 4] = [
         ("the operation", &[("idempotent-replayed", "false")], ""),
-        ("the operation", &[], r#"{"type":"urn:idem:problem:mismatch"}"#),
+        ("a mismatch", &[], r#"{"type":"urn:idem:problem:mismatch"}"#),
         ("a page", &[("content-type", "text/html")], "<h1>Log in</h1>"),
         ("unknown", &[], ""),
     ];
@@ -110,20 +110,23 @@ fn every_status_with_every_retry_after() {
                 let step = next(Seen::Answer(&answer), &so_far, &host, &Retry::default(), 1.0);
 
                 let is_told = status == 409 && answer.headers().contains_key("retry-after");
-                let is_reuse = body.contains("mismatch") && (400..500).contains(&status);
-                let is_retried = matches!(status, 100..=199 | 408 | 425 | 429 | 500..=599) || is_told;
+                let is_reuse = sign == "a mismatch" && (400..500).contains(&status) && status != 429;
+                let is_retried = matches!(status, 100..=199 | 408 | 425 | 429 | 499..=599) || is_told;
+                let is_retried = is_retried && !is_reuse;
                 let is_a_front = matches!(status, 300..=399 | 401 | 407) || sign == "a page";
                 let is_doubtful = matches!(status, 403..=405);
                 let is_believed = match sign {
                     "the operation" => true,
-                    _ if may_have_arrived => !is_a_front && !is_doubtful && !marks,
+                    _ if may_have_arrived => !is_a_front && !marks && status < 300,
                     _ => !(is_a_front || marks && is_doubtful),
                 };
-                let intercepted = Doubt::Intercepted(answer.status());
-                let is_unmarked = marks && sign == "unknown" && answer.status().is_success();
+                let intercepted =
+                    if is_reuse { Doubt::Indeterminate } else { Doubt::Intercepted }(answer.status());
+                let is_unmarked =
+                    marks && matches!(sign, "unknown" | "a mismatch") && answer.status().is_success();
                 let expected = match seconds {
                     _ if is_unmarked => Step::GiveUp(Doubt::Unmarked),
-                    _ if is_reuse => Step::Stop(Final::KeyReused),
+                    _ if is_reuse && !may_have_arrived => Step::Stop(Final::KeyReused),
                     _ if !is_retried && is_believed => Step::Stop(Final::Answer),
                     _ if !is_retried && (!may_have_arrived || matches!(status, 200..=399)) => {
                         Step::GiveUp(intercepted)
@@ -151,29 +154,6 @@ fn every_failure() {
 }
 
 #[test]
-fn a_replay_is_final_with_any_status() {
-    for status in 200..=599 {
-        let replay = answer(status, &[("idempotent-replayed", "true"), ("retry-after", "1")], "");
-        for host in [Host::idem(), Host::draft(), Host::stripe(), Host::done_on_conflict()] {
-            assert_eq!(after(&replay, &host), Step::Stop(Final::Replay), "{status}");
-        }
-    }
-    let first = answer(500, &[("idempotent-replayed", "false")], "");
-    assert!(matches!(after(&first, &Host::idem()), Step::Wait(_)));
-}
-
-#[test]
-fn a_server_that_says_whether_to_retry_is_believed() {
-    let said = |status, said| after(&answer(status, &[("stripe-should-retry", said)], ""), &Host::stripe());
-    for status in (400..=599).filter(|status| *status != 429) {
-        assert_eq!(said(status, "false"), Step::Stop(Final::Answer), "{status}");
-        assert!(matches!(said(status, "true"), Step::Wait(_)), "{status}");
-    }
-    assert_eq!(said(200, "true"), Step::Stop(Final::Answer), "a success is final");
-    assert_eq!(said(400, "perhaps"), Step::Stop(Final::Answer), "an invalid value is ignored");
-}
-
-#[test]
 fn the_host_decides_the_meaning_of_409_422_and_429() {
     let problem = |name| -> &'static str {
         match name {
@@ -196,7 +176,7 @@ fn the_host_decides_the_meaning_of_409_422_and_429() {
         (409, "not json", [answered, wait, wait, done]),
         (409, "in-progress", [wait, wait, wait, wait]),
         (409, "in-doubt", [wait, wait, wait, wait]),
-        (409, "not-kept", [Step::Stop(Final::Replay); 4]),
+        (409, "not-kept", [done; 4]),
         (409, "stripe busy", [answered, wait, wait, done]),
         (422, "", [answered, reused, answered, answered]),
         (422, "mismatch", [reused, reused, reused, reused]),

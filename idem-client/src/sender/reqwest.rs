@@ -1,11 +1,18 @@
 //! Sends requests with reqwest.
 
-use std::sync::OnceLock;
+use std::{
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
 use http::{Request, Response};
 use reqwest::{Client, ClientBuilder, redirect, retry};
+use tokio::time::Instant;
 
 use super::{FreshConnection, LARGEST_ANSWER, SendError, Sender};
 use crate::retry::Failed;
@@ -26,30 +33,60 @@ use crate::retry::Failed;
 /// # Ok::<_, reqwest::Error>(())
 /// ```
 pub struct Reqwest {
-    client: Client,
+    pool: Mutex<Arc<Pool>>,
     build: Box<dyn Fn() -> ClientBuilder + Send + Sync>,
     /// Keeps no connections, so that each request gets a new one. It is made when it is first needed.
     fresh: OnceLock<Client>,
 }
 
+/// A client with its open connections.
+struct Pool {
+    client: Client,
+    kept_until: Instant,
+    is_retired: AtomicBool,
+}
+
+/// A new client may read all certificates again, so callers that leave early must not cause many of them.
+const KEPT_FOR: Duration = Duration::from_secs(5);
+
+/// Retires the pool of a request that timed out. HTTP/2 would go on using the silent connection, and reqwest
+/// cannot close a single one.
+struct Unanswered<'a>(Option<&'a Pool>);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(pool) = self.0 {
+            pool.is_retired.store(true, Relaxed);
+        }
+    }
+}
+
 impl Reqwest {
-    /// A sender that makes its clients with `build`. It makes at most two.
+    /// A sender that makes its clients with `build`. After a request has timed out or was dropped, it
+    /// makes a new one, at most every 5 seconds. So create shared state, such as a cookie jar, outside `build`.
     ///
     /// # Errors
     /// The errors of [`ClientBuilder::build`].
     pub fn new(build: impl Fn() -> ClientBuilder + Send + Sync + 'static) -> Result<Self, reqwest::Error> {
         let client = plain(build()).build()?;
-        Ok(Self { client, build: Box::new(build), fresh: OnceLock::new() })
+        let pool = Pool { client, kept_until: Instant::now(), is_retired: false.into() };
+        Ok(Self { pool: Mutex::new(pool.into()), build: Box::new(build), fresh: OnceLock::new() })
     }
 
-    fn client(&self, is_fresh: bool) -> &Client {
-        if !is_fresh {
-            return &self.client;
+    fn pool(&self) -> Arc<Pool> {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        if pool.is_retired.load(Relaxed) && pool.kept_until <= Instant::now() {
+            let client = pool.successor((self.build)());
+            *pool = Pool { client, kept_until: Instant::now() + KEPT_FOR, is_retired: false.into() }.into();
         }
-        self.fresh.get_or_init(|| {
-            // The same function has worked before. If it fails now, an old connection is better than none.
-            plain((self.build)()).pool_max_idle_per_host(0).build().unwrap_or_else(|_| self.client.clone())
-        })
+        Arc::clone(&pool)
+    }
+}
+
+impl Pool {
+    fn successor(&self, builder: ClientBuilder) -> Client {
+        // The same function has worked before. If it fails now, an old connection is better than none.
+        plain(builder).build().unwrap_or_else(|_| self.client.clone())
     }
 }
 
@@ -62,7 +99,17 @@ impl Sender for Reqwest {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, SendError> {
         let is_fresh = request.extensions().get::<FreshConnection>().is_some();
         let request = request.try_into().map_err(failed)?;
-        whole(self.client(is_fresh).execute(request).await.map_err(failed)?).await
+        let pool = self.pool();
+        if is_fresh {
+            let fresh = self.fresh.get_or_init(|| pool.successor((self.build)().pool_max_idle_per_host(0)));
+            return whole(fresh.execute(request).await.map_err(failed)?).await;
+        }
+        let mut unanswered = Unanswered(Some(&pool));
+        let answer = pool.client.execute(request).await;
+        if !answer.as_ref().is_err_and(|error| error.is_timeout() && !error.is_connect()) {
+            unanswered.0.take();
+        }
+        whole(answer.map_err(failed)?).await
     }
 }
 

@@ -102,3 +102,40 @@ async fn a_loss_of_power_takes_no_intent_that_was_recorded() {
         }
     }
 }
+
+/// A backup, as the manual makes it, of a journal with the intents `0` to `99`.
+async fn backup(folder: &Path) -> std::path::PathBuf {
+    let (path, copy) = (folder.join("intents.db"), folder.join("copy.db"));
+    let journal = SqliteJournal::open(&path).await.expect("it opens");
+    let add = async |name: u8| journal.add(&entry(&name.to_string())).await.expect("added");
+    futures_util::future::join_all((0..100).map(add)).await;
+    let file = rusqlite::Connection::open(path).expect("it opens");
+    file.execute("VACUUM INTO ?1", [copy.to_str()]).expect("copied");
+    copy
+}
+
+#[tokio::test]
+async fn a_restored_backup_gets_its_log_back() {
+    let folder = crate::folder();
+    let copy = backup(folder.path()).await;
+    let (one, other) = tokio::join!(SqliteJournal::open(&copy), SqliteJournal::open(&copy));
+    let (one, other) = (one.expect("it opens"), other.expect("it opens"));
+    assert!(one.add(&entry("new")).await.expect("added"));
+    assert_eq!(other.unfinished("", 1000).await.expect("listed").len(), 101);
+    assert!(copy.with_extension("db-wal").metadata().expect("a log").len() > 0);
+}
+
+#[tokio::test]
+async fn a_file_that_was_cut_is_corrupt_with_one_piece_of_advice() {
+    let folder = crate::folder();
+    let whole = fs::read(backup(folder.path()).await).expect("read");
+    for end in (512..whole.len()).step_by(512).chain([whole.len() - 1]) {
+        let path = folder.path().join(format!("{end}.db"));
+        fs::write(&path, &whole[..end]).expect("written");
+        let error = SqliteJournal::open(&path).await.expect_err("intents are missing");
+        assert_eq!(error.kind(), StoreErrorKind::Corrupt, "{end}: {error}");
+        let text = idem_client::Error::from(error).to_string();
+        assert!(text.contains("restore it") && !text.contains("again") && !text.contains("retry"), "{text}");
+        assert_eq!(fs::read(&path).expect("there"), whole[..end]);
+    }
+}

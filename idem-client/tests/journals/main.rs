@@ -2,6 +2,7 @@
 
 #![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
 
+mod connections;
 mod files;
 mod memory;
 

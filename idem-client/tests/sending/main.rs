@@ -10,7 +10,10 @@
 mod adapters;
 mod age;
 mod answers;
+mod edges;
+mod fuzz;
 mod locks;
+mod refusals;
 mod secrets;
 mod wire;
 

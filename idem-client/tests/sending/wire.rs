@@ -21,6 +21,8 @@ pub(crate) enum Reply {
     Fails(Failed),
     /// The request is carried out, and the answer takes so long.
     After(Duration, u16),
+    /// A proxy answers after this time.
+    Late(Duration, u16),
 }
 
 #[derive(Clone, Debug)]
@@ -95,6 +97,10 @@ impl Sender for Wire {
         let (status, headers, body) = match reply {
             Reply::Answer(status, headers, body) => (status, headers, body),
             Reply::Fails(failed) => return Err(SendError::new(failed, "as it was told")),
+            Reply::Late(pause, status) => {
+                sleep(pause).await;
+                (status, &[][..], "")
+            }
             Reply::After(pause, status) => {
                 sleep(pause).await;
                 (status, DONE, "charged")

@@ -1,29 +1,36 @@
 //! A journal in the application's own Postgres.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{AssertSqlSafe, PgPool, Row as _, postgres::PgArguments, query::Query};
-
+use sqlx::{FromRow, PgPool, Row as _, postgres::PgRow};
 use tokio::time::Instant;
 
 use super::{
-    CREATE, Database, Value,
+    CREATE, Database, Value, corrupt,
     layout::{CONVERT, Layout},
 };
 use crate::clock::{from_millis, whole};
 
+mod connection;
+
+use connection::{Connections, Kind};
+
 /// A journal in a table of Postgres, for any number of processes and machines.
 ///
-/// An intent is as safe as the database's commits, so leave `fsync` and `synchronous_commit` on. The table is `idem_intent`.
-/// Entries use the database's time of day. This process reads it once, when it opens the journal, and then counts itself.
+/// An intent is as safe as the database's commits, so leave `fsync` on. With a synchronous standby, a call
+/// returns only what the standby has. The table is `idem_intent`. Entries use the database's time of day.
+/// This process reads it once, when it opens the journal, and then counts itself.
+///
+/// Each call is a transaction of its own, and works behind a pooler. A connection of the pool that is inside
+/// a transaction, read-only or silent is closed. Opening the journal briefly needs one more connection.
 #[derive(Clone, Debug)]
 pub struct PostgresJournal(Postgres);
 
 #[derive(Clone, Debug)]
 struct Postgres {
-    pool: PgPool,
+    connections: Connections,
     /// The quoted name of the table with its schema, so that a search path that changes later cannot lead to another table.
     table: String,
     /// The database's time of day, and when this process read it.
@@ -31,27 +38,40 @@ struct Postgres {
     since: Instant,
 }
 
-const FIND_SCHEMA: &str = "SELECT current_schema()::text, current_schemas(false)::text[],
-    ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-          WHERE c.relname = 'idem_intent' AND has_schema_privilege(n.oid, 'USAGE') ORDER BY 1)";
+const FIND_SCHEMA: &str = "WITH found AS (
+      SELECT n.nspname::text AS name, has_schema_privilege(n.oid, 'USAGE') AS is_usable
+      FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+      WHERE c.relname = 'idem_intent' AND c.relpersistence <> 't')
+    SELECT current_schema()::text, current_schemas(false)::text[],
+      ARRAY(SELECT name FROM found WHERE is_usable ORDER BY 1),
+      ARRAY(SELECT name FROM found WHERE NOT is_usable ORDER BY 1)";
+
+/// Also the limit for the conversion of an old table, which rewrites rows.
+const LONGEST_CALL: Duration = Duration::from_hours(1);
 
 impl PostgresJournal {
     /// Opens the journal in the schema of the search path that has its table. If no schema has one, creates the table in the first
     /// schema of the search path.
     ///
     /// # Errors
-    /// `Invalid` if several schemas have such a table, or one outside the search path: use [`open_in`](Self::open_in) with the
-    /// right one. Also if the search path has no schema. Otherwise as for [`open_in`](Self::open_in).
+    /// `Invalid` if several schemas have such a table, or one outside the search path, or only one that this
+    /// role may not use: use [`open_in`](Self::open_in) with the right one. Also if the search path has no
+    /// schema. Otherwise as for [`open_in`](Self::open_in).
     pub async fn open(pool: PgPool) -> Result<Self, StoreError> {
         let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, "open").because(reason));
-        let (first, path, found): (Option<String>, Vec<String>, Vec<String>) =
-            sqlx::query_as(FIND_SCHEMA).fetch_one(&pool).await.map_err(failed)?;
+        let fresh = Connections::fresh(&pool);
+        let (first, path, found, hidden): (Option<String>, Vec<String>, Vec<String>, Vec<String>) =
+            ask(&fresh, FIND_SCHEMA, &[]).await?;
         match (found.as_slice(), first) {
-            ([], Some(first)) => Self::open_in(pool, &first).await,
+            ([], _) if !hidden.is_empty() => refused(format!(
+                "there is a table idem_intent in {hidden:?}, which this role may not use: grant it USAGE on \
+                 that schema, or name the schema of a new journal with PostgresJournal::open_in"
+            )),
+            ([], Some(first)) => Self::prepare(pool, fresh, &first).await,
             ([], None) => {
                 refused("the search path has no schema that this role may use: create one".to_owned())
             }
-            ([only], _) if path.contains(only) => Self::open_in(pool, only).await,
+            ([only], _) if path.contains(only) => Self::prepare(pool, fresh, only).await,
             _ => refused(format!(
                 "there is a table idem_intent in {found:?}, and the search path is {path:?}: \
                  name the schema of this journal with PostgresJournal::open_in"
@@ -62,85 +82,76 @@ impl PostgresJournal {
     /// Opens the journal in this schema, and creates the table if it is missing. Converts a table of 7dc7878.
     ///
     /// # Errors
-    /// `Unavailable` if the database does not answer, or refuses a statement. `Invalid` if row level security hides intents from
-    /// this role, since their names would get new keys, or if the table has an unknown or newer format.
+    /// `Unavailable` if the database does not answer within 10 seconds, or refuses a statement. `Invalid` if
+    /// row level security hides intents from this role, since their names would get new keys, or if the
+    /// table has an unknown or newer format.
     pub async fn open_in(pool: PgPool, schema: &str) -> Result<Self, StoreError> {
+        let fresh = Connections::fresh(&pool);
+        Self::prepare(pool, fresh, schema).await
+    }
+
+    /// How long one call may take, with its wait for a connection; default 10 seconds. A time above an hour
+    /// counts as an hour.
+    #[must_use]
+    pub fn call_timeout(mut self, call_timeout: Duration) -> Self {
+        self.0.connections.call_timeout = call_timeout.min(LONGEST_CALL);
+        self
+    }
+
+    async fn prepare(pool: PgPool, fresh: Connections, schema: &str) -> Result<Self, StoreError> {
         let table = format!("\"{}\".idem_intent", schema.replace('"', "\"\""));
         let sql = "SELECT to_regclass($1) IS NOT NULL, coalesce(row_security_active(to_regclass($1)), false),
             (extract(epoch FROM clock_timestamp()) * 1000)::bigint";
         let (is_there, is_filtered, theirs): (bool, bool, i64) =
-            sqlx::query_as(sql).bind(&table).fetch_one(&pool).await.map_err(failed)?;
+            ask(&fresh, sql, &[Value::Text(table.clone())]).await?;
         if is_filtered {
             return Err(StoreError::new(StoreErrorKind::Invalid, "open").because(
                 "row level security hides intents from this role: disable it, or give the role BYPASSRLS",
             ));
         }
         let opened_at = from_millis(theirs.unsigned_abs());
-        let journal = Postgres { pool, table, opened_at, since: Instant::now() };
-        if !is_there {
-            let create = || sqlx::raw_sql(journal.named(&CREATE.replace("{bytes}", "bytea")));
-            // Two processes that create the table at the same time can disturb each other. The second try finds the table.
-            if create().execute(&journal.pool).await.is_err() {
-                create().execute(&journal.pool).await.map_err(failed)?;
-            }
+        let mut journal = Postgres { connections: fresh, table, opened_at, since: Instant::now() };
+        let create = CREATE.replace("{bytes}", "bytea");
+        // Two processes that create the table at the same time can disturb each other. The second try finds the table.
+        if !is_there && journal.run(Kind::Script, &create, &[]).await.is_err() {
+            journal.run(Kind::Script, &create, &[]).await?;
         }
         if journal.layout().await? == Layout::Legacy {
-            // One message is one transaction. It fails if another process has converted the table first.
-            let create = CREATE.replace("{bytes}", "bytea");
-            let sql = journal.named(&format!("SET LOCAL lock_timeout = '10s'; {CONVERT}; {create}"));
-            if let Err(error) = sqlx::raw_sql(sql).execute(&journal.pool).await
+            journal.connections.call_timeout = LONGEST_CALL;
+            // It fails if another process has converted the table first.
+            let sql = format!("SET LOCAL lock_timeout = '10s'; {CONVERT}; {create}");
+            if let Err(error) = journal.run(Kind::Script, &sql, &[]).await
                 && journal.layout().await? == Layout::Legacy
             {
-                return Err(failed(error));
+                return Err(error);
             }
         }
-        Ok(Self(journal))
+        Ok(Self(Postgres { connections: Connections::new(pool), ..journal }))
     }
 }
 
 impl Postgres {
     async fn layout(&self) -> Result<Layout, StoreError> {
-        let sql = "SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1)";
-        Layout::of(&sqlx::query_scalar(sql).bind(&self.table).fetch_all(&self.pool).await.map_err(failed)?)
+        let sql = "SELECT ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1))";
+        let (columns,): (Vec<String>,) =
+            ask(&self.connections, sql, &[Value::Text(self.table.clone())]).await?;
+        Layout::of(&columns)
     }
 
-    /// The statement as Postgres reads it, with the full name of the table.
-    fn named(&self, sql: &str) -> AssertSqlSafe<String> {
-        AssertSqlSafe(sql.replace('?', "$").replace(" idem_intent ", &format!(" {} ", self.table)))
+    /// Runs the statement as Postgres reads it, with the full name of the table.
+    async fn run(&self, kind: Kind, sql: &str, values: &[Value]) -> Result<(u64, Vec<PgRow>), StoreError> {
+        let sql = sql.replace('?', "$").replace(" idem_intent ", &format!(" {} ", self.table));
+        self.connections.run(kind, &sql, values).await
     }
 }
 
-/// Binds the values in their order.
-fn bound(sql: AssertSqlSafe<String>, values: Vec<Value>) -> Query<'static, sqlx::Postgres, PgArguments> {
-    values.into_iter().fold(sqlx::query(sql), |query, value| match value {
-        Value::Text(text) => query.bind(text),
-        Value::Number(number) => query.bind(number),
-        Value::Bytes(bytes) => query.bind(bytes),
-    })
-}
-
-/// The kind of an error. The server's details are left out, because they quote rows.
-#[expect(clippy::wildcard_enum_match_arm, reason = "an unknown error may come after the commit")]
-fn failed(error: sqlx::Error) -> StoreError {
-    let (kind, said) = match &error {
-        sqlx::Error::Database(answer) => {
-            let code = answer.code().unwrap_or_default().into_owned();
-            // An error that ends the connection can come after the commit.
-            let is_unknown = ["08", "57", "58", "XX"].iter().any(|class| code.starts_with(class));
-            let kind = if is_unknown { StoreErrorKind::Unknown } else { StoreErrorKind::Unavailable };
-            (kind, Some(format!("{} (code {code})", answer.message())))
-        }
-        sqlx::Error::PoolTimedOut | sqlx::Error::PoolClosed | sqlx::Error::Configuration(_) => {
-            (StoreErrorKind::Unavailable, None)
-        }
-        sqlx::Error::ColumnDecode { .. } | sqlx::Error::Decode(_) => (StoreErrorKind::Corrupt, None),
-        _ => (StoreErrorKind::Unknown, None),
-    };
-    let failed = StoreError::new(kind, "postgres");
-    match said {
-        Some(said) => failed.with_source(said),
-        None => failed.with_source(error),
-    }
+/// Reads one row from the catalog.
+async fn ask<T>(connections: &Connections, sql: &str, values: &[Value]) -> Result<T, StoreError>
+where
+    T: for<'r> FromRow<'r, PgRow>,
+{
+    let (_, rows) = connections.run(Kind::Catalog, sql, values).await?;
+    rows.first().ok_or(sqlx::Error::RowNotFound).and_then(T::from_row).map_err(corrupt)
 }
 
 #[async_trait]
@@ -150,13 +161,13 @@ impl Database for PostgresJournal {
     }
 
     async fn write(&self, sql: &'static str, values: Vec<Value>, _: bool) -> Result<usize, StoreError> {
-        let written = bound(self.0.named(sql), values).execute(&self.0.pool).await.map_err(failed)?;
-        Ok(usize::try_from(written.rows_affected()).unwrap_or(usize::MAX))
+        let (written, _) = self.0.run(Kind::Write, sql, &values).await?;
+        Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 
     async fn read(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Vec<u8>>, StoreError> {
-        let rows = bound(self.0.named(sql), values).fetch_all(&self.0.pool).await.map_err(failed)?;
-        rows.iter().map(|row| row.try_get_unchecked(0).map_err(failed)).collect()
+        let (_, rows) = self.0.run(Kind::Read, sql, &values).await?;
+        rows.iter().map(|row| row.try_get_unchecked(0).map_err(corrupt)).collect()
     }
 }
 

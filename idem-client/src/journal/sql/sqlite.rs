@@ -2,8 +2,6 @@
 
 use std::{
     fmt,
-    fs::{self, File},
-    io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
@@ -14,16 +12,15 @@ use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
 };
-use rusqlite::{
-    Connection, OpenFlags, ToSql, TransactionBehavior, ffi, params_from_iter, types::ToSqlOutput,
-};
+use rusqlite::{Connection, ToSql, TransactionBehavior, ffi, params_from_iter, types::ToSqlOutput};
 use tokio::{sync::oneshot, task::spawn_blocking};
 
-use super::{
-    CREATE, Database, Value,
-    layout::{CONVERT, Layout},
-};
+use super::{Database, Value};
 use crate::clock;
+
+mod file;
+
+use file::{FileId, file_id, log_of, open};
 
 /// A journal in a file of `SQLite`, which is compiled in.
 ///
@@ -32,7 +29,7 @@ use crate::clock;
 ///
 /// The file holds requests and answers, so only its owner can read it. Beside it are two files, `…-wal` and `…-shm`, which belong to
 /// it: without them it can lack the newest intents, and their names would get new keys. To copy a journal in use, run
-/// `sqlite3 intents.db "VACUUM INTO 'copy.db'"`.
+/// `umask 077; sqlite3 intents.db "VACUUM INTO 'copy.db'"`.
 #[derive(Clone)]
 pub struct SqliteJournal(Arc<Shared>);
 
@@ -91,7 +88,7 @@ impl SqliteJournal {
     /// Opens the journal, or creates it in an existing folder. Converts a database of 7dc7878.
     ///
     /// # Errors
-    /// `Unavailable` if the file cannot be used. `Corrupt` if it is there and holds no journal, for example because it was emptied:
+    /// `Unavailable` if the file cannot be used. `Corrupt` if it is there and holds no journal, for example because it was cut short:
     /// every name would get a new key. `Invalid` if its table has an unknown or newer format.
     pub async fn open(path: impl AsRef<Path>) -> Result<Self, StoreError> {
         let path = path.as_ref().to_path_buf();
@@ -149,106 +146,6 @@ impl Drop for Server {
     }
 }
 
-fn open(path: &Path) -> Result<Connection, StoreError> {
-    let refused = |kind, reason: String| StoreError::new(kind, "open").because(reason);
-    match open_existing(path) {
-        Ok(Some(mut connection)) => convert(&mut connection).map(|()| connection),
-        Ok(None) => Err(refused(
-            StoreErrorKind::Corrupt,
-            "the file has no journal of intents, or was emptied: restore it. \
-             Delete it only if none of its operations can have happened"
-                .to_owned(),
-        )),
-        Err(error) if is_no_database(&error) => Err(refused(
-            StoreErrorKind::Unavailable,
-            format!(
-                "the file cannot be used: {error}. For the log of a FileJournal, see journal::import_log"
-            ),
-        )),
-        Err(error) => Err(refused(StoreErrorKind::Unavailable, format!("the file cannot be used: {error}"))),
-    }
-}
-
-fn is_no_database(error: &BoxError) -> bool {
-    error.downcast_ref().and_then(rusqlite::Error::sqlite_error_code) == Some(ffi::ErrorCode::NotADatabase)
-}
-
-/// Converts a table of 7dc7878, and refuses one of an unknown format.
-fn convert(connection: &mut Connection) -> Result<(), StoreError> {
-    let unusable = |error| failed(StoreErrorKind::Unavailable, error);
-    let columns = |connection: &Connection| -> rusqlite::Result<Vec<String>> {
-        let mut names = connection.prepare("SELECT name FROM pragma_table_info('idem_intent')")?;
-        names.query_map([], |row| row.get(0))?.collect()
-    };
-    if Layout::of(&columns(connection).map_err(unusable)?)? == Layout::Current {
-        return Ok(());
-    }
-    let transaction =
-        connection.transaction_with_behavior(TransactionBehavior::Immediate).map_err(unusable)?;
-    // Another process may have had the lock first.
-    if Layout::of(&columns(&transaction).map_err(unusable)?)? == Layout::Legacy {
-        let create = CREATE.replace("{bytes}", "blob");
-        let sql = format!("DROP INDEX IF EXISTS idem_intent_noted_at; {CONVERT}; {create}");
-        transaction.execute_batch(&sql).map_err(unusable)?;
-    }
-    transaction.commit().map_err(unusable)
-}
-
-/// Opens the file, and creates it if there is none. `None` if it is no journal.
-fn open_existing(path: &Path) -> Result<Option<Connection>, BoxError> {
-    match fs::metadata(path) {
-        // SQLite would take it for a new database, and delete the log beside it.
-        Ok(file) if file.len() == 0 => return Ok(None),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => create(path)?,
-        Ok(_) | Err(_) => {}
-    }
-    let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_WRITE)?;
-    connection.busy_timeout(LONGEST_WAIT)?;
-    // The usual wait for the disk does not empty the disk's own cache on macOS.
-    connection.pragma_update(None, "fullfsync", true)?;
-    Ok(connection.table_exists(None, "idem_intent")?.then_some(connection))
-}
-
-fn log_of(path: &Path) -> PathBuf {
-    let mut log = path.as_os_str().to_owned();
-    log.push("-wal");
-    log.into()
-}
-
-/// The device and the number of a file.
-type FileId = (u64, u64);
-
-fn file_id(path: &Path) -> io::Result<FileId> {
-    let file = fs::metadata(path)?;
-    #[cfg(unix)]
-    return Ok((std::os::unix::fs::MetadataExt::dev(&file), std::os::unix::fs::MetadataExt::ino(&file)));
-    // Windows does not delete a file that is open.
-    #[cfg(not(unix))]
-    return Ok((0, u64::from(file.is_file())));
-}
-
-/// Creates the file with its table at once, so that an empty file is always a damaged one.
-fn create(path: &Path) -> Result<(), BoxError> {
-    let folder =
-        path.parent().filter(|folder| !folder.as_os_str().is_empty()).map_or(".".into(), PathBuf::from);
-    // Only the owner can read a temporary file, and the files of the journal inherit that.
-    let draft = tempfile::NamedTempFile::new_in(&folder)?.into_temp_path();
-    let connection = Connection::open(&draft)?;
-    connection.pragma_update(None, "journal_mode", "WAL")?;
-    connection.execute_batch(&CREATE.replace("{bytes}", "blob"))?;
-    connection.close().map_err(|(_, error)| error)?;
-    match draft.persist_noclobber(path) {
-        Err(error) if error.error.kind() != io::ErrorKind::AlreadyExists => return Err(error.into()),
-        // Perhaps another process has created the journal at the same time.
-        Ok(()) | Err(_) => {}
-    }
-    // A new name in a folder is permanent only when the folder is on disk.
-    if cfg!(unix) {
-        File::open(folder)?.sync_all()?;
-    }
-    Ok(())
-}
-
 impl Disk {
     fn serve(&mut self, mut calls: Vec<Call>) {
         // Their callers have left.
@@ -285,14 +182,14 @@ impl Disk {
         });
         let transaction = match begun {
             Ok(transaction) => transaction,
-            Err(error) => return all(StoreErrorKind::Unavailable, &error),
+            Err(error) => return all(kind_of(&error), &error),
         };
         let mut answers = Vec::with_capacity(calls.len());
         for call in calls {
             match call.run(&transaction) {
                 // The error ended the whole transaction, for example because the disk is full.
-                Err(error) if transaction.is_autocommit() => return all(StoreErrorKind::Unavailable, &error),
-                answer => answers.push(answer.map_err(|error| failed(StoreErrorKind::Unavailable, error))),
+                Err(error) if transaction.is_autocommit() => return all(kind_of(&error), &error),
+                answer => answers.push(answer.map_err(|error| failed(kind_of(&error), error))),
             }
         }
         match transaction.commit() {
@@ -341,6 +238,12 @@ impl ToSql for Value {
             Self::Bytes(bytes) => bytes.to_sql(),
         }
     }
+}
+
+/// The kind of an error before the commit.
+fn kind_of(error: &rusqlite::Error) -> StoreErrorKind {
+    let is_damaged = error.sqlite_error_code() == Some(ffi::ErrorCode::DatabaseCorrupt);
+    if is_damaged { StoreErrorKind::Corrupt } else { StoreErrorKind::Unavailable }
 }
 
 fn failed(kind: StoreErrorKind, error: impl Into<BoxError>) -> StoreError {

@@ -47,3 +47,23 @@ async fn a_journal_whose_rows_are_hidden_is_refused() {
     let refused = restarted(&database, ("role", "pg_monitor")).await.expect_err("it sees no intent");
     assert!(refused.to_string().contains("row level security"), "{refused}");
 }
+
+#[tokio::test]
+async fn a_new_role_gets_no_second_journal_beside_one_that_it_cannot_see() {
+    let database = postgres().database().await;
+    let pool = database.pool(1).await;
+    sqlx::raw_sql("CREATE SCHEMA former; GRANT ALL ON SCHEMA public TO pg_monitor")
+        .execute(&pool)
+        .await
+        .unwrap();
+    PostgresJournal::open_in(pool, "former").await.unwrap();
+    let refused =
+        restarted(&database, ("role", "pg_monitor")).await.expect_err("each name would get a new key");
+    assert_eq!(refused.kind(), StoreErrorKind::Invalid);
+    assert!(refused.to_string().contains("former") && refused.to_string().contains("USAGE"), "{refused}");
+
+    let tenant = PgPool::connect_lazy_with(database.options().options([("role", "pg_monitor")]));
+    assert!(PostgresJournal::open_in(tenant, "public").await.unwrap().add(&entry()).await.unwrap());
+    let own = restarted(&database, ("role", "pg_monitor")).await.expect("it has a journal of its own");
+    assert!(!own.add(&entry()).await.unwrap());
+}
