@@ -27,15 +27,26 @@ groups:
           summary: "{{ $labels.job }}: {{ $value | humanizePercentage }} of the claims get no answer from the store"
           runbook_url: docs/guides/alerts.md#idemstoredown
       # The first one makes the counter appear, so `increase` alone would miss it.
+      # A counter that was absent only because a scrape failed is not new.
       - alert: IdemCorrupt
-        expr: sum by (job) ((idem_corrupt_total unless idem_corrupt_total offset 15m) or increase(idem_corrupt_total[15m])) > 0
+        expr: |
+          sum by (job) (
+            (idem_corrupt_total unless idem_corrupt_total offset 15m
+              unless (last_over_time(idem_corrupt_total[1d] offset 15m) unless on (job, instance) up offset 15m == 1))
+            or increase(idem_corrupt_total[15m])
+          ) > 0
         for: 0m
         labels: { severity: page }
         annotations:
           summary: "{{ $labels.job }}: a record cannot be trusted, and its requests fail"
           runbook_url: docs/guides/alerts.md#idemcorrupt
       - alert: IdemRecordLost
-        expr: sum by (job) ((idem_unseen_total unless idem_unseen_total offset 15m) or increase(idem_unseen_total[15m])) > 0
+        expr: |
+          sum by (job) (
+            (idem_unseen_total unless idem_unseen_total offset 15m
+              unless (last_over_time(idem_unseen_total[1d] offset 15m) unless on (job, instance) up offset 15m == 1))
+            or increase(idem_unseen_total[15m])
+          ) > 0
         for: 0m
         labels: { severity: page }
         annotations:

@@ -31,3 +31,12 @@ fn every_alert_has_a_runbook() {
         assert!(RULES.contains(&link), "{alert} has no link");
     }
 }
+
+#[test]
+fn the_panel_of_the_worker_has_the_query_that_promtool_tests() {
+    let dashboard: serde_json::Value = serde_json::from_str(DASHBOARD).unwrap();
+    let panels = dashboard["panels"].as_array().unwrap();
+    let panel = panels.iter().find(|it| it["title"] == "Settled by the worker").unwrap();
+    let query = panel["targets"][0]["expr"].as_str().unwrap().replace("$__rate_interval", "5m");
+    assert!(include_str!("../../tests/verification/alerts.yml").contains(&query), "{query}");
+}

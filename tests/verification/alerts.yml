@@ -80,3 +80,25 @@ tests:
               summary: "shop: 1 operations are blocked, and their retries keep failing"
               runbook_url: docs/guides/alerts.md#idemblocked
       - { alertname: IdemBlocked, eval_time: 25m }
+  - name: missed scrapes do not page again for an old count, and a new count after a restart does
+    interval: 1m
+    input_series:
+      - { series: 'idem_corrupt_total{job="shop", instance="a"}', values: "1x59 stale _x2 1x36 stale _x2 1x30" }
+      - { series: 'idem_unseen_total{job="shop", instance="a"}', values: "1x59 stale _x2 1x36 stale _x2 1x30" }
+      - { series: 'up{job="shop", instance="a"}', values: "1x59 0x2 1x70" }
+      # Metrics that are pushed have no `up`.
+      - { series: 'idem_corrupt_total{job="bank"}', values: "1x59 stale 1x80" }
+    promql_expr_test:
+      - { expr: 'count(count_over_time(ALERTS[70m]))', eval_time: 99m }
+      - { expr: 'count(ALERTS{alertstate="firing"})', eval_time: 116m, exp_samples: [{ value: 2 }] }
+  - name: the worker's panel keeps look-ups and finishes apart after Prometheus has renamed their label
+    interval: 1m
+    input_series:
+      - { series: 'idem_worker_total{job="shop", exported_job="look_up", outcome="settled"}', values: "0+60x10" }
+      - { series: 'idem_worker_total{job="shop", exported_job="finish", outcome="settled"}', values: "0+120x10" }
+    promql_expr_test:
+      - expr: sum by (job, exported_job, outcome) (rate(idem_worker_total[5m]))
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{job="shop", exported_job="look_up", outcome="settled"}', value: 1 }
+          - { labels: '{job="shop", exported_job="finish", outcome="settled"}', value: 2 }
