@@ -10,7 +10,7 @@ use clap_complete::Shell;
 /// Without a command, it says what waits and which command comes next.
 ///
 /// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check).
-#[derive(Debug, Parser)]
+#[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     pub(crate) check: bool,
 }
 
-#[derive(Debug, Args)]
+#[derive(Args)]
 pub(crate) struct Database {
     /// The address of the database, postgres://… or sqlite://…; without it, the variables PGHOST, PGUSER and so on count
     #[arg(
@@ -50,7 +50,7 @@ pub(crate) struct Database {
     pub(crate) demo: bool,
 }
 
-#[derive(Debug, Subcommand)]
+#[derive(Subcommand)]
 pub(crate) enum Command {
     /// List the operations that are in doubt or blocked
     Doubts {

@@ -1,10 +1,8 @@
 //! The commands that decide about an operation.
 
-use std::fs;
-
 use idem_console::{Case, Desk, Ruling};
 
-use crate::{Output, arguments::Decision, confirm};
+use crate::{Output, arguments::Decision, confirm, input};
 
 pub(crate) async fn settle(
     desk: &Desk,
@@ -46,7 +44,7 @@ pub(crate) async fn answer(
 ) -> Output {
     let case = desk.as_seen(operation, version).await?;
     let body = match body.strip_prefix('@') {
-        Some(file) => fs::read(file).map_err(|error| format!("{file}: {error}"))?,
+        Some(file) => input::body(file, content_type)?,
         None => body.as_bytes().to_vec(),
     };
     let ruling = desk.answer(&case, status, body, content_type)?;

@@ -1,15 +1,12 @@
 //! The commands that only read.
 
-use std::{
-    io::{self, Read as _},
-    time::Duration,
-};
+use std::time::Duration;
 
 use idem_console::{Backlog, Case, Condition, Desk, Listed, utc};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::{Output, table::table};
+use crate::{Output, input, table::table};
 
 /// Prints JSON.
 pub(crate) fn json_lines(value: &impl Serialize) -> Output {
@@ -107,13 +104,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
 }
 
 pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
-    let mut lines = text.to_owned();
-    if text == "-" {
-        // Logs may have other bytes.
-        let mut bytes = Vec::new();
-        io::stdin().read_to_end(&mut bytes)?;
-        lines = String::from_utf8_lossy(&bytes).into_owned();
-    }
+    let lines = if text == "-" { input::log()? } else { text.to_owned() };
     let cases = desk.find_all(&lines).await?;
     if cases.is_empty() {
         let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\

@@ -4,6 +4,7 @@
 
 mod arguments;
 mod decide;
+mod input;
 mod look;
 mod outbox;
 mod serve;
@@ -20,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{CommandFactory as _, Parser as _};
+use clap::CommandFactory as _;
 use idem_console::{Demo, Desk, Refused};
 use idem_core::{BoxError, error::Invalid};
 use idem_postgres::{PostgresStore, Settings};
@@ -45,7 +46,7 @@ const LONGEST_READ: Duration = Duration::from_mins(2);
 type Output = Result<(String, u8), BoxError>;
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = input::arguments();
     let json = arguments.json;
     let is_service = matches!(arguments.command, Some(Command::Console { .. }));
     let level = if is_service { tracing::Level::INFO } else { tracing::Level::WARN };

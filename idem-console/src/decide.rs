@@ -8,14 +8,13 @@ use idem_core::{
     error::{Invalid, StoreErrorKind},
     store::state::check_resolve,
 };
-use serde_json::Value;
 use tokio::time::sleep;
 
 use crate::{
     Case, Choice, Condition, Desk, Refused,
     case::HANDLER,
     label::label,
-    rough,
+    pasted, rough,
     shape::{caveat, describe, is_like, is_scalar, value},
     shape_of,
 };
@@ -66,7 +65,7 @@ impl Desk {
     /// As for [`find_one`](Self::find_one). `Decision` if it has changed.
     pub async fn as_seen(&self, operation: &str, version: &str) -> Result<Case, Refused> {
         let case = self.find_one(operation).await?;
-        if version == case.version() {
+        if pasted::bare(&pasted::visible(version)) == case.version() {
             return Ok(case);
         }
         Err(moved(&case, self.last_decision(&case).await))
@@ -186,12 +185,10 @@ impl Desk {
             return Err(Refused::Decision(format!("an answer with the status {status} has no body")));
         }
         let is_json = !body.is_empty() && content_type.contains("json");
+        let body = if is_json { pasted::json_body(&body)? } else { body };
         let mut answer = StoredResponse::new(status, body)?;
         if !answer.body().is_empty() {
             answer = answer.header("content-type", content_type.to_owned());
-        }
-        if is_json && serde_json::from_slice::<Value>(answer.body()).is_err() {
-            return Err(Refused::Decision("the body of the answer is no JSON".to_owned()));
         }
         let words = format!(
             "{}: the operation ends with the answer {} {}. Every retry gets it, and no later step runs",

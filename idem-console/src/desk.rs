@@ -2,7 +2,7 @@
 
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
@@ -13,14 +13,18 @@ use idem_core::{
     admin::{LoggedDecision, Wanted},
     error::{Invalid, StoreError},
     outbox::Depth,
-    store::{Key, OperationId, Record},
+    store::{OperationId, Record},
 };
 use serde::Serialize;
 use tokio::time::timeout;
 use tracing::warn;
-use uuid::Uuid;
 
-use crate::{Backlog, Case, Condition, ConsoleStore, rough};
+use crate::{
+    Backlog, Case, Condition, ConsoleStore,
+    pasted::bare,
+    rough,
+    sought::{Sought, whole},
+};
 
 /// How many places of operations are remembered.
 const SEEN: usize = 100_000;
@@ -197,6 +201,13 @@ impl Desk {
             let others: Vec<_> = others.into_iter().filter(is_new).collect();
             found.extend(others);
         }
+        // A text that is a key itself does not also mean the keys in it.
+        let whole = whole(text);
+        if found.iter().any(|it| it.id.key().as_str() == whole) {
+            found.retain(|it| {
+                [it.id.key().as_str(), &it.id.name(), &it.operation.to_string()].contains(&&*whole)
+            });
+        }
         if found.len() >= FOUND {
             warn!("more records may match: these are the newest {FOUND}");
         }
@@ -212,8 +223,11 @@ impl Desk {
     pub async fn find_all(&self, text: &str) -> Result<Vec<Case>, Refused> {
         let mut found = self.find(text).await?;
         if found.is_empty() && Sought::of(text).is_one {
-            found =
-                self.cases(self.store.search(&Wanted::Content(text.trim().trim_matches('"'))).await?).await?;
+            let whole = whole(text);
+            found = self.cases(self.store.search(&Wanted::Content(&whole)).await?).await?;
+            if found.is_empty() && bare(&whole) != whole {
+                found = self.cases(self.store.search(&Wanted::Content(bare(&whole))).await?).await?;
+            }
         }
         for case in found.clone().iter().take(TWINS) {
             let Some(twins) = self.twins(case).await else { break };
@@ -299,50 +313,5 @@ impl Desk {
         let latest = self.store.latest_decisions().await?;
         self.remember(latest.iter().map(|(id, decision)| (decision.operation, id.clone())));
         Ok(latest.into_iter().map(|(id, decision)| (id.name(), decision)).collect())
-    }
-}
-
-/// The names, operations and keys that a text may contain.
-struct Sought {
-    names: Vec<String>,
-    operations: Vec<OperationId>,
-    keys: Vec<String>,
-    /// Whether the text is one word, and so means one record.
-    is_one: bool,
-}
-
-impl Sought {
-    fn of(text: &str) -> Self {
-        let text = text.trim().trim_matches('"');
-        let lower = text.to_ascii_lowercase();
-        let words: BTreeSet<_> = lower.split(|it: char| !it.is_ascii_alphanumeric() && it != '-').collect();
-        let is_name = |word: &&&str| word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
-        let operations = words.iter().filter_map(|word| Uuid::parse_str(word).ok());
-        // In a line of a log, a short word is hardly a key.
-        let is_between = |it: char| it.is_whitespace() || "\"'=,;()[]{}".contains(it);
-        let parts = text.split(is_between).filter(|part| part.len() >= 6).chain([text]);
-        let keys: BTreeSet<_> = parts.filter(|part| part.parse::<Key>().is_ok()).collect();
-        Self {
-            names: words.iter().filter(is_name).map(ToString::to_string).collect(),
-            operations: operations.map(|id| OperationId::from_bytes(id.into_bytes())).collect(),
-            keys: keys.into_iter().map(ToOwned::to_owned).collect(),
-            is_one: !text.is_empty() && !text.contains(is_between),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_of_a_log_names_records_by_their_names_operations_and_keys() {
-        let line = r#"POST /charges key="Order-1042" idem{key=KeyId(3857A445) operation=0b9c41d2-5e0f-4c55-9d0e-6a1f7f0a2b11}"#;
-        let sought = Sought::of(line);
-        assert_eq!(sought.names, ["3857a445"]);
-        assert_eq!(sought.operations.len(), 1);
-        assert!(sought.keys.contains(&"Order-1042".to_owned()) && !sought.is_one, "{:?}", sought.keys);
-        let key = Sought::of(" \"42\"\n");
-        assert!(key.is_one && key.keys == ["42"], "{:?}", key.keys);
     }
 }

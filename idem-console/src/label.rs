@@ -13,7 +13,7 @@ pub(crate) fn label(name: &str) -> String {
 }
 
 /// Control characters, unusual spaces, and characters without width or with a direction.
-fn is_hidden(it: char) -> bool {
+pub(crate) fn is_hidden(it: char) -> bool {
     it.is_control()
         || (it.is_whitespace() && it != ' ')
         || matches!(it, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')

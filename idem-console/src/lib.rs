@@ -25,8 +25,10 @@ mod desk;
 mod details;
 mod label;
 mod letters;
+mod pasted;
 mod report;
 mod shape;
+mod sought;
 mod store;
 mod web;
 

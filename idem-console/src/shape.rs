@@ -14,6 +14,7 @@ use serde_json::{
 use crate::{
     Case, Desk, Refused,
     case::{is_code, shape},
+    pasted,
 };
 
 impl Desk {
@@ -88,8 +89,8 @@ pub(crate) fn value(
     known: &[Value],
     any_shape: bool,
 ) -> Result<Box<RawValue>, Refused> {
-    let text = text.trim();
     let refused = |why: String| Refused::Decision(format!("the result of {effect} {why}"));
+    let text = &*pasted::result(text).map_err(refused)?;
     if text.is_empty() {
         // An effect without a result.
         let is_usual = known.iter().any(Value::is_null);

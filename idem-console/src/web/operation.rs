@@ -89,8 +89,9 @@ async fn ruling(console: &Console, case: &Case, fields: &Fields) -> Result<Rulin
     if field(fields, "kind") == Some("answer") {
         let status = field(fields, "status").unwrap_or_default();
         let status = status
+            .trim()
             .parse()
-            .map_err(|_| Refused::Decision(format!("the answer needs an HTTP status; seen={status:?}")))?;
+            .map_err(|_| Refused::Decision("the answer needs an HTTP status, such as 201".to_owned()))?;
         let body = field(fields, "body").unwrap_or_default();
         return console.desk.answer(case, status, body.into(), "application/json");
     }
