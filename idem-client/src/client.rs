@@ -1,6 +1,6 @@
 //! Records requests, then sends them until there is an answer.
 
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{collections::HashMap, fmt, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Request, Uri};
@@ -248,7 +248,20 @@ impl Client {
         loop {
             while !is_last && sending.len() < AT_ONCE {
                 let last = unfinished.last().to_owned();
-                match unfinished.next().await {
+                let next = {
+                    let mut next = pin!(unfinished.next());
+                    loop {
+                        tokio::select! {
+                            next = &mut next => break next,
+                            // The attempts may hold all connections of the journal, so they must go on.
+                            Some(ended) = sending.next() => {
+                                let (name, sent): (String, _) = ended;
+                                report(&name, sent);
+                            }
+                        }
+                    }
+                };
+                match next {
                     Ok(Some(intent)) if intent.entry.recorded_at > begun => {}
                     Ok(Some(intent)) => {
                         let (once, name) = (&once, intent.name().to_owned());

@@ -121,6 +121,9 @@ impl ProgressV1 {
     }
 
     fn into_progress(self) -> Result<Progress, BoxError> {
+        if i64::try_from(self.version).is_err() {
+            return Err("the version of the entry is above the limit of its column".into());
+        }
         let answer =
             self.answer.map(|(status, headers, body)| StoredResponse::from_columns(status, headers, body));
         Ok(Progress {
@@ -187,6 +190,13 @@ mod tests {
         let error = Entry::decode(&[&[2], &bytes[1..]].concat()).expect_err("another version");
         assert!(error.to_string().contains("later version"), "{error}");
         assert!(error.to_string().contains("format 2; this one reads up to format 1"), "{error}");
+    }
+
+    #[test]
+    fn a_version_that_cannot_grow_is_refused() {
+        let mut entry = entry();
+        entry.progress.version = u64::MAX;
+        assert!(Entry::decode(&entry.encode()).is_err());
     }
 
     #[test]

@@ -117,3 +117,17 @@ async fn nothing_prints_a_key_or_a_body() {
     }
     assert!(!shown.concat().contains("hidden"), "{shown:#?}");
 }
+
+#[tokio::test]
+async fn resume_needs_only_one_connection_for_more_intents_than_it_sends_at_once() {
+    let database = idem_test_support::postgres().database().await;
+    let journal = idem_client::PostgresJournal::open(database.pool(1).await).await.expect("it opens");
+    let client = idem_client::Client::new(journal, crate::Wire::default());
+    for order in 0..70 {
+        drop(client.record(&order.to_string(), draft()).await.expect("recorded"));
+    }
+    let mut answered = 0;
+    let count = |_: &str, sent| answered += u32::from(matches!(sent, Ok(idem_client::Sent::Answered(_))));
+    client.resume(count).await.expect("listed");
+    assert_eq!(answered, 70);
+}
