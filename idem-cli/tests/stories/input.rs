@@ -57,7 +57,7 @@ async fn a_key_with_punctuation_is_not_taken_for_its_neighbour() {
     let world = World::new().await;
     let keys = ["order-7", "order-7.", "<order-7>", "key:order-7", r"order\-7", "b3JkZXI="];
     for key in keys {
-        world.retry(key).await;
+        assert!(matches!(world.retry(key).await, Answer::Executed(_)));
     }
     for (text, key) in keys.map(|key| (key, key)).into_iter().chain([("INFO key=b3JkZXI= done", "b3JkZXI=")])
     {

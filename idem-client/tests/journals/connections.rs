@@ -1,6 +1,6 @@
 //! Each call of the Postgres journal, under each condition of its connections.
 //!
-//! `tests/verification/pgbouncer` runs the test with the busy neighbour behind a real pooler.
+//! `tests/verification/run pgbouncer` runs the test with the busy neighbour behind a real pooler.
 
 use std::{cell::Cell, time::Duration};
 
