@@ -69,6 +69,8 @@ pub(crate) fn json_body(body: &[u8]) -> Result<Vec<u8>, Refused> {
     let there = line.get(error.column().saturating_sub(1)..).and_then(|rest| rest.chars().next());
     Err(refused(match there {
         Some(it) if is_hidden(it) => format!("{error}, the invisible character U+{:04X}", u32::from(it)),
+        Some('`') => format!("{error}; remove the backticks"),
+        Some('/' | '#') => format!("{error}; JSON has no comments"),
         Some(it) if it != '"' && QUOTES.contains(it) => format!("{error}; use straight double quotes"),
         Some(_) | None => error.to_string(),
     }))

@@ -105,6 +105,8 @@ async fn a_saved_body_is_read_or_its_fault_is_named() {
         (b"{\"by\":\"Zoe\",\n}", "trailing comma at line 2"),
         ("{“by”:“Zoe”}".as_bytes(), "straight double quotes"),
         ("{\"by\":\u{a0}\"Zoe\"}".as_bytes(), "U+00A0"),
+        (b"```json\n{}\n```", "backticks"),
+        (b"// paid\n{}", "comments"),
         (b"\xff\xfe1\x002", "whole UTF-16"),
     ] {
         let (code, text) = demo(&arguments, saved).await;
