@@ -24,7 +24,7 @@ use std::{
 use clap::CommandFactory as _;
 use idem_console::{Demo, Desk, Refused};
 use idem_core::{BoxError, error::Invalid};
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::{Hosts, PostgresStore, Settings};
 use sqlx::{
     ConnectOptions as _, Connection as _, PgConnection,
     postgres::{PgConnectOptions, PgPoolOptions},
@@ -185,7 +185,7 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
 
 async fn connect(database: &Database) -> Result<PostgresStore, BoxError> {
     let pool = PgPoolOptions::new().max_connections(2).acquire_timeout(ANSWERS_WITHIN);
-    let pool = pool.connect_with(options(database).await?).await?;
+    let (hosts, _) = reach(database).await?;
     let mut settings = Settings::new().call_timeout(LONGEST_READ)?;
     if let Some(schema) = &database.schema {
         settings = settings.schema(schema)?;
@@ -193,28 +193,33 @@ async fn connect(database: &Database) -> Result<PostgresStore, BoxError> {
     if let Some(table) = &database.table {
         settings = settings.table(table)?;
     }
-    let opened = PostgresStore::with(pool, settings).await;
+    let opened = PostgresStore::connect_with(hosts, pool, settings).await;
     Ok(opened.map_err(|error| error.to_string().replace("Settings::schema", "--schema"))?)
 }
 
-/// Reads the address, and tries it, because a pool would only say that it got no connection in time.
 async fn options(database: &Database) -> Result<PgConnectOptions, BoxError> {
+    Ok(reach(database).await?.1)
+}
+
+/// Reads the address, and tries it, because a pool would only say that it got no connection in time.
+async fn reach(database: &Database) -> Result<(Hosts, PgConnectOptions), BoxError> {
     if database.demo {
         return Err(Invalid::new("--demo", "left out, because this command is about real tables").into());
     }
-    let options: PgConnectOptions = match &database.url {
+    let hosts: Hosts = match &database.url {
         Some(url) => url.parse()?,
         // libpq's variables, such as `PGHOST`.
-        None => PgConnectOptions::new(),
+        None => PgConnectOptions::new().into(),
     };
     // A search is a slow statement, and its SQL is of no use in the terminal.
-    let options = options.application_name("idem").disable_statement_logging();
+    let hosts = hosts.map_options(|options| options.application_name("idem").disable_statement_logging());
+    let options = hosts.primary().await?;
     let refused =
         |error| format!("cannot connect to {}: {error}. Set --database or DATABASE_URL", options.get_host());
     let connection = timeout(ANSWERS_WITHIN, PgConnection::connect_with(&options)).await;
     let connection = connection.map_err(|_| refused("no answer within 10 seconds".to_owned()))?;
     connection.map_err(|error| refused(error.to_string()))?.close().await?;
-    Ok(options)
+    Ok((hosts, options))
 }
 
 /// Asks before a write. Without a terminal, `--yes` has to answer.

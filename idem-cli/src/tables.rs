@@ -1,7 +1,7 @@
 //! The commands about the tables themselves.
 
 use idem_core::admin::Admin;
-use idem_postgres::{PostgresStore, Warning};
+use idem_postgres::{PostgresStore, Replication, Warning};
 
 use crate::{Output, arguments::Database, connect};
 
@@ -10,10 +10,18 @@ const SWEPT: u32 = 1000;
 
 pub(crate) async fn check(store: &PostgresStore) -> Output {
     let checked = store.check().await?;
+    if checked.warnings.contains(&Warning::StandbyAbsent) {
+        return Err(advice(Warning::StandbyAbsent).into());
+    }
+    let standby = match checked.replication {
+        Replication::Synchronous => "Commits wait for a synchronous standby.\n",
+        Replication::Asynchronous => "The standbys are asynchronous: a failover can lose the last keys.\n",
+        Replication::None | _ => "",
+    };
     let warnings =
         checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
     let warnings = warnings.collect::<Vec<_>>().concat();
-    Ok((format!("{warnings}Postgres {} is fit for keys.\n", checked.server_version / 10_000), 0))
+    Ok((format!("{warnings}{standby}Postgres {} is fit for keys.\n", checked.server_version / 10_000), 0))
 }
 
 fn advice(warning: Warning) -> &'static str {
@@ -28,6 +36,26 @@ fn advice(warning: Warning) -> &'static str {
             "a late delivery would count as new; set inbox_retention above redelivery_horizon"
         }
         Warning::MigrationPending => "the store works, but without its newest features; run `idem migrate`",
+        Warning::StandbyIgnored => "commits do not wait for the named standby; set synchronous_commit to on",
+        Warning::StandbyAbsent => {
+            "every commit waits for a standby that does not answer; start it, or take it out of \
+             synchronous_standby_names"
+        }
+        Warning::StandbyUnseen => {
+            "a cancelled wait for the standby may go unnoticed; grant this role pg_read_all_stats"
+        }
+        Warning::CannotConfirm => {
+            "this role cannot confirm that the standby has a commit; grant it EXECUTE on \
+             pg_logical_emit_message, pg_stat_get_wal_senders and pg_current_wal_flush_lsn"
+        }
+        Warning::UnloggedTable => "a crash or a failover empties a table; use ALTER TABLE ... SET LOGGED",
+        Warning::HiddenTables => {
+            "a schema that this role may not use has such tables too; name the right one with --schema"
+        }
+        Warning::PartsDenied => {
+            "long journals need the _part table; grant this role SELECT, INSERT and DELETE on it, without \
+             row level security"
+        }
         _ => "see the documentation of `idem_postgres::Warning`",
     }
 }

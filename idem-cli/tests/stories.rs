@@ -8,6 +8,8 @@ mod input;
 mod mistakes;
 #[path = "stories/pasted.rs"]
 mod pasted;
+#[path = "stories/replication.rs"]
+mod replication;
 #[path = "stories/sqlite.rs"]
 mod sqlite;
 

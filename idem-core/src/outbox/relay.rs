@@ -190,7 +190,7 @@ impl Relay {
     /// `NOTIFY {table}_outbox`, for example from your own trigger. The payload is ignored.
     ///
     /// The relay still looks after each pause, since a notification is lost while no relay listens. Listening takes one
-    /// connection of the pool permanently, and does not start in a pool of one or two. It does not work through a pooler in
+    /// connection beside the pool, and does not start in a pool of one or two. It does not work through a pooler in
     /// transaction mode. Adding a message sends no NOTIFY, since all commits with a NOTIFY on a server wait for each other.
     #[must_use]
     pub fn listening(mut self) -> Self {

@@ -49,8 +49,9 @@ impl<'s> Call<'s> {
         }
     }
 
-    pub(crate) fn in_turn(self, turn: Turn) -> Self {
-        Self { turn, ..self }
+    /// The same call with another turn, for which it has been waiting since this moment.
+    pub(crate) fn in_turn(self, turn: Turn, since: Instant) -> Self {
+        Self { turn, since, ..self }
     }
 
     /// Sends one statement, and sends it again after a conflict of transactions.

@@ -176,7 +176,8 @@ impl Opener {
         let mut connection = self.own.acquire().await?;
         connection.close_on_drop();
         let question = format!(
-            "SELECT current_setting('plan_cache_mode') = 'force_generic_plan' AS is_planned, {BACKEND}, {STANDBYS},
+            "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
+               AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND}, {STANDBYS},
                NOT pg_is_in_recovery() AS is_primary,
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
         );

@@ -103,11 +103,11 @@ impl Server {
         (self.call_timeout / 5).max(self.call_timeout.min(Duration::from_millis(250)))
     }
 
-    pub(super) fn options(&self) -> PgConnectOptions {
+    pub(crate) fn options(&self) -> PgConnectOptions {
         (*self.pool.connect_options()).clone().extra_float_digits(None)
     }
 
-    pub(super) fn started(&self) -> i64 {
+    pub(crate) fn started(&self) -> i64 {
         self.started.load(Relaxed)
     }
 

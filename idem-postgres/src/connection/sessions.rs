@@ -44,7 +44,8 @@ pub(crate) enum Turn {
     End,
     Mark,
     Other,
-    /// A claim, which also waits while transactions wait long for the pool.
+    /// A claim that its group could not answer. Claims also wait while transactions wait long for the pool.
+    Ungrouped,
     Claim,
 }
 
@@ -169,7 +170,9 @@ impl Sessions {
     pub(crate) fn patience(&self, turn: Turn) -> Duration {
         match turn {
             Turn::End | Turn::Mark => Duration::MAX,
-            Turn::Other | Turn::Claim => self.0.call_timeout * 2,
+            Turn::Other => self.0.call_timeout * 2,
+            // By default the engine drops a claim after twice the timeout. It has to be answered by then.
+            Turn::Ungrouped | Turn::Claim => self.0.call_timeout * 3 / 2,
         }
     }
 

@@ -8,6 +8,7 @@ use idem_core::{
     store::{ClaimOutcome, ClaimRequest, Fence, Origin},
 };
 use sqlx::{SqlStr, postgres::PgRow};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
@@ -40,8 +41,9 @@ pub(crate) async fn claim(
     store: &PostgresStore,
     request: &ClaimRequest,
     turn: Turn,
+    since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let (call, bound) = (Call::start(store, "claim").in_turn(turn), Values::of(store, request));
+    let (call, bound) = (Call::start(store, "claim").in_turn(turn, since), Values::of(store, request));
     let name = request.id.name();
     for _ in 0..ATTEMPTS {
         let judged =
@@ -76,7 +78,7 @@ pub(crate) async fn at_gate(
     let rows = Values::of(store, request).look(store, &Call::start(store, "claim")).await?;
     match first(&rows, request)? {
         Found::Answer(outcome) => Ok(Some(outcome)),
-        Found::Write(Write::Reissue, _) => claim(store, request, Turn::End).await.map(Some),
+        Found::Write(Write::Reissue, _) => claim(store, request, Turn::End, Instant::now()).await.map(Some),
         Found::Write(..) | Found::Again => match store.sessions.gate().pass(Open::trial(store)).await {
             Ok(()) => Ok(None),
             Err(failure) => Err(StoreError::new(StoreErrorKind::Unavailable, "claim")

@@ -12,6 +12,7 @@ use idem_core::{
     },
 };
 use sqlx::SqlStr;
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
@@ -117,12 +118,14 @@ pub(crate) fn completed<'q>(query: Bound<'q>, response: &StoredResponse, retenti
 impl KeyStore for PostgresStore {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         check_claim(request)?;
+        let since = Instant::now();
         if !self.sessions.gate().is_open()
             && let Some(outcome) = Box::pin(claim::at_gate(self, request)).await?
         {
             return Ok(outcome);
         }
-        let alone = async { claim::claim(self, request, Turn::Claim).await.map(Some) };
+        let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
+        let alone = async { claim::claim(self, request, turn, since).await.map(Some) };
         let outcome = self.groups.claims.send("claim", || Seek::new(request, true), alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }

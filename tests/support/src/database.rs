@@ -124,7 +124,7 @@ fn administer(
     let work = async {
         let mut connection = PgConnection::connect_with(server).await?;
         if let Some(query) = until_empty {
-            while !sqlx::query(AssertSqlSafe(query.clone())).fetch_all(&mut connection).await?.is_empty() {}
+            while !sqlx::raw_sql(AssertSqlSafe(query.clone())).fetch_all(&mut connection).await?.is_empty() {}
         }
         sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut connection).await?;
         connection.close().await

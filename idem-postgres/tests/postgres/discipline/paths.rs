@@ -142,7 +142,7 @@ impl Path {
             tx.emit(Message::json(&*name, &1)?).await?;
             Ok(tx.complete(answer()).await?)
         };
-        match engine.run(key, print(1), &Policy::default().settle_within(Duration::from_secs(3)), work).await
+        match engine.run(key, print(1), &Policy::default().settle_within(Duration::from_secs(8)), work).await
         {
             Ok(Answer::Executed(_) | Answer::Replayed(_)) => Ok(()),
             other => Err(format!("{other:?}").into()),

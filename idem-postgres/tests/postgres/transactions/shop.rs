@@ -7,7 +7,7 @@ use idem_core::{
 };
 use idem_postgres::{OperationTx, PostgresStore, Settings};
 use idem_test_support::{Fault, Planned, Proxy, contains, postgres};
-use sqlx::PgConnection;
+use sqlx::{Executor as _, PgConnection, Row as _};
 
 use crate::rig::{LEASE, Rig, id, pool_to, print};
 
@@ -62,7 +62,7 @@ impl Shop {
     }
 
     pub(crate) async fn orders(&self) -> i64 {
-        sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&self.rig.direct).await.expect("a number")
+        self.rig.direct.fetch_one("SELECT count(*) FROM orders").await.expect("a number").get(0)
     }
 
     /// Applies the fault to the next statement that contains this text.
@@ -93,7 +93,7 @@ pub(crate) async fn order(mut tx: OperationTx) -> Result<idem_core::engine::Comp
 /// Stands for application code that takes a connection.
 pub(crate) async fn insert(connection: &mut PgConnection) -> Result<i64> {
     let insert = sqlx::query_scalar("INSERT INTO orders (item) VALUES ('book') RETURNING id");
-    Ok(insert.fetch_one(connection).await?)
+    Ok(insert.persistent(false).fetch_one(connection).await?)
 }
 
 pub(crate) fn executed(ran: &Ran) -> bool {

@@ -62,17 +62,24 @@ impl Transactions for Shop {
             play.meanwhile.await;
             insert(tx).await?;
             play.emitted.tell(&tx.emit(message()).await?);
-            let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut **tx).await?;
+            let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM orders")
+                .persistent(false)
+                .fetch_one(&mut **tx)
+                .await?;
             if play.gives_up { Err(BoxError::from("given up")) } else { Ok(rows.unsigned_abs()) }
         });
         step.await
     }
 
     async fn written(&self) -> Written {
+        // Unnamed and in a transaction, for the run behind a pooler.
+        let mut tx = self.rig.direct.begin().await.expect("a transaction");
         let ids: Vec<Uuid> = sqlx::query_scalar("SELECT id FROM idempotency_key_outbox ORDER BY seq")
-            .fetch_all(&self.rig.direct)
+            .persistent(false)
+            .fetch_all(&mut *tx)
             .await
             .expect("messages");
+        drop(tx);
         let messages = ids.into_iter().map(|id| MessageId::from(id).to_string()).collect();
         Written { rows: self.orders().await.unsigned_abs(), messages }
     }

@@ -1,0 +1,21 @@
+//! The command on a server with a standby, named in a list of hosts.
+
+use idem_test_support::Postgres;
+use tokio::net::TcpListener;
+
+use crate::idem;
+
+#[tokio::test]
+async fn check_finds_the_primary_and_tells_of_its_standby() {
+    let server = Postgres::builder().setting("fsync", "on").setting("synchronous_standby_names", "gone");
+    let (server, silent) = (server.start().await, TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let url = format!("postgres://postgres@{},{}/postgres", silent.local_addr().unwrap(), server.addr());
+    let local = format!("{url}?options[synchronous_commit]=local");
+    assert_eq!(idem(&local, &["migrate"]).await.code, 0);
+    let said = idem(&local, &["check"]).await;
+    assert!(said.code == 0 && said.text.contains("set synchronous_commit to on"), "{said:?}");
+    assert!(said.text.contains("asynchronous"), "{said:?}");
+    let said = idem(&url, &["check"]).await;
+    assert!(said.code == 1 && said.error.contains("every commit waits"), "{said:?}");
+    assert_eq!(idem(&url, &["doubts"]).await.code, 0, "reads need no standby");
+}
