@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
-# Finds the servers that the tests need, then runs every test. As root or in CI it installs a missing server with apt-get, which also
-# starts it as a service. Elsewhere it prints the command to run. Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`.
-# With `--servers` it only looks for the servers.
+# Finds the servers that the tests need, then runs every test. If a server is missing and there is Docker, the
+# tests run in a container. Otherwise, as root or in CI, it installs the server with apt-get, which also starts
+# it as a service; elsewhere it prints the command to run.
+# Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. With `--servers` it only looks for the
+# servers, for other scripts, and so uses no container.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 # The whole run has no time limit. A test that says nothing for so many seconds hangs, however busy the machine is.
@@ -15,6 +17,21 @@ there_is() {
     return 1
 }
 
+# The tests go into the container with their servers, because many of them kill, freeze or reconfigure one.
+# The sources are read-only, so that root leaves no file in them. A volume keeps downloads and builds.
+in_container() {
+    local name image=${IDEM_TEST_IMAGE:-rust:1-bookworm}
+    local options=(--rm --init --shm-size 5g --volume "$PWD:$PWD:ro" --workdir "$PWD" --volume idem-tests:/cache
+        --env CARGO_HOME=/cache/cargo --env "CARGO_TARGET_DIR=/cache/target$PWD" --env IDEM_TEST_DOCKER=never)
+    [ ! -t 0 ] || [ ! -t 1 ] || options+=(--interactive --tty)
+    for name in ${!IDEM_*}; do # seeds and sizes, but no paths or addresses of this machine
+        [[ $name == IDEM_TEST_* || $name == IDEM_PG_BIN ]] || options+=(--env "$name")
+    done
+    echo "test.sh: missing here: ${missing[*]}. Running the tests in a container of $image." >&2
+    # shellcheck disable=SC2086 # the words of the options
+    exec docker run "${options[@]}" ${IDEM_TEST_DOCKER_OPTIONS:-} "$image" ./test.sh "$@"
+}
+
 there_is cargo || . "${HOME:-}/.cargo/env" 2>/dev/null || { echo "test.sh: install Rust first: https://rustup.rs" >&2; exit 1; }
 missing=()
 initdb=(initdb /usr/lib/postgresql/*/bin/initdb /opt/homebrew/opt/postgresql@*/bin/initdb)
@@ -26,6 +43,10 @@ initdb=(initdb /usr/lib/postgresql/*/bin/initdb /opt/homebrew/opt/postgresql@*/b
 [ -n "${IDEM_TEST_NATS_URL:-}" ] || there_is "${IDEM_TEST_NATS_PROGRAM:-}" nats-server /usr/sbin/nats-server /opt/homebrew/bin/nats-server \
     || missing+=(nats-server)
 if [ ${#missing[@]} -gt 0 ]; then
+    if [ "${1:-}" != --servers ] && [ -z "${CI:-}" ] && [ "${IDEM_TEST_DOCKER:-}" != never ] &&
+        docker version >/dev/null 2>&1; then
+        in_container "$@"
+    fi
     install="apt-get install -y --no-install-recommends ${missing[*]}"
     if there_is brew && ! there_is apt-get; then
         install="brew install ${missing[*]/redis-server/redis}"

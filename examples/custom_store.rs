@@ -3,6 +3,7 @@
 //! You do not write the rules. `state::claim` and `state::write` take the current record and return the new record and the
 //! answer. Your store loads the record, calls the function, swaps the record, and starts again if another caller was faster. The
 //! test suite at the end of the file checks the store. Run it with `cargo test --example custom_store`.
+//! `cargo test --release --example custom_store -- --ignored --nocapture` measures it.
 //!
 //! The swap compares a revision of the database, which never repeats. If your database has no revisions, compare
 //! `Record::operation` and `Record::version`. The version alone is not enough: it starts at 1 again after a sweep.
@@ -29,7 +30,8 @@ use idem::{
 /// A stand-in for the database. The store needs nothing else from a database.
 #[derive(Debug, Default)]
 struct Database {
-    rows: HashMap<KeyId, (u64, Record)>,
+    /// A revision, and the bytes of `Record::encode`.
+    rows: HashMap<KeyId, (u64, Vec<u8>)>,
     /// The log of decisions. It stays when rows are deleted.
     log: HashMap<KeyId, Vec<LoggedDecision>>,
     /// One counter for all rows, so that a row that is deleted and created again never has an old revision.
@@ -37,7 +39,7 @@ struct Database {
 }
 
 impl Database {
-    fn load(&self, id: &KeyId) -> Option<(u64, Record)> {
+    fn load(&self, id: &KeyId) -> Option<(u64, Vec<u8>)> {
         self.rows.get(id).cloned()
     }
 
@@ -47,7 +49,7 @@ impl Database {
         &mut self,
         id: &KeyId,
         seen: Option<u64>,
-        new: Option<Record>,
+        new: Option<Vec<u8>>,
         decision: Option<LoggedDecision>,
     ) -> bool {
         if self.rows.get(id).map(|(revision, _)| *revision) != seen {
@@ -58,7 +60,7 @@ impl Database {
             self.log.entry(id.clone()).or_default().push(decision);
         }
         match new {
-            Some(record) => drop(self.rows.insert(id.clone(), (self.revision, record))),
+            Some(value) => drop(self.rows.insert(id.clone(), (self.revision, value))),
             None => drop(self.rows.remove(id)),
         }
         true
@@ -86,6 +88,11 @@ impl KvStore {
         SystemTime::now() + *self.ahead.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// A value that does not decode is an error. Taken for a free key, it would let its request run again.
+    fn load(&self, id: &KeyId) -> Result<Option<(u64, Record)>, StoreError> {
+        self.call(|database| database.load(id)).as_ref().map(decode).transpose()
+    }
+
     /// The one atomic step on which every method is built.
     fn step<T>(
         &self,
@@ -94,12 +101,12 @@ impl KvStore {
         log: impl Fn(SystemTime) -> Option<LoggedDecision>,
     ) -> Result<T, StoreError> {
         loop {
-            let seen = self.call(|database| database.load(id));
+            let seen = self.load(id)?;
             let now = self.now();
             let transition = decide(seen.as_ref().map(|(_, record)| record), now);
             let Some(new) = transition.write else { return transition.answer };
             let seen = seen.map(|(revision, _)| revision);
-            if self.call(|database| database.swap(id, seen, Some(new), log(now))) {
+            if self.call(|database| database.swap(id, seen, Some(new.encode()), log(now))) {
                 return transition.answer;
             }
         }
@@ -110,9 +117,13 @@ impl KvStore {
     }
 
     /// All rows at one moment. A later write must compare the row's revision.
-    fn scan(&self) -> Vec<(u64, Record)> {
-        self.call(|database| database.rows.values().cloned().collect())
+    fn scan(&self) -> Result<Vec<(u64, Record)>, StoreError> {
+        self.call(|database| database.rows.values().map(decode).collect())
     }
+}
+
+fn decode((revision, value): &(u64, Vec<u8>)) -> Result<(u64, Record), StoreError> {
+    Ok((*revision, Record::decode(value)?))
 }
 
 #[async_trait]
@@ -123,7 +134,7 @@ impl KeyStore for KvStore {
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        let seen = self.call(|database| database.load(&request.id));
+        let seen = self.load(&request.id)?;
         state::look(seen.as_ref().map(|(_, record)| record), request, self.now())
     }
 
@@ -159,7 +170,7 @@ impl KeyStore for KvStore {
 #[async_trait]
 impl Admin for KvStore {
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        let (rows, now) = (self.scan(), self.now());
+        let (rows, now) = (self.scan()?, self.now());
         let expired = rows.into_iter().filter(|(_, record)| record.is_expired(now)).take(limit as usize);
         // If the row was claimed since the scan, it has another revision and stays.
         let swept = expired.filter(|(seen, record)| {
@@ -169,13 +180,13 @@ impl Admin for KvStore {
     }
 
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        let (rows, now) = (self.scan(), self.now());
+        let (rows, now) = (self.scan()?, self.now());
         let stuck = rows.iter().map(|(_, record)| record).filter(|record| record.is_stuck(now));
         Ok(Stuck::longest(stuck.map(|record| Stuck::of(record, now)).collect(), limit))
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        Ok(self.call(|database| database.load(id)).map(|(_, record)| record))
+        Ok(self.load(id)?.map(|(_, record)| record))
     }
 
     async fn resolve(
@@ -237,6 +248,12 @@ mod judged {
     }
 
     idem::conformance::suite!(Kv);
+
+    #[test]
+    #[ignore = "a measurement"]
+    fn bench() {
+        idem::conformance::benchmark::run::<Kv>();
+    }
 
     #[test]
     fn goes_in_step_with_the_state_functions() {

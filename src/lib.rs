@@ -50,7 +50,8 @@
 //! | `client-postgres` | the same with its journal in Postgres; links no `libsqlite3` |
 //! | `conformance` | [`conformance`]: the test suite for every store |
 //! | `testing` | [`testing`]: crash tests for your handlers |
-//! | `full` | all of them |
+//! | `testcontainers` | harnesses that start Postgres or Redis in Docker |
+//! | `full` | all of them but `testcontainers` |
 //!
 //! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the
 //! database has lost. `docs/reference/twice.md` lists every point at which a process can die, and what runs

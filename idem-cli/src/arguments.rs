@@ -1,6 +1,6 @@
 //! The arguments of the command. Their comments are the text of `--help`.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, path::PathBuf};
 
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     pub(crate) check: bool,
 }
 
-#[derive(Args)]
+#[derive(Clone, Args)]
 pub(crate) struct Database {
     /// The address of the database, postgres://… or sqlite://…; without it, the variables PGHOST, PGUSER and so on count
     #[arg(
@@ -146,19 +146,34 @@ pub(crate) enum Command {
         #[arg(long)]
         dashboard: bool,
     },
-    /// Check every promise of the store on this server, in a schema that is dropped afterwards
+    /// Check every promise of the store on this database, in a schema or folder that is removed afterwards
     Conformance,
-    /// Measure this server, in a schema that is dropped afterwards
-    Bench {
-        /// How long to measure for each number of requests in flight
-        #[arg(long, default_value = "5s", value_name = "TIME")]
-        each: humantime::Duration,
-    },
+    /// Measure and compare stores, in a schema or folder that is removed afterwards
+    Bench(Bench),
     /// Print a script that completes this command in a shell
     Completions {
         /// The shell
         shell: Shell,
     },
+}
+
+#[derive(Args)]
+pub(crate) struct Bench {
+    /// `memory`, `sqlite://FILE` or `postgres://…`; without any, the store of --database
+    #[arg(value_name = "STORE")]
+    pub(crate) stores: Vec<String>,
+    /// Also measure each store with this Redis in front
+    #[arg(long, value_name = "URL")]
+    pub(crate) redis: Option<String>,
+    /// The numbers of requests in flight
+    #[arg(long, default_value = "1,8,64,256", value_delimiter = ',', value_name = "NUMBERS")]
+    pub(crate) in_flight: Vec<usize>,
+    /// How long to measure a store for each number of requests in flight
+    #[arg(long, default_value = "5s", value_name = "TIME")]
+    pub(crate) each: humantime::Duration,
+    /// Write a chart to this file
+    #[arg(long, value_name = "FILE")]
+    pub(crate) svg: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]

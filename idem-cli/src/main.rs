@@ -56,7 +56,11 @@ fn main() -> ExitCode {
         filter = filter.with_target("idem_core", LevelFilter::OFF);
     }
     tracing_subscriber::fmt().with_writer(io::stderr).finish().with(filter).init();
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    if !matches!(arguments.command, Some(Command::Bench(_))) {
+        runtime.worker_threads(1);
+    }
+    let runtime = runtime.enable_all().build();
     let output = runtime.map_err(BoxError::from).and_then(|runtime| runtime.block_on(run(arguments)));
     // A command that only says what it did has one text.
     let as_json = |text: String| {
@@ -155,7 +159,7 @@ async fn run(arguments: Arguments) -> Output {
         }
         Some(Command::Sweep) => tables::sweep(&store(&database).await?).await,
         Some(Command::Conformance) => trial::conformance(&database).await,
-        Some(Command::Bench { each }) => trial::bench(&database, each.into()).await,
+        Some(Command::Bench(bench)) => trial::bench(&database, bench, json).await,
         Some(Command::Alerts { dashboard }) => {
             let file = if dashboard { include_str!("dashboard.json") } else { include_str!("alerts.yml") };
             Ok((file.to_owned(), 0))

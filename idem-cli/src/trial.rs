@@ -1,41 +1,115 @@
-//! Tests and measures a database that the user names, in a schema that exists only meanwhile.
+//! Tests and measures a database that the user names, in a schema or folder that exists only meanwhile.
+
+mod bench;
+mod file;
 
 use std::{
+    fs,
     io::{self, Write as _},
     panic::AssertUnwindSafe,
+    path::PathBuf,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, future::join_all};
-use idem_conformance::{Harness, cases, run_case};
-use idem_core::{
-    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse, admin::Admin,
-};
+use futures_util::FutureExt as _;
+use idem_conformance::{Harness, MemoryHarness, cases, run_case};
+use idem_core::{BoxError, admin::Admin};
 use idem_postgres::{PostgresStore, Settings};
 use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
-use tokio::{signal, time::Instant};
+use tokio::signal;
 use uuid::Uuid;
 
-use crate::{Output, arguments::Database, options, table::table};
+use crate::{Output, arguments::Database, options};
+pub(crate) use bench::bench;
 
-/// The pool and the schema of this process's trial.
-static SCRATCH: OnceLock<(PgPool, String)> = OnceLock::new();
+/// The place of this process's suite, for [`Harness::start`], which takes no argument.
+static SCRATCH: OnceLock<Scratch> = OnceLock::new();
 
-/// Runs the work in a schema of its own, and drops the schema afterwards. No table of a service is touched.
-async fn in_scratch(database: &Database, work: impl AsyncFnOnce(&PgPool, &str) -> Output) -> Output {
-    let pool = PgPoolOptions::new().max_connections(16).connect_with(options(database).await?).await?;
-    let schema = format!("idem_trial_{}", Uuid::new_v4().simple());
-    let run = async |sql: String| sqlx::raw_sql(AssertSqlSafe(sql)).execute(&pool).await;
-    run(format!("CREATE SCHEMA {schema}")).await?;
-    let output = tokio::select! {
-        output = AssertUnwindSafe(work(&pool, &schema)).catch_unwind() => {
+/// A place for stores that no service uses.
+#[derive(Clone)]
+enum Scratch {
+    Memory,
+    /// A folder.
+    Sqlite(PathBuf),
+    /// A schema.
+    Postgres(PgPool, String),
+}
+
+impl Scratch {
+    async fn create(database: &Database) -> Result<Self, BoxError> {
+        let name = format!("idem_trial_{}", Uuid::new_v4().simple());
+        match database.url.as_deref().filter(|_| !database.demo) {
+            Some("memory") => Ok(Self::Memory),
+            Some(url) if crate::sqlite::is_chosen(database) => {
+                file::folder_beside(url, &name).map(Self::Sqlite)
+            }
+            Some(_) | None => {
+                let pool =
+                    PgPoolOptions::new().max_connections(16).connect_with(options(database).await?).await?;
+                execute(&pool, format!("CREATE SCHEMA {name}")).await?;
+                Ok(Self::Postgres(pool, name))
+            }
+        }
+    }
+
+    async fn remove(self) -> Result<(), String> {
+        match self {
+            Self::Memory => Ok(()),
+            Self::Sqlite(folder) => fs::remove_dir_all(&folder)
+                .map_err(|error| format!("delete {} yourself: {error}", folder.display())),
+            Self::Postgres(pool, schema) => {
+                let dropped = execute(&pool, format!("DROP SCHEMA {schema} CASCADE")).await;
+                dropped.map_err(|error| format!("drop the schema {schema} yourself: {error}"))
+            }
+        }
+    }
+
+    async fn passes(&self, case: &str) -> Result<bool, BoxError> {
+        match self {
+            Self::Memory => Ok(passes::<MemoryHarness>(case).await),
+            Self::Sqlite(_) => Ok(passes::<file::File>(case).await),
+            Self::Postgres(pool, schema) => {
+                let passes = passes::<Trial>(case).await;
+                // One transaction cannot drop the tables of all cases, because it needs a lock for each.
+                execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
+                Ok(passes)
+            }
+        }
+    }
+}
+
+async fn passes<H: Harness>(case: &str) -> bool {
+    AssertUnwindSafe(run_case::<H>(case)).catch_unwind().await.is_ok()
+}
+
+async fn execute(pool: &PgPool, sql: String) -> Result<(), sqlx::Error> {
+    sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.map(drop)
+}
+
+/// Runs the work with a place in each database, and removes the places however the work ends.
+async fn in_scratch(databases: &[Database], work: impl AsyncFnOnce(&[Scratch]) -> Output) -> Output {
+    let mut scratches = Vec::new();
+    let work = async {
+        for database in databases {
+            scratches.push(Scratch::create(database).await?);
+        }
+        work(&scratches).await
+    };
+    let mut output = tokio::select! {
+        // Listens for signals before anything is created.
+        biased;
+        _ = stopped() => Err("interrupted".into()),
+        output = AssertUnwindSafe(Box::pin(work)).catch_unwind() => {
             output.unwrap_or_else(|_| Err("the trial panicked".into()))
         }
-        _ = stopped() => Err("interrupted".into()),
     };
-    let dropped = run(format!("DROP SCHEMA {schema} CASCADE")).await;
-    dropped.map_err(|error| format!("drop the schema {schema} yourself: {error}"))?;
+    for scratch in scratches {
+        if let Err(left) = scratch.remove().await {
+            drop(writeln!(io::stderr(), "idem: {}", crate::printable(&left)));
+            output = output.map(|(text, _)| (text, 1));
+        }
+    }
     output
 }
 
@@ -58,26 +132,33 @@ async fn stopped() -> io::Result<()> {
     signal::ctrl_c().await
 }
 
-async fn store(pool: &PgPool, schema: &str, table: &str) -> Result<PostgresStore, BoxError> {
-    let settings = Settings::new().schema(schema)?.table(table)?;
-    Ok(PostgresStore::with(pool.clone(), settings).await?)
-}
-
-/// One table in the schema, for one case of the suite.
+/// One table in the schema, for one case of the suite or one store of a bench.
 struct Trial {
     store: PostgresStore,
     table: String,
+}
+
+impl Trial {
+    async fn create(pool: &PgPool, schema: &str) -> Result<Self, BoxError> {
+        let table = format!("t{}", Uuid::new_v4().simple());
+        let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
+        store.migrate().await?;
+        Ok(Self { store, table: format!("{schema}.{table}") })
+    }
 }
 
 #[idem_conformance::async_trait]
 impl Harness for Trial {
     #[expect(clippy::expect_used, reason = "a case fails by panicking")]
     async fn start() -> Self {
-        let (pool, schema) = SCRATCH.get().expect("the trial has a schema");
-        let table = format!("t{}", Uuid::new_v4().simple());
-        let store = store(pool, schema, &table).await.expect("a store");
-        store.migrate().await.expect("its tables");
-        Self { store, table: format!("{schema}.{table}") }
+        let Some(Scratch::Postgres(pool, schema)) = SCRATCH.get() else { panic!("the trial has no schema") };
+        Self::create(pool, schema).await.expect("a store")
+    }
+
+    #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
+    async fn emptied(self) -> Self {
+        execute(self.store.pool(), format!("TRUNCATE {}", self.table)).await.expect("an empty table");
+        self
     }
 
     fn store(&self) -> Arc<dyn Admin> {
@@ -96,15 +177,13 @@ impl Harness for Trial {
 
 /// Runs the published suite.
 pub(crate) async fn conformance(database: &Database) -> Output {
-    in_scratch(database, async |pool, schema| {
-        SCRATCH.set((pool.clone(), schema.to_owned())).map_err(|_| "one trial at a time")?;
+    in_scratch(std::slice::from_ref(database), async |scratches| {
+        let scratch = scratches.first().ok_or("the trial has no place")?;
+        SCRATCH.set(scratch.clone()).map_err(|_| "one trial at a time")?;
         let mut failed = 0;
         for case in cases() {
-            let passes = AssertUnwindSafe(run_case::<Trial>(case.name)).catch_unwind().await.is_ok();
+            let passes = scratch.passes(case.name).await?;
             failed += usize::from(!passes);
-            // One transaction cannot drop the tables of all cases, because it needs a lock for each.
-            let anew = format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}");
-            sqlx::raw_sql(AssertSqlSafe(anew)).execute(pool).await?;
             let result = if passes { "ok    " } else { "FAILED" };
             writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
         }
@@ -112,44 +191,4 @@ pub(crate) async fn conformance(database: &Database) -> Output {
         Ok((format!("{} of {all} promises hold.\n", all - failed), u8::from(failed > 0)))
     })
     .await
-}
-
-/// Measures complete operations, by the number of requests in flight.
-pub(crate) async fn bench(database: &Database, each: Duration) -> Output {
-    in_scratch(database, async |pool, schema| {
-        let store = store(pool, schema, "bench").await?;
-        store.migrate().await?;
-        let engine = Engine::new(store);
-        let mut rows = Vec::new();
-        for in_flight in [1, 8, 64, 256] {
-            let until = Instant::now() + each;
-            let clients = join_all((0..in_flight).map(|_| client(&engine, until))).await;
-            let mut spent = clients.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
-            spent.sort();
-            let at = |percent: usize| {
-                let spent = spent.get(spent.len() * percent / 100).copied().unwrap_or_default();
-                format!("{:.1} ms", spent.as_secs_f64() * 1000.0)
-            };
-            let rate = spent.len() as u128 * 1000 / each.as_millis().max(1);
-            rows.push([in_flight.to_string(), rate.to_string(), at(50), at(99)]);
-        }
-        Ok((table(["IN FLIGHT", "OPERATIONS/S", "MEDIAN", "99 %"], rows), 0))
-    })
-    .await
-}
-
-/// Sends one new request after the other, and returns how long each took.
-async fn client(engine: &Engine, until: Instant) -> Result<Vec<Duration>, BoxError> {
-    let (scope, policy) = (Scope::new("bench")?, Policy::default());
-    let same = Fingerprint::of("bench").body(b"{\"amount\":1000}").finish();
-    let mut spent = Vec::new();
-    while Instant::now() < until {
-        let begun = Instant::now();
-        let id = KeyId::new(scope.clone(), Uuid::new_v4().to_string().parse()?);
-        let work =
-            async |op: Operation| Ok::<_, BoxError>(op.complete(StoredResponse::new(201, "done")?).await?);
-        drop(engine.run(id, same.clone(), &policy, work).await?);
-        spent.push(begun.elapsed());
-    }
-    Ok(spent)
 }

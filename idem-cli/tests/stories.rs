@@ -2,6 +2,8 @@
 
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test's helpers fail like the test itself")]
 
+#[path = "stories/bench.rs"]
+mod bench;
 #[path = "stories/input.rs"]
 mod input;
 #[path = "stories/mistakes.rs"]

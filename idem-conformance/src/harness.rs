@@ -1,9 +1,12 @@
 //! The trait that the author of a store implements: it starts a store and lets time pass.
 
-#[cfg(feature = "memory")]
+#[cfg(all(feature = "testcontainers", any(feature = "postgres", feature = "redis-cache")))]
+pub(crate) mod container;
 pub(crate) mod memory;
 #[cfg(feature = "postgres")]
 pub(crate) mod postgres;
+#[cfg(feature = "redis-cache")]
+pub(crate) mod redis;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
 

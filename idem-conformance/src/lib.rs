@@ -33,6 +33,8 @@
 //! one `UPDATE`: the lease, the time until which the operation may be repeated, the expiry, and the times of creation, lock and
 //! end.
 //!
+//! [`benchmark::run`] measures the store through the same harness.
+//!
 //! # How it checks a store
 //!
 //! Cases do not repeat the rules. The suite reads the whole record after each call over another connection. It compares the
@@ -63,6 +65,7 @@
     reason = "a case fails by panicking when the answer is not the one that it needs"
 )]
 mod bench;
+pub mod benchmark;
 #[expect(
     clippy::expect_used,
     clippy::indexing_slicing,
@@ -107,13 +110,18 @@ pub mod transactions;
 pub use async_trait::async_trait;
 pub use fault::{Call, Delayed, Faulty, Held};
 pub use harness::Harness;
-#[cfg(feature = "memory")]
+#[cfg(all(feature = "testcontainers", feature = "postgres"))]
+pub use harness::container::postgres::PostgresContainer;
+#[cfg(all(feature = "testcontainers", feature = "redis-cache"))]
+pub use harness::container::redis::RedisContainer;
 pub use harness::memory::MemoryHarness;
 #[cfg(feature = "postgres")]
 pub use harness::postgres::PostgresHarness;
 #[cfg(feature = "postgres")]
 #[doc(hidden)]
 pub use harness::postgres::elapse as __elapse;
+#[cfg(feature = "redis-cache")]
+pub use harness::redis::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use harness::sqlite::SqliteHarness;
 #[doc(hidden)]

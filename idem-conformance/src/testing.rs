@@ -45,8 +45,14 @@ use idem_core::BoxError;
 pub use crate::Harness;
 #[cfg(feature = "memory")]
 pub use crate::MemoryHarness;
+#[cfg(all(feature = "testcontainers", feature = "postgres"))]
+pub use crate::PostgresContainer;
 #[cfg(feature = "postgres")]
 pub use crate::PostgresHarness;
+#[cfg(all(feature = "testcontainers", feature = "redis-cache"))]
+pub use crate::RedisContainer;
+#[cfg(feature = "redis-cache")]
+pub use crate::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use crate::SqliteHarness;
 use plan::Plan;

@@ -38,8 +38,12 @@
 //! that evicts hints, is empty or is unavailable costs the store more questions, and has no other effect.
 //!
 //! Hints are written with `SET … NX PX`. Scripts of one key each compare the fencing token before they change a hint. The cache
-//! is tested with Redis 7.0: one server, Sentinels or a cluster. Redis sees no keys, and no value that could confirm a
-//! guessed body. For TLS, add `redis` 1.8 with one of its `tokio-*-tls-comp` features to your own `Cargo.toml`.
+//! is tested with Redis 7.0: one server, Sentinels or a cluster. Its tests of faults were also run with Redis
+//! 6.2, 7.2, 7.4 and 8.8, and Valkey 9.0 and 9.1. Redis sees no keys, and no value that could confirm a
+//! guessed body.
+//!
+//! For TLS, add `redis` 1.8 with `tokio-native-tls-comp` or `tokio-rustls-comp` to your own `Cargo.toml`. With
+//! rustls, call `CryptoProvider::install_default` before the cache connects.
 //!
 //! # Metrics
 //!

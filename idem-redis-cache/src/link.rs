@@ -81,6 +81,12 @@ impl Link {
             loop {
                 // A random name, so that one lost node of a cluster does not fail every check.
                 let name = format!("{prefix}:probe:{}", AttemptId::random());
+                // A first hint is written without a script, and Redis 6.2 has stricter rules for that.
+                let set = redis::cmd("SET").arg((&name, 0, "NX", "PX", 1000)).clone();
+                let Ok(written) = timeout(call_timeout, set.exec_async(&mut connection)).await else {
+                    continue;
+                };
+                written?;
                 if let Ok(answer) = timeout(call_timeout, probe.run(&mut connection, &name, 0)).await {
                     return answer.map(|()| connection);
                 }

@@ -1,5 +1,6 @@
 //! The reference store against the whole suite, as it is and through a wrapper.
 
+mod benchmark;
 #[cfg(test)]
 mod encoding;
 mod linear;

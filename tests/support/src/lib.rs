@@ -37,15 +37,8 @@
 //! | `IDEM_TEST_NATS_URL` | use this NATS server; it must have `JetStream` |
 //! | `IDEM_TEST_NATS_PROGRAM` | use only this `nats-server` |
 //!
-//! If you have Docker but no server programs, start a server by hand and set its URL:
-//!
-//! ```sh
-//! docker run -d -p 5432:5432 -e POSTGRES_HOST_AUTH_METHOD=trust postgres:17
-//! export IDEM_TEST_POSTGRES_URL=postgres://postgres@127.0.0.1:5432/postgres
-//! ```
-//!
-//! This is enough for tests that share a server, such as `./test.sh -p idem-postgres suite`. A test that stops a server starts
-//! its own one, and needs the programs.
+//! A URL is enough for tests that share a server, such as `./test.sh -p idem-postgres suite`. A test that stops
+//! a server starts its own one, and needs the programs. Without them, `./test.sh` runs the tests in Docker.
 
 mod background;
 mod connection;

@@ -2,14 +2,19 @@
 
 use std::{fs, time::Duration};
 
-use idem_conformance::{Faulty, Harness as _};
-use idem_core::admin::Admin;
+use idem_conformance::{Faulty, Harness as _, MemoryHarness, RedisHarness};
+use idem_core::{
+    Fingerprint,
+    admin::Admin,
+    store::{ClaimOutcome, ClaimRequest},
+};
 use idem_memory::MemoryStore;
 use idem_redis_cache::{Hints, NegativeCache};
 use idem_test_support::Redis;
+use redis::AsyncTypedCommands as _;
 use tokio::time::{interval, timeout};
 
-use super::{Arc, ask, behind, faults, is_spared, take, tell};
+use super::{Arc, LEASE, ask, behind, faults, id, is_busy, is_spared, take, tell};
 use crate::rig::postgres::Postgres;
 
 fn hints(server: &Redis) -> Hints {
@@ -76,4 +81,20 @@ async fn processes_share_hints_only_if_they_share_the_store() {
     let (second, store) = cache(live.second().await);
     assert!(is_spared(&second, &store, "key").await || is_spared(&second, &store, "key").await);
     let _elsewhere = take(&cache(staging.store()).0, "key").await;
+}
+
+#[tokio::test]
+async fn the_published_harness_ages_its_own_hints_only() {
+    let server = Redis::own().await;
+    let mut redis = faults::connect(&server.url()).await;
+    redis.set("idem:foreign", 1).await.unwrap();
+    let harness = RedisHarness::connect(&server.url(), MemoryHarness::start().await).await.unwrap();
+    let request = ClaimRequest::new(id("key"), Fingerprint::of("job").finish(), LEASE, LEASE).unwrap();
+    let _running = harness.store().claim(&request).await.unwrap();
+    harness.elapse(LEASE / 2).await;
+    assert_eq!(redis.keys("*").await.unwrap().len(), 2);
+    assert!(is_busy(&harness.second().await.claim(&request.again()).await.unwrap()));
+    harness.elapse(LEASE / 2).await;
+    assert_eq!(redis.keys("*").await.unwrap(), ["idem:foreign"]);
+    assert!(matches!(harness.store().claim(&request.again()).await, Ok(ClaimOutcome::Claimed(_))));
 }

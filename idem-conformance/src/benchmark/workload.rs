@@ -1,0 +1,169 @@
+//! The calls that are measured, and the check of their answers.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+
+use idem_core::{
+    BoxError, Fingerprint, KeyId, Scope, StoredResponse,
+    admin::Admin,
+    fingerprint::Fingerprints,
+    store::{Claim, ClaimOutcome, ClaimRequest, OperationId},
+};
+use tokio::{
+    task::{JoinSet, yield_now},
+    time::{Instant, timeout},
+};
+
+use super::Measurement;
+
+const MAX_OPERATIONS: usize = 200_000;
+const CLAIMS_PER_CONTENDED_KEY: usize = 1000;
+const PATIENCE: Duration = Duration::from_mins(1);
+const RETENTION: Duration = Duration::from_hours(24);
+
+/// What one operation of a measurement is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Workload {
+    /// A claim of a random new key, and its completion with an answer of 200 bytes.
+    NewKeys,
+    /// A claim of one of these completed keys, in turn.
+    Replays,
+    /// One of 1,000 claims of the same new key. One gets it, and the others are told to wait.
+    Contended,
+}
+
+impl Workload {
+    pub(super) const ALL: [Self; 3] = [Self::NewKeys, Self::Replays, Self::Contended];
+
+    /// Returns the name in tables and JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NewKeys => "new_keys",
+            Self::Replays => "replays",
+            Self::Contended => "contended",
+        }
+    }
+}
+
+/// Measures each workload for `time`.
+pub(super) async fn round(
+    name: &str,
+    store: Arc<dyn Admin>,
+    in_flight: usize,
+    time: Duration,
+) -> Result<[Measurement; 3], BoxError> {
+    let seed = || u128::from_be_bytes(OperationId::random().to_bytes());
+    let new = Load {
+        store,
+        workload: Workload::NewKeys,
+        in_flight,
+        time,
+        seed: seed(),
+        keys: MAX_OPERATIONS,
+        scope: Scope::new("bench")?,
+        same: Fingerprint::of("bench").body(b"{\"amount\":1000}").finish(),
+        answer: StoredResponse::new(201, vec![b'x'; 200])?,
+    };
+    // Opens connections and prepares statements.
+    Load { seed: seed(), time: time / 10, ..new.clone() }.measure(name).await?;
+    let written = new.measure(name).await?;
+    let replays = Load { workload: Workload::Replays, keys: written.operations, ..new.clone() };
+    let contended = Load { workload: Workload::Contended, seed: seed(), ..new };
+    Ok([written, replays.measure(name).await?, contended.measure(name).await?])
+}
+
+#[derive(Clone)]
+struct Load {
+    store: Arc<dyn Admin>,
+    workload: Workload,
+    in_flight: usize,
+    time: Duration,
+    /// The same seed gives the same keys.
+    seed: u128,
+    /// After so many keys they repeat.
+    keys: usize,
+    scope: Scope,
+    same: Fingerprints,
+    answer: StoredResponse,
+}
+
+impl Load {
+    async fn measure(&self, name: &str) -> Result<Measurement, BoxError> {
+        let measured = timeout(self.time + PATIENCE, self.drive(name)).await;
+        let measured = measured.unwrap_or_else(|_| Err("no answer within a minute".into()));
+        measured.map_err(|error| {
+            let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+            format!("{}: {error}{cause}", self.workload.name()).into()
+        })
+    }
+
+    async fn drive(&self, name: &str) -> Result<Measurement, BoxError> {
+        let (next, begun, mut callers) = (Arc::default(), Instant::now(), JoinSet::new());
+        for _ in 0..self.in_flight {
+            callers.spawn(self.clone().caller(Arc::clone(&next), begun + self.time));
+        }
+        let (mut latencies, mut owners) = (Vec::new(), Vec::new());
+        while let Some(ended) = callers.join_next().await {
+            let (spent, won) = ended??;
+            latencies.extend(spent);
+            owners.extend(won);
+        }
+        let elapsed = begun.elapsed();
+        let keys = latencies.len().div_ceil(CLAIMS_PER_CONTENDED_KEY);
+        if self.workload == Workload::Contended && owners.len() != keys {
+            return Err(format!("each key needs one owner; keys={keys} owners={}", owners.len()).into());
+        }
+        // A cache would keep its entries for the whole lease.
+        for owner in &owners {
+            self.store.complete(owner, &self.answer, RETENTION).await?;
+        }
+        Ok(Measurement::of(name, self.workload, self.in_flight, latencies, elapsed))
+    }
+
+    /// Returns the latency of each operation, and the contended keys that this caller has won.
+    async fn caller(
+        self,
+        next: Arc<AtomicUsize>,
+        until: Instant,
+    ) -> Result<(Vec<Duration>, Vec<Claim>), BoxError> {
+        let (mut latencies, mut won) = (Vec::new(), Vec::new());
+        while let number @ ..MAX_OPERATIONS = next.fetch_add(1, Ordering::Relaxed) {
+            let request = self.request(number)?;
+            let begun = Instant::now();
+            match (self.workload, self.store.claim(&request).await?) {
+                (Workload::NewKeys, ClaimOutcome::Claimed(claim)) => {
+                    self.store.complete(&claim, &self.answer, RETENTION).await?;
+                }
+                (Workload::Replays, ClaimOutcome::Completed(answer)) if answer == self.answer => {}
+                (Workload::Contended, ClaimOutcome::Claimed(claim)) => won.push(claim),
+                (Workload::Contended, ClaimOutcome::InProgress { .. }) => {}
+                (_, wrong) => return Err(format!("a wrong answer: {wrong:?}").into()),
+            }
+            let ended = Instant::now();
+            latencies.push(ended - begun);
+            if ended >= until {
+                break;
+            }
+            // A store that never waits would leave the thread to one caller.
+            yield_now().await;
+        }
+        Ok((latencies, won))
+    }
+
+    fn request(&self, number: usize) -> Result<ClaimRequest, BoxError> {
+        let key = match self.workload {
+            Workload::NewKeys | Workload::Replays => number % self.keys,
+            Workload::Contended => number / CLAIMS_PER_CONTENDED_KEY,
+        };
+        // An odd factor keeps keys distinct, and scatters them over an index as those of clients are.
+        let key = self.seed.wrapping_add(key as u128).wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        let id = KeyId::new(self.scope.clone(), format!("{key:032x}").parse()?);
+        Ok(ClaimRequest::new(id, self.same.clone(), self.time + PATIENCE, RETENTION)?)
+    }
+}

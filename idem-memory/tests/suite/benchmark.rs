@@ -1,0 +1,149 @@
+//! The benchmark, on stores whose speed and defects are known. The clock of the runtime is simulated.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
+
+use idem_conformance::{
+    Harness as _, MemoryHarness, async_trait,
+    benchmark::{Benchmark, Report, Workload},
+};
+use idem_core::{
+    BoxError, KeyId, KeyStore, StoredResponse,
+    admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
+    error::StoreError,
+    store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat},
+};
+use idem_memory::MemoryStore;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Defect {
+    None,
+    SlowTail,
+    Hangs,
+    LosesAnswers,
+    GrantsTwice,
+}
+
+/// A claim takes 10 ms, and a completion 30 ms.
+#[derive(Debug)]
+struct Timed(Arc<dyn Admin>, Defect, AtomicU32);
+
+#[expect(clippy::disallowed_methods, reason = "the clock is simulated")]
+#[async_trait]
+impl KeyStore for Timed {
+    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        let millis = match (self.1, self.2.fetch_add(1, Ordering::Relaxed) % 20) {
+            (Defect::Hangs, _) => 1 << 30,
+            (Defect::SlowTail, 0) => 100,
+            _ => 10,
+        };
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        match (self.1, self.0.claim(request).await?) {
+            (Defect::LosesAnswers, ClaimOutcome::Completed(_))
+            | (Defect::GrantsTwice, ClaimOutcome::InProgress { .. }) => {
+                MemoryStore::new().claim(request).await
+            }
+            (_, outcome) => Ok(outcome),
+        }
+    }
+    async fn complete(
+        &self,
+        claim: &Claim,
+        answer: &StoredResponse,
+        keep: Duration,
+    ) -> Result<(), StoreError> {
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        self.0.complete(claim, answer, keep).await
+    }
+    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
+        self.0.look(request).await
+    }
+    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
+        self.0.renew(claim, lease).await
+    }
+    async fn checkpoint(&self, claim: &Claim, at: &RecoveryPoint, repeat: Repeat) -> Result<(), StoreError> {
+        self.0.checkpoint(claim, at, repeat).await
+    }
+    async fn release(&self, claim: &Claim, keep: Duration) -> Result<(), StoreError> {
+        self.0.release(claim, keep).await
+    }
+    async fn ended(&self, _: &Claim) {}
+}
+
+#[async_trait]
+impl Admin for Timed {
+    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
+        self.0.sweep(limit).await
+    }
+    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
+        self.0.stuck(limit).await
+    }
+    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
+        self.0.find(id).await
+    }
+    async fn resolve(
+        &self,
+        seen: &Record,
+        what: &Decision,
+        by: &Decided,
+        keep: Duration,
+    ) -> Result<(), StoreError> {
+        self.0.resolve(seen, what, by, keep).await
+    }
+    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
+        self.0.decisions(id).await
+    }
+}
+
+async fn measure(defects: &[Defect]) -> Result<Report, BoxError> {
+    let mut benchmark = Benchmark::new().in_flight([8, 1, 8])?;
+    for &defect in defects {
+        let wrap = move |store| Arc::new(Timed(store, defect, AtomicU32::new(0))) as _;
+        benchmark = benchmark.wrapped("<a>&\n", MemoryHarness::start().await, wrap);
+    }
+    benchmark.run().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_figures_are_those_of_the_store() {
+    let report = measure(&[Defect::None, Defect::SlowTail]).await.unwrap();
+    let steady = report.measurements.iter().step_by(2);
+    let steady = steady.map(|it| {
+        format!("{} {} {:.1} {:?} {:?}", it.workload.name(), it.in_flight, it.rate, it.p50, it.p99)
+    });
+    assert_eq!(
+        steady.collect::<Vec<_>>(),
+        [
+            "new_keys 1 25.0 40ms 40ms",
+            "new_keys 8 200.0 40ms 40ms",
+            "replays 1 100.0 10ms 10ms",
+            "replays 8 800.0 10ms 10ms",
+            "contended 1 100.0 10ms 10ms",
+            "contended 8 800.0 10ms 10ms",
+        ]
+    );
+    let tail = &report.measurements[7];
+    assert_eq!((&*tail.store, tail.workload), ("<a>&  2", Workload::Replays));
+    assert_eq!((tail.p50.as_millis(), tail.p99.as_millis()), (10, 100));
+    let svg = report.svg();
+    assert_eq!(svg.matches("&lt;a&gt;&amp;").count(), 12);
+    assert_eq!(svg.matches("<circle cx='200.0'").count(), 2, "100 is in the middle of 10 and 1000");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wrong_store_gets_no_figures() {
+    for (defects, cause) in [
+        (&[Defect::Hangs][..], "1 in flight: new_keys: no answer within a minute"),
+        (&[Defect::LosesAnswers], "replays: a wrong answer"),
+        (&[Defect::GrantsTwice], "contended: each key needs one owner"),
+        (&[], "at least one"),
+    ] {
+        let error = measure(defects).await.unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+    }
+}
