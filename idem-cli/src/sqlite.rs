@@ -1,7 +1,8 @@
 //! The commands for a `sqlite://` address.
 
 use idem_core::{BoxError, error::Invalid};
-use idem_sqlite::{Settings, SqliteStore};
+use idem_sqlite::SqliteStore;
+use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 
 use crate::{Output, arguments::Database, tables};
 
@@ -10,24 +11,27 @@ pub(crate) fn is_chosen(database: &Database) -> bool {
     !database.demo && database.url.as_ref().is_some_and(|url| url.starts_with("sqlite:"))
 }
 
-/// Only a migration may create the file, so that a wrong path never looks like a store without trouble.
-async fn connect(database: &Database, creates: bool) -> Result<SqliteStore, BoxError> {
+fn url(database: &Database) -> Result<&str, Invalid> {
     if database.schema.is_some() || database.table.is_some() {
-        return Err(Invalid::new("--schema and --table", "left out for SQLite").into());
+        return Err(Invalid::new("--schema and --table", "left out for SQLite"));
     }
-    let url = database.url.as_deref().unwrap_or_default();
-    if creates {
-        return Ok(SqliteStore::connect(url).await?);
-    }
-    Ok(SqliteStore::with(url.parse()?, Settings::new().must_exist()).await?)
+    Ok(database.url.as_deref().unwrap_or_default())
+}
+
+/// Only reads. Opening a store would create a missing file, and change the journal mode of a wrong one.
+async fn has_tables(url: &str) -> Result<bool, BoxError> {
+    let options = url.parse::<SqliteConnectOptions>()?.create_if_missing(false).read_only(true);
+    let query = sqlx::query_scalar("SELECT count(*) FROM sqlite_schema WHERE name = 'idempotency_key_meta'");
+    let found = async { query.fetch_one(&mut options.connect().await?).await }.await;
+    Ok(found.map_err(|error| format!("cannot open {}: {error}", options.get_filename().display()))?)
 }
 
 pub(crate) async fn store(database: &Database) -> Result<SqliteStore, BoxError> {
-    let store = connect(database, false).await?;
-    if store.needs_migration().await? {
+    let url = url(database)?;
+    if !has_tables(url).await? {
         return Err("the tables are missing in this file. If the service is new, run `idem migrate`".into());
     }
-    Ok(store)
+    Ok(SqliteStore::connect(url).await?)
 }
 
 pub(crate) async fn check(database: &Database) -> Output {
@@ -41,7 +45,7 @@ pub(crate) async fn check(database: &Database) -> Output {
 }
 
 pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bool) -> Output {
-    let store = connect(database, !print).await?;
+    let store = SqliteStore::connect(url(database)?).await?;
     if print {
         return Ok((tables::printed(&store.migration().await?, no_transaction), 0));
     }

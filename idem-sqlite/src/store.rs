@@ -52,8 +52,8 @@ impl SqliteStore {
     /// Opens the file of `options`. Journal mode, syncs, locking and the busy timeout are the store's own.
     ///
     /// # Errors
-    /// `Invalid` if the file is in memory, is missing and cannot be created, or is from a newer release.
-    /// `Corrupt` if it is no database. `Unavailable` if it is busy or cannot be written.
+    /// `Invalid` if the file is in memory, cannot be created, is no database, or is from a newer release.
+    /// `Corrupt` if it is damaged. `Unavailable` if it is busy or cannot be written.
     ///
     /// # Cancel safety
     /// A dropped call may have created an empty database.

@@ -16,6 +16,10 @@ async fn a_doubt_in_a_file_is_found_and_answered() {
     let url = format!("sqlite://{}/shop.db", folder.path().display());
     let wrong = idem(&url, &["doubts"]).await;
     assert!(wrong.code == 1 && wrong.error.contains("cannot open"), "{wrong:?}");
+    let file = std::fs::File::create(folder.path().join("shop.db")).unwrap();
+    assert!(idem(&url, &["check"]).await.error.contains("tables are missing"));
+    assert_eq!(file.metadata().unwrap().len(), 0, "a wrong file is not changed");
+    drop(file);
     for command in ["migrate", "check", "sweep", "outbox"] {
         let said = idem(&url, &[command]).await;
         assert_eq!(said.code, 0, "{said:?}");

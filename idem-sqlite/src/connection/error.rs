@@ -75,7 +75,7 @@ impl From<sqlx::Error> for Failure {
             Some(13) => (Unavailable, FULL),
             Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
             Some(19) => (Invalid, "a constraint is violated"),
-            Some(26) => (Corrupt, "the file is no SQLite database"),
+            Some(26) => (Invalid, "the file is no SQLite database"),
             Some(1) => (Invalid, "SQLite refused the statement"),
             _ if matches!(error, sqlx::Error::ColumnDecode { .. }) => (Corrupt, "a column does not decode"),
             _ => (Unavailable, "SQLite has failed"),

@@ -1,13 +1,19 @@
 //! A handler's transaction: the fence first, and the write to the record last.
 
+use std::{future::pending, sync::Arc};
+
 use idem_core::{
     Error,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter, MessageId},
     store::{Claim, State},
 };
+use tokio::task::JoinSet;
 
-use super::{call::Call, records::Records};
+use super::{
+    call::{Call, owned},
+    records::Records,
+};
 use crate::{
     SqliteStore,
     connection::{
@@ -23,6 +29,8 @@ pub(super) struct Open {
     /// Stays current, since the transaction has the write lock.
     records: Records,
     messages: MessageCounter,
+    /// Keeps the lease, so that a duplicate is told "in progress" and does not wait for the lock.
+    _lease: JoinSet<()>,
 }
 
 impl Open {
@@ -38,7 +46,15 @@ impl Open {
                 return Err(Failure::new(StoreErrorKind::ClaimLost, "nothing was written"));
             }
             sqlx::query("SAVEPOINT idem_fence").execute(&mut *write).await?;
-            Ok(Self { write, store: store.clone(), records, messages: MessageCounter::new(claim, step) })
+            let (mut lease, queue, owner) = (JoinSet::new(), Arc::clone(&store.queue), owned(claim));
+            lease.spawn(async move { queue.leases.keep_during(&owner, pending()).await });
+            Ok(Self {
+                write,
+                store: store.clone(),
+                records,
+                messages: MessageCounter::new(claim, step),
+                _lease: lease,
+            })
         };
         told("begin", Box::pin(beginning)).await
     }

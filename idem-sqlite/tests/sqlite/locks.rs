@@ -66,6 +66,19 @@ async fn a_write_that_waits_keeps_its_lease() {
 }
 
 #[tokio::test]
+async fn a_long_transaction_keeps_its_own_lease() {
+    let rig = Rig::new().await;
+    let ran = run(rig.store.clone(), "k", async move |op| {
+        rig.sql("UPDATE idempotency_key SET lease_until = (unixepoch() + 4) * 1000000").await;
+        let end = async || rig.store.find(&id("k")).await.unwrap().unwrap().lease_until;
+        let (first, tx) = (end().await, rig.store.begin(op).await?);
+        tokio::time::timeout(Duration::from_mins(1), async { while end().await == first {} }).await?;
+        Ok(tx.complete(answer()).await?)
+    });
+    assert!(matches!(ran.await, Ok(Answer::Executed(_))));
+}
+
+#[tokio::test]
 async fn calls_that_wait_share_one_commit_and_a_damaged_row_fails_alone() {
     let rig = Rig::new().await;
     complete(&rig.store, "0").await;
