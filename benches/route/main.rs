@@ -6,6 +6,8 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
+mod neighbours;
+
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
@@ -59,6 +61,10 @@ async fn complete(op: Operation, order: String) -> Result<Reply, Problem> {
 }
 
 async fn measure(plan: Plan) {
+    neighbours::measure(plan.rounds.min(7), plan.requests / 40).await;
+    if std::env::args().any(|argument| argument == "neighbours") {
+        return;
+    }
     println!(
         "\nmicroseconds a request adds to the bare route: median and quartiles of {} rounds",
         plan.rounds

@@ -20,4 +20,7 @@ mod json_tests;
 #[cfg(not(idem_schedules))]
 mod pairs_tests;
 
-pub(crate) use {json::canonical_json, pairs::canonical_pairs};
+pub(crate) use {
+    json::canonical_json,
+    pairs::{canonical_pairs, ordered_pairs},
+};

@@ -31,6 +31,7 @@ mod begin;
 mod failed;
 mod finish;
 mod prepared;
+mod share;
 mod waiting;
 
 use std::{
@@ -51,6 +52,7 @@ pub use crate::{
 use admission::Admission;
 pub(crate) use admission::Place;
 pub use prepared::Prepared;
+use share::Shares;
 use waiting::Waiting;
 
 /// An engine that claims a key, runs the work once in a task of its own, and ends the operation.
@@ -79,6 +81,7 @@ use waiting::Waiting;
 pub struct Engine {
     store: Arc<dyn KeyStore>,
     admission: Admission,
+    shares: Option<Arc<Shares>>,
     waiting: Waiting,
 }
 
@@ -91,7 +94,12 @@ impl Engine {
 
     /// Creates an engine that keeps its records in `store`.
     pub fn new(store: impl KeyStore) -> Self {
-        Self { store: Arc::new(store), admission: Admission::new(Self::MAX_RUNNING), waiting: Waiting::new() }
+        Self {
+            store: Arc::new(store),
+            admission: Admission::new(Self::MAX_RUNNING),
+            shares: None,
+            waiting: Waiting::new(),
+        }
     }
 
     /// Limits the number of runs that are in progress. The default is [`Self::MAX_RUNNING`], the minimum is 1.
@@ -104,6 +112,21 @@ impl Engine {
     #[must_use]
     pub fn max_running(mut self, runs: usize) -> Self {
         self.admission = Admission::new(runs);
+        self
+    }
+
+    /// Limits the runs in progress of each scope, at least 1. By default one scope may take all places.
+    ///
+    /// Set it well below [`max_running`](Self::max_running) if accounts share the engine. A limit in front
+    /// of the engine does not replace it, because a run goes on after its caller has hung up.
+    ///
+    /// A scope at its limit is treated as by a full engine. For each of its places, 16 of its requests may
+    /// wait, up to half of [`Self::MAX_WAITING`]. Only the returned engine and its clones count.
+    #[must_use]
+    pub fn max_running_per_scope(mut self, runs: usize) -> Self {
+        let waiting = runs.max(1).saturating_mul(Self::MAX_WAITING / Self::MAX_RUNNING);
+        self.shares = Some(Shares::new(runs));
+        self.waiting.shares = Some(Shares::new(waiting.min(Self::MAX_WAITING / 2)));
         self
     }
 

@@ -40,6 +40,10 @@ pub mod engine;
 pub mod error;
 mod event;
 pub mod fingerprint;
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+#[path = "../../tests/support/fuzz.rs"]
+mod fuzz;
 mod journal;
 mod key;
 mod notes;

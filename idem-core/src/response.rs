@@ -37,9 +37,23 @@ const DENIED_PREFIXES: [&str; 4] = ["access-control-", "ratelimit", "x-ratelimit
 
 impl StoredResponse {
     /// Returns whether a header is never stored, because it belongs to one exchange or one caller, such as `Set-Cookie` or `Date`.
+    ///
+    /// The exception is a header that its status needs: the challenge of a 401, 403 or 407, `Upgrade` in a 426,
+    /// and `Retry-After` in a 202 or a redirect.
     pub fn never_stores(name: &str) -> bool {
         DENIED.split(' ').any(|denied| denied == name)
             || DENIED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+    }
+
+    /// Returns whether a client cannot act on this status without this header.
+    pub(crate) fn needs(status: u16, name: &str) -> bool {
+        matches!(
+            (status, name),
+            (401 | 403, "www-authenticate")
+                | (407, "proxy-authenticate")
+                | (426, "upgrade")
+                | (202 | 300..=399, "retry-after")
+        )
     }
 
     /// Creates an answer with a status and a body.
@@ -129,7 +143,10 @@ impl StoredResponse {
     /// [`ErrorKind::Corrupt`] if the body is not JSON of this type.
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body).map_err(|error| {
-            Error::new(ErrorKind::Corrupt, "the stored answer does not decode").with_source(error)
+            // The text of serde's error may quote the body.
+            let place =
+                format!("{:?} error at line {}, column {}", error.classify(), error.line(), error.column());
+            Error::new(ErrorKind::Corrupt, "the stored answer does not decode").with_source(place)
         })
     }
 
@@ -235,6 +252,13 @@ mod tests {
     }
 
     #[test]
+    fn an_answer_that_does_not_decode_is_not_quoted() {
+        let error = StoredResponse::json(200, "secret").expect("valid").decode::<u8>().expect_err("a text");
+        let shown = format!("{error:?}");
+        assert!(!shown.contains("secret") && shown.contains("column 8"), "{shown}");
+    }
+
+    #[test]
     fn status_is_200_to_599() {
         for status in [0, 100, 199, 600, u16::MAX] {
             assert!(StoredResponse::new(status, "").is_err(), "{status}");
@@ -252,10 +276,16 @@ mod tests {
             let again = StoredResponse::from_columns(status, response.encode_headers(), response.body().clone());
             prop_assert_eq!(again.expect("decodes"), response);
         }
+    }
 
-        #[test]
-        fn decoding_never_panics(block in prop::collection::vec(any::<u8>(), 0..64)) {
-            let _ = StoredResponse::from_columns(200, block, "");
-        }
+    #[test]
+    fn fuzz_decoding_never_panics() {
+        let one = StoredResponse::json(200, "").expect("valid");
+        let three = one.clone().header("link", "</a>; rel=next").header("etag", "");
+        crate::fuzz::run("stored headers", &[&one.encode_headers(), &three.encode_headers()], |block| {
+            let Ok(answer) = StoredResponse::from_columns(200, block.to_vec(), "") else { return false };
+            assert_eq!(answer.encode_headers(), block);
+            true
+        });
     }
 }

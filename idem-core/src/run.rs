@@ -191,9 +191,12 @@ impl Run {
 
     /// Splits an answer into a stored and a sent part. Replaces a stored part that is too large.
     pub(crate) fn kept(&self, answer: StoredResponse) -> Kept {
-        // `Retry-After` counts from now, so only this caller gets it.
-        let sent = answer.retain_headers(|name| name == "retry-after" || !StoredResponse::never_stores(name));
-        let stored = sent.clone().retain_headers(|name| name != "retry-after");
+        let status = answer.status();
+        let is_stored =
+            |name: &str| StoredResponse::needs(status, name) || !StoredResponse::never_stores(name);
+        // Any other `Retry-After` counts from now, so only this caller gets it.
+        let sent = answer.retain_headers(|name| name == "retry-after" || is_stored(name));
+        let stored = sent.clone().retain_headers(is_stored);
         if stored.size() > self.policy.max_response_bytes() {
             return Kept { stored: StoredResponse::not_kept(sent.status()), sent: Some(sent) };
         }

@@ -140,7 +140,7 @@ pub(crate) fn decode(data: Bytes) -> Result<Request<Bytes>, BoxError> {
     let mut headers = HeaderMap::new();
     for _ in 0..left.try_get_u32()? {
         let name = HeaderName::from_bytes(&take(&mut left)?)?;
-        headers.append(name, HeaderValue::from_maybe_shared(take(&mut left)?)?);
+        headers.try_append(name, HeaderValue::from_maybe_shared(take(&mut left)?)?)?;
     }
     let mut request = Request::new(left);
     (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
@@ -263,10 +263,24 @@ mod tests {
             prop_assert_eq!(again.headers(), request.headers());
             prop_assert_eq!(again.body(), request.body());
         }
+    }
 
-        #[test]
-        fn decoding_never_panics(data in prop::collection::vec(any::<u8>(), 0..64)) {
-            let _ = decode(data.into());
-        }
+    #[test]
+    fn fuzz_decoding_never_panics() {
+        let request =
+            Request::post("/a/b?c=%20").header("accept", "*/*").header("content-type", "text/plain");
+        let valid = stored(&[], request.body("body".into()).expect("valid")).expect("small");
+        crate::fuzz::run("stored requests", &[valid.data()], |data| {
+            let Ok(request) = decode(Bytes::copy_from_slice(data)) else { return false };
+            let (mut parts, body) = request.into_parts();
+            // An address may decode that has no path.
+            parts.uri = Uri::default();
+            let again = decode(encode(&parts, &body, &parts.headers)).expect("what was written decodes");
+            assert_eq!(
+                (again.method(), again.headers(), again.body()),
+                (&parts.method, &parts.headers, &body)
+            );
+            true
+        });
     }
 }

@@ -21,6 +21,7 @@ pub(crate) struct FingerprintRule {
     /// The headers whose values count.
     pub(crate) headers: Vec<HeaderName>,
     pub(crate) pepper: Option<Vec<u8>>,
+    is_revised: bool,
     /// The other peppers and rules that a record may have. Each pepper counts with each rule, so the order of the
     /// settings does not matter.
     other_peppers: Vec<Vec<u8>>,
@@ -28,6 +29,29 @@ pub(crate) struct FingerprintRule {
 }
 
 impl Idempotency {
+    /// Gives new records [the revised fingerprints](FingerprintBuilder::revised): the order of a form or query
+    /// counts if a name repeats, and a byte order mark before JSON does not. Default off.
+    ///
+    /// Set it unless a process of idem 0.1.0 shares the store. Records of both kinds match with and without it.
+    #[must_use]
+    pub fn revised_fingerprints(self) -> Self {
+        self.set(|settings| settings.fingerprint.is_revised = true)
+    }
+
+    /// Makes the fingerprint an HMAC with this secret. Then a reader of the table cannot find a short body by hashing guesses. A
+    /// custom [`fingerprint`](Self::fingerprint) has to use its own secret.
+    ///
+    /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
+    #[must_use]
+    pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
+        let secret = secret.into();
+        // Not refused, because records may exist that were written with it.
+        if secret.len() < 16 {
+            tracing::warn!("the pepper has fewer than 16 bytes and can be guessed; use 32 random bytes");
+        }
+        self.set(|settings| settings.fingerprint.pepper = Some(secret))
+    }
+
     /// Also recognises retries whose record was written with this [`pepper`](Self::pepper); default none.
     ///
     /// To add or rotate a pepper while old and new processes run side by side, deploy three times:
@@ -93,7 +117,7 @@ impl FingerprintRule {
         };
         let current = self.pepper.as_ref();
         let others = self.other_peppers.iter().map(Some).chain([None]).filter(|other| *other != current);
-        others.fold(with(current), |all, pepper| all.accept(with(pepper).current()))
+        others.fold(with(current), |all, pepper| with(pepper).iter().fold(all, Fingerprints::accept))
     }
 
     /// Collects the method, path, normalised query, configured headers, content type and canonical body.
@@ -105,6 +129,7 @@ impl FingerprintRule {
             .field("path", original_path(parts))
             .query_ignoring(parts.uri.query().unwrap_or_default(), &ignored)
             .content(content_type, body);
+        let request = if self.is_revised { request.revised() } else { request };
         let lines = self
             .headers
             .iter()
@@ -121,6 +146,7 @@ impl fmt::Debug for FingerprintRule {
             .field("ignored_query", &self.ignored_query)
             .field("headers", &self.headers)
             .field("peppered", &self.pepper.is_some())
+            .field("is_revised", &self.is_revised)
             .field("other_peppers", &self.other_peppers.len())
             .field("other_rules", &self.other_rules)
             .finish()

@@ -2,13 +2,15 @@
 
 use std::{borrow::Cow, collections::HashMap};
 
-use http::{HeaderMap, HeaderName};
+use http::{HeaderMap, HeaderName, header::CONTENT_ENCODING, request::Parts};
 use idem_core::{error::Invalid, store::Key};
 use serde_json::value::RawValue;
 use sfv::{Parser, StringRef};
 
 /// The default header for the key.
 pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+
+const GZIP: &[u8] = b"\x1f\x8b";
 
 /// The settings for the place and the format of keys.
 #[derive(Clone, Debug)]
@@ -65,9 +67,10 @@ impl KeyHeader {
     /// Returns the key from a JSON object or a form. Returns `None` if no member is configured or the body does not have it.
     ///
     /// # Errors
-    /// [`Invalid`] if the member is not a key, or if the key is in a member that is not configured.
-    pub(crate) fn read_body(&self, body: &[u8]) -> Result<Option<Key>, Invalid> {
+    /// [`Invalid`] if the member is not a key, or if the body may have a key that cannot be read.
+    pub(crate) fn read_body(&self, headers: &HeaderMap, body: &[u8]) -> Result<Option<Key>, Invalid> {
         let Some(name) = &self.member else { return Ok(None) };
+        let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         let form = || form_urlencoded::parse(body).map(|(name, text)| (name.into(), Some(text.into())));
         let text = String::from_utf8_lossy(body);
         // The handler may accept values in other members that `serde_json` cannot decode, so only texts are decoded.
@@ -78,15 +81,58 @@ impl KeyHeader {
         match members.get(name) {
             Some(Some(text)) => check(text).map(Some),
             Some(None) => Err(Invalid::new("key", "a string")),
+            None if is_compressed(headers) || body.starts_with(GZIP) => Err(Invalid::new(
+                "key",
+                format!("sent in the header {IDEMPOTENCY_KEY} if the body is compressed"),
+            )),
             None if members.keys().any(|name| is_meant_as_key(name))
+                || names_a_key(body, name)
                 || text.contains(&format!("; name=\"{name}\"")) =>
             {
-                let place = format!("sent as the member {name} of a JSON object or a URL-encoded form");
+                let place = format!(
+                    "sent as the top-level member {name} of a valid JSON object or a URL-encoded form, in UTF-8"
+                );
                 Err(Invalid::new("key", place))
             }
             None => Ok(None),
         }
     }
+}
+
+/// Refuses a write whose only key is in its query.
+pub(crate) fn check_query(parts: &Parts) -> Result<(), Invalid> {
+    let mut pairs = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    if !parts.method.is_idempotent() && pairs.any(|(name, _)| folded(&name) == "idempotencykey") {
+        return Err(Invalid::new("key", format!("sent in the header {IDEMPOTENCY_KEY}, not in the query")));
+    }
+    Ok(())
+}
+
+pub(crate) fn is_compressed(headers: &HeaderMap) -> bool {
+    let mut codings = headers.get_all(CONTENT_ENCODING).iter();
+    codings.any(|coding| !coding.is_empty() && !coding.as_bytes().eq_ignore_ascii_case(b"identity"))
+}
+
+/// Returns whether the name of a key stands before a value, at any depth and in any format.
+fn names_a_key(body: &[u8], member: &str) -> bool {
+    // Without zeros, ASCII is the same in UTF-8, UTF-16 and UTF-32.
+    let narrow: Vec<u8> = body.iter().copied().filter(|byte| *byte != 0).collect();
+    let pairs = form_urlencoded::parse(&narrow);
+    let text = pairs.map(|(name, value)| [name, value].join("=")).collect::<Vec<_>>().join("&");
+    // Binary formats, such as CBOR, have no sign between a name and its value.
+    if str::from_utf8(body).is_err() && is_meant_as_key(member) && text.contains(member) {
+        return true;
+    }
+    let member = folded(member);
+    text.trim_end_matches('=').rsplit([':', '=', '>']).skip(1).any(|before| {
+        let before = before.trim_end_matches(|it: char| it.is_whitespace() || "\"'\\]".contains(it));
+        let name = before.rsplit(|it: char| !it.is_alphanumeric() && !"-_".contains(it)).next();
+        name.is_some_and(|name| folded(name) == member || is_meant_as_key(name))
+    })
+}
+
+fn folded(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['-', '_'], "")
 }
 
 fn check(text: &str) -> Result<Key, Invalid> {
@@ -98,7 +144,7 @@ fn check(text: &str) -> Result<Key, Invalid> {
 
 /// Returns whether a header or a member with this name probably has an idempotency key.
 fn is_meant_as_key(name: &str) -> bool {
-    let name = name.to_ascii_lowercase().replace(['-', '_'], "");
+    let name = folded(name);
     let is_named_so = name.contains("key") || name.contains("token") || name.ends_with("id");
     (name.contains("idempoten") && is_named_so)
         || ["idempotency", "xidempotency", "paypalrequestid", "repeatabilityrequestid"]
@@ -109,11 +155,16 @@ fn is_meant_as_key(name: &str) -> bool {
 /// Different operations would have the same key.
 fn is_placeholder(text: &str) -> bool {
     let text = text.trim_matches(['"', '\'', ' ']).to_ascii_lowercase();
+    let digits = text.bytes().filter(u8::is_ascii_digit).count();
+    let encloses = |(open, close)| text.split_once(open).is_some_and(|(_, rest)| rest.contains(close));
+    // Such as the id of a mail, or `<urn:uuid:…>`.
+    let is_id = !text.contains(' ') && (text.contains('@') || digits >= 8);
     ["null", "none", "nil", "nan", "true", "false", "string"].contains(&text.as_str())
-        || ["undefined", "[object ", "{{", "${", "$(", "=>", "[native code]", "%!"]
-            .iter()
-            .any(|part| text.contains(part))
-        || (text.starts_with('<') && text.ends_with('>'))
+        || ["undefined", "[object ", "[native code]"].iter().any(|part| text.contains(part))
+        || [("{{", "}}"), ("${", "}"), ("$(", ")"), ("%!", "(")].into_iter().any(encloses)
+        // The source of a function that was not called.
+        || (text.contains("=>") && (digits == 0 || text.contains('(')))
+        || (text.starts_with('<') && text.ends_with('>') && !is_id)
         // The nil UUID.
         || (text.len() >= 32 && text.bytes().all(|byte| b"0-{}".contains(&byte)))
 }

@@ -1,12 +1,18 @@
 //! The type that wraps handlers, and its settings.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts};
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
-use crate::{IdempotencyLayer, fingerprint_rule::FingerprintRule, header::KeyHeader, rejection::Style};
+use crate::{
+    IdempotencyLayer, budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader, rejection::Style,
+};
 
 /// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a 429, does not count.
 pub const IDEMPOTENCY_ATTEMPT: HeaderName = HeaderName::from_static("idempotency-attempt");
@@ -78,6 +84,8 @@ pub(crate) struct Settings {
     pub(crate) key: KeyHeader,
     pub(crate) fingerprint: FingerprintRule,
     pub(crate) max_request: usize,
+    pub(crate) budget: Arc<Budget>,
+    pub(crate) cors_warning: Arc<Once>,
     pub(crate) kept_headers: Vec<HeaderName>,
     pub(crate) style: Style,
     pub(crate) completable: Option<String>,
@@ -115,6 +123,8 @@ impl Idempotency {
             key: KeyHeader::default(),
             fingerprint: FingerprintRule::default(),
             max_request: Self::MAX_REQUEST,
+            budget: Arc::default(),
+            cors_warning: Arc::new(Once::new()),
             kept_headers: Vec::new(),
             style: Style::default(),
             completable: None,
@@ -213,6 +223,7 @@ impl Idempotency {
     ///
     /// The body has to be read before the key is known, so [`max_request`](Self::max_request) also limits requests without a key.
     /// Use [`required`](Self::required) too. Otherwise a request whose client forgot the key runs without protection.
+    /// A body that is compressed, or names a key where none can be read, always gets 400.
     #[must_use]
     pub fn key_in_body(self, member: impl Into<String>) -> Self {
         self.set(|settings| settings.key.member = Some(member.into()))
@@ -282,20 +293,6 @@ impl Idempotency {
         F: Fn(&Parts, &Bytes) -> Fingerprints + Send + Sync + 'static,
     {
         self.set(|settings| settings.fingerprint.custom = Some(Arc::new(of)))
-    }
-
-    /// Makes the fingerprint an HMAC with this secret. Then a reader of the table cannot find a short body by hashing guesses. A
-    /// custom [`fingerprint`](Self::fingerprint) has to use its own secret.
-    ///
-    /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
-    #[must_use]
-    pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
-        let secret = secret.into();
-        // Not refused, because records may exist that were written with it.
-        if secret.len() < 16 {
-            tracing::warn!("the pepper has fewer than 16 bytes and can be guessed; use 32 random bytes");
-        }
-        self.set(|settings| settings.fingerprint.pepper = Some(secret))
     }
 
     /// Sets the size limit for the body of a request with a key, in bytes; default [`Self::MAX_REQUEST`]. A larger body gets 413.

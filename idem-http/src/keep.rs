@@ -24,3 +24,10 @@ pub(crate) fn is_stored(name: &str, more: &[HeaderName]) -> bool {
         || more.iter().any(|more| more == name);
     is_allowed && !StoredResponse::never_stores(name)
 }
+
+/// Returns whether a client may need the header to act on the status. The engine keeps challenges, `Upgrade` and
+/// `Retry-After` only with their statuses.
+pub(crate) fn explains_status(name: &str) -> bool {
+    matches!(name, "allow" | "accept" | "accept-encoding" | "accept-patch" | "accept-post")
+        || matches!(name, "www-authenticate" | "proxy-authenticate" | "upgrade" | "retry-after")
+}

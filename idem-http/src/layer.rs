@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode, header};
 use http_body::Body;
 use idem_core::{BoxError, Operation, engine::Ending};
 use tower::{Layer, Service};
@@ -22,7 +22,8 @@ use crate::{
 /// A tower layer that runs the inner service once for each key, and answers retries from the record.
 ///
 /// Create it with [`Idempotency::layer`]. Everything inside the layer counts as the handler and runs at most once. If a timeout
-/// inside the layer answers 408, the operation is in doubt, because the work may have been done.
+/// inside the layer answers 408, the operation is in doubt, because the work may have been done. A 405 without a
+/// body and without `Allow` counts as the answer of a router, and leaves the key free.
 ///
 /// Use [`resumable`](Self::resumable) for a service that takes its operation with [`take_operation`](crate::take_operation) and
 /// records what it does.
@@ -112,7 +113,10 @@ where
             request.extensions_mut().insert(slot.clone());
             let response = ready.call(request).await;
             let untaken = slot.close();
-            let response = response.map_err(Failed::Service)?;
+            let mut response = response.map_err(Failed::Service)?;
+            if (!is_resumable || untaken.is_some()) && is_unrouted(&response) {
+                response = Proof::of(Ending::NotDone).carried_by(response);
+            }
             let Some(operation) = untaken else { return Ok(response) };
             match overrule(operation, response.status()).await {
                 Some(rejection) => Err(Failed::Blocked(rejection)),
@@ -125,4 +129,11 @@ where
         };
         Box::pin(async move { idem.respond(request, call).await })
     }
+}
+
+/// Returns whether no handler has this method. axum adds `Allow` to its own 405 only outside the layers.
+fn is_unrouted(response: &Response<impl Body>) -> bool {
+    response.status() == StatusCode::METHOD_NOT_ALLOWED
+        && !response.headers().contains_key(header::ALLOW)
+        && response.body().is_end_stream()
 }

@@ -43,8 +43,9 @@
 //!    each other is a configuration error: 500.
 //! 5. A request without a scope is a configuration error: 500. So is a gRPC request with a key, because its status is in
 //!    trailers, and trailers are not stored. Remove the layer from that method, and call `Engine::run` in the method.
-//! 6. The body is read up to a limit. A larger body gets 413, and an incomplete body gets 400. The body of a refused request is
-//!    read as well, up to 16 MiB and for 30 seconds, because many clients read the answer only after they have sent the body.
+//! 6. The body is read up to a limit. A larger body gets 413, and an incomplete body gets 400. If other bodies use up
+//!    [the budget](Idempotency::max_buffered), the request gets 503 first. The body of a refused request is
+//!    discarded, up to 16 MiB and for 30 seconds, because many clients read the answer only after they have sent the body.
 //! 7. The key is claimed. If the store does not answer, the client gets 503 and the handler does not run. If the engine is at its
 //!    limit, a new request waits for a place; after [`Idempotency::WAIT`] it gets 503 too. If the key was used for another
 //!    request, the client gets 422, also while that request is in progress. If a request with this key is in progress, the
@@ -52,7 +53,8 @@
 //!    the client gets 409 with a longer `Retry-After`. If the operation is completed, the client gets the stored answer.
 //! 8. The handler runs in a task of its own. The task goes on if the client disconnects.
 //! 9. The answer is committed and then sent as it was stored, with those headers of the handler's response that are never stored.
-//!    If the commit cannot be confirmed, the client gets 503 `outcome-unknown`, and never the success.
+//!    If the commit cannot be confirmed, the client gets 503 `outcome-unknown`, and never the success. So a
+//!    streamed answer is buffered: its first byte leaves only after its last one is committed.
 //! 10. Some answers cannot be stored: those above the policy's `max_response`, event streams, bodies that break off or do not end
 //!     in time, and answers with trailers. The client gets the whole answer once. Retries get 409 `response-not-kept`, and
 //!     nothing runs.
@@ -89,10 +91,14 @@
 //! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the application.
 
 mod body;
+mod budget;
 mod buffer;
 mod captured;
 mod complete;
 mod fingerprint_rule;
+#[cfg(test)]
+#[path = "../../tests/support/fuzz.rs"]
+mod fuzz;
 #[cfg(feature = "axum")]
 mod handler;
 mod header;
@@ -108,6 +114,7 @@ mod replay;
 mod reply;
 mod run;
 mod slot;
+mod upload;
 
 pub use body::ResponseBody;
 #[cfg(feature = "axum")]

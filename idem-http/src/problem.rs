@@ -1,6 +1,6 @@
 //! Errors as problem documents.
 
-use std::{borrow::Cow, error::Error as StdError, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, fmt, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -41,7 +41,7 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// let leaky: Problem = std::io::Error::other("password=hunter2").into();
 /// assert!(!format!("{:?}", leaky.response::<bytes::Bytes>().body()).contains("hunter2"));
 /// ```
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Problem {
     status: StatusCode,
     kind: Cow<'static, str>,
@@ -163,6 +163,17 @@ impl Problem {
             return Proof::of(ending).carried_by(response);
         }
         response
+    }
+}
+
+/// Hides title and detail, which are the body of an answer and may quote the request.
+impl fmt::Debug for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Problem")
+            .field("status", &self.status)
+            .field("kind", &self.kind)
+            .field("rejection", &self.rejection)
+            .finish_non_exhaustive()
     }
 }
 

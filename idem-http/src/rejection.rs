@@ -170,9 +170,21 @@ impl Rejection {
 
     /// Like [`response`](Self::response), for a cause that the engine has logged.
     pub(crate) fn unlogged<B: From<Bytes>>(self, style: &Style) -> Response<B> {
+        self.styled(self.problem(), style)
+    }
+
+    /// The answer to a mismatch that may come from compression alone, since gzip has a time stamp.
+    pub(crate) fn compressed_mismatch<B: From<Bytes>>(style: &Style) -> Response<B> {
+        let hint =
+            "The body was compared in its Content-Encoding, so a retry needs the same compressed bytes.";
+        let mismatch = Self::Mismatch;
+        mismatch.log();
+        mismatch.styled(mismatch.problem().detail(format!("{} {hint}", mismatch.detail())), style)
+    }
+
+    fn styled<B: From<Bytes>>(&self, mut problem: Problem, style: &Style) -> Response<B> {
         counter!("idem_rejections_total", "cause" => self.name()).increment(1);
-        let mut problem = self.problem();
-        if let (Self::Mismatch, Some(status)) = (&self, style.mismatch) {
+        if let (Self::Mismatch, Some(status)) = (self, style.mismatch) {
             problem = problem.with_status(status);
         }
         let mut response = problem.response();

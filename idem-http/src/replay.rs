@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header, response::Parts};
-use idem_core::StoredResponse;
+use idem_core::{StoredResponse, engine::is_try_again};
 
 use crate::{
     Rejection,
+    idempotency::Settings,
     keep::{FRAMING, is_stored},
 };
 
@@ -21,9 +22,17 @@ pub const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-
 /// # Errors
 /// [`Rejection::Corrupt`] if the stored answer is not a valid HTTP message.
 pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
-    let mut response = response_of(stored)?;
-    response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("true"));
-    Ok(response)
+    Ok(marked(response_of(stored)?, "true"))
+}
+
+/// Marks an answer as the one that ended its operation.
+pub(crate) fn marked<B>(mut response: Response<B>, replayed: &'static str) -> Response<B> {
+    response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static(replayed));
+    // Stripe's SDKs would ask again for an answer that cannot change.
+    if response.status() == StatusCode::CONFLICT || is_try_again(response.status().as_u16()) {
+        response.headers_mut().insert("stripe-should-retry", HeaderValue::from_static("false"));
+    }
+    response
 }
 
 /// Returns the stored status, headers and bytes, with those headers of the inner response that are never stored.
@@ -33,17 +42,24 @@ pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Respon
 pub(crate) fn executed<B: From<Bytes>>(
     stored: &StoredResponse,
     inner: Option<Parts>,
-    more: &[HeaderName],
+    settings: &Settings,
 ) -> Result<Response<B>, Rejection> {
     let mut response = response_of(stored)?;
     // If the handler returned another answer than the committed one, nothing of the returned answer is sent.
     let inner = inner.filter(|inner| inner.status.is_success() || inner.status == response.status());
     if let Some(inner) = inner {
+        if inner.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
+            settings.cors_warning.call_once(|| {
+                tracing::warn!(
+                    "CORS headers are not replayed: put the CORS layer outside the idempotency layer"
+                );
+            });
+        }
         for (name, value) in inner.headers.iter().filter(|(name, _)| !FRAMING.contains(&name.as_str())) {
             if stored.headers().iter().any(|(stored, _)| name == stored.as_str()) {
                 continue; // the committed value counts
             }
-            if is_stored(name.as_str(), more) {
+            if is_stored(name.as_str(), &settings.kept_headers) {
                 tracing::warn!(%name, "header not sent: put it into the answer that completes the operation");
             } else {
                 response.headers_mut().append(name, value.clone());
@@ -51,8 +67,7 @@ pub(crate) fn executed<B: From<Bytes>>(
         }
         *response.extensions_mut() = inner.extensions;
     }
-    response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("false"));
-    Ok(response)
+    Ok(marked(response, "false"))
 }
 
 fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
@@ -63,7 +78,7 @@ fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, R
 }
 
 fn headers_of(stored: &StoredResponse) -> Option<HeaderMap> {
-    let mut headers = HeaderMap::with_capacity(stored.headers().len());
+    let mut headers = HeaderMap::try_with_capacity(stored.headers().len() + 2).ok()?;
     for (name, value) in stored.headers() {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
         headers.append(name, HeaderValue::from_maybe_shared(value.clone()).ok()?);

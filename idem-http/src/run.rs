@@ -16,12 +16,14 @@ use tokio::sync::oneshot;
 use crate::{
     IDEMPOTENT_REPLAYED, Idempotency, Rejection,
     body::{ResponseBody, Rest},
-    buffer::{Buffered, buffer_response, drain, read_request},
+    budget::Reservation,
+    buffer::{Buffered, buffer_response},
     captured::{self, capture},
     idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
-    keep::is_stored,
+    keep::{explains_status, is_stored},
     refusal, replay,
     slot::{Proof, Slot},
+    upload,
 };
 
 const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
@@ -99,7 +101,16 @@ impl Idempotency {
         let answering = async {
             let style = &self.settings.style;
             let (mut parts, mut body) = request.into_parts();
-            let id = match self.settings.admit(&parts, &mut body).await {
+            let closes = upload::grows_buffer(&parts, &body);
+            let refuse = |rejection: Rejection| {
+                let mut response = rejection.response(style);
+                if closes {
+                    response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+                }
+                response
+            };
+            let mut searched = None;
+            let id = match self.settings.admit(&parts, &mut body, &mut searched).await {
                 Ok(Admitted::Keyed(id)) => id,
                 Ok(Admitted::Blocked(rejection)) => return Ok(rejection.unlogged(style)),
                 Ok(Admitted::Unkeyed(operation)) => {
@@ -116,13 +127,15 @@ impl Idempotency {
                     };
                 }
                 Err(rejection) => {
-                    drain(&parts.headers, body).await;
-                    return Ok(rejection.response(style));
+                    upload::drain(&parts, body, &rejection).await;
+                    return Ok(refuse(rejection));
                 }
             };
-            let answer = match read_request(&parts.headers, body, self.settings.max_request).await {
-                Ok(body) => self.run(id, (parts, body), call).await?,
-                Err(rejection) => Err(rejection),
+            drop(searched);
+            let mut reservation = self.settings.budget.reservation(Some(id.scope().clone()));
+            let answer = match upload::read(&parts, body, self.settings.max_request, &mut reservation).await {
+                Ok(body) => self.run(id, (parts, body, reservation), call).await?,
+                Err(rejection) => Ok(refuse(rejection)),
             };
             Ok::<_, E>(answer.unwrap_or_else(|rejection| rejection.response(style)))
         };
@@ -138,7 +151,7 @@ impl Idempotency {
     async fn run<B, C, E>(
         &self,
         id: KeyId,
-        (parts, body): (request::Parts, Bytes),
+        (parts, body, reservation): (request::Parts, Bytes, Reservation),
         call: Call<B, C, E>,
     ) -> Result<Result<Response<ResponseBody<C>>, Rejection>, E>
     where
@@ -162,7 +175,10 @@ impl Idempotency {
         let (hand_over, handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
+        let is_compressed = crate::header::is_compressed(&parts.headers);
         let work = move |operation: Operation| async move {
+            // The run keeps the body after its client has hung up.
+            let _reservation = reservation;
             let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
             let (ending, response) = judge.ending(response).await;
             // If the client has disconnected, there is no receiver.
@@ -175,16 +191,16 @@ impl Idempotency {
         Ok(match answer {
             Ok(Answer::Executed(stored)) => {
                 let inner = inner.map(|response| response.into_parts().0);
-                replay::executed(&stored, inner, &settings.kept_headers)
+                replay::executed(&stored, inner, settings)
             }
             Ok(Answer::Replayed(stored)) => replay::replayed(&stored),
-            Ok(Answer::NotKept) => inner.ok_or(Rejection::OutcomeUnknown).map(|mut response| {
-                response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static("false"));
-                response
-            }),
+            Ok(Answer::NotKept) => {
+                inner.ok_or(Rejection::OutcomeUnknown).map(|it| replay::marked(it, "false"))
+            }
             Ok(Answer::Unfinished) => inner.ok_or(Rejection::OutcomeUnknown),
             Ok(Answer::InProgress { retry_after }) => Err(Rejection::InProgress { retry_after }),
             Ok(Answer::InDoubt { since }) => Err(Rejection::InDoubt { since }),
+            Ok(Answer::Mismatch) if is_compressed => Ok(Rejection::compressed_mismatch(&settings.style)),
             Ok(Answer::Mismatch) => Err(Rejection::Mismatch),
             Err(RunError::Work(Failed::Service(error))) => return Err(error),
             Err(RunError::Work(Failed::NotStarted(error)) | RunError::Engine(error)) => {
@@ -215,9 +231,14 @@ impl Settings {
     }
 
     /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
-    async fn admit<B>(&self, parts: &request::Parts, body: &mut B) -> Result<Admitted, Rejection>
+    async fn admit<B>(
+        &self,
+        parts: &request::Parts,
+        body: &mut B,
+        reservation: &mut Option<Reservation>,
+    ) -> Result<Admitted, Rejection>
     where
-        B: Body + From<Bytes>,
+        B: Body<Data: Send> + From<Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
         if !self.covers(parts) {
@@ -242,14 +263,20 @@ impl Settings {
         }
         let mut key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
         if key.is_none() && self.key.member.is_some() {
-            let whole =
-                read_request(&parts.headers, mem::replace(body, Bytes::new().into()), self.max_request)
-                    .await?;
-            key = self.key.read_body(&whole).map_err(Rejection::MalformedKey)?;
+            // Where keys are optional, the closure need not expect the callers who send none.
+            let scope = self.required.then(|| (self.scope)(parts)).flatten();
+            let reservation = reservation.insert(self.budget.reservation(scope));
+            let sent = mem::replace(body, Bytes::new().into());
+            let whole = upload::read(parts, sent, self.max_request, reservation).await?;
+            key = self.key.read_body(&parts.headers, &whole).map_err(Rejection::MalformedKey)?;
             *body = whole.into();
         }
         let Some(key) = key else {
-            return if self.required { Err(Rejection::MissingKey) } else { Ok(Admitted::Unkeyed(None)) };
+            if self.required {
+                return Err(Rejection::MissingKey);
+            }
+            crate::header::check_query(parts).map_err(Rejection::MalformedKey)?;
+            return Ok(Admitted::Unkeyed(None));
         };
         self.policy.check().map_err(|invalid| Rejection::of(&invalid.into()))?;
         let scope = (self.scope)(parts).ok_or(Rejection::Misconfigured(NO_SCOPE.into()))?;
@@ -319,7 +346,9 @@ impl Judge {
                     (Ending::Unfinished, bytes.into())
                 }
                 Ok(answer) => {
-                    let answer = answer.retain_headers(|name| is_stored(name, &settings.kept_headers));
+                    let answer = answer.retain_headers(|name| {
+                        explains_status(name) || is_stored(name, &settings.kept_headers)
+                    });
                     (Ending::Answer(answer), bytes.into())
                 }
                 // The status is not final, for example a switch of protocols.

@@ -1,5 +1,7 @@
 //! The normal form of query strings and of `application/x-www-form-urlencoded` bodies.
 
+use std::collections::BTreeSet;
+
 /// Returns the pairs of `raw`, decoded and sorted, as bytes that can be read in only one way.
 ///
 /// * Pairs are separated by `&`. An empty piece is ignored.
@@ -20,12 +22,29 @@
 /// **Source:** the WHATWG URL standard, `application/x-www-form-urlencoded` parsing. The rules for `a=`, invalid escapes and
 /// character sets differ, because that parser loses information there.
 pub(crate) fn canonical_pairs(raw: &[u8], ignored: &[&str]) -> Vec<u8> {
-    let pieces = raw.split(|byte| *byte == b'&').filter(|piece| !piece.is_empty());
-    let mut pairs: Vec<Pair> = pieces.map(Pair::read).filter(|pair| !pair.is_ignored(ignored)).collect();
-    pairs.sort_by(|one, other| one.name.list().cmp(other.name.list()));
+    let pairs = read(raw, ignored);
+    let mut sorted: Vec<&Pair> = pairs.iter().collect();
+    // Cached, because one long name would otherwise be searched again for each other pair.
+    sorted.sort_by_cached_key(|&pair| pair.name.list());
+    write(sorted)
+}
 
-    let mut form = Vec::with_capacity(raw.len() + pairs.len() * 18);
-    for pair in &pairs {
+/// Returns the same form without sorting, if a name repeats. In `sku=A&gift=on&sku=B`, the place of `gift`
+/// may say which item it belongs to.
+pub(crate) fn ordered_pairs(raw: &[u8], ignored: &[&str]) -> Option<Vec<u8>> {
+    let pairs = read(raw, ignored);
+    let mut names = BTreeSet::new();
+    pairs.iter().any(|pair| !names.insert(&pair.name.bytes)).then(|| write(pairs.iter().collect()))
+}
+
+fn read(raw: &[u8], ignored: &[&str]) -> Vec<Pair> {
+    let pieces = raw.split(|byte| *byte == b'&').filter(|piece| !piece.is_empty());
+    pieces.map(Pair::read).filter(|pair| !pair.is_ignored(ignored)).collect()
+}
+
+fn write(pairs: Vec<&Pair>) -> Vec<u8> {
+    let mut form = Vec::new();
+    for pair in pairs {
         pair.name.write(&mut form);
         match &pair.value {
             Some(value) => value.write(&mut form),

@@ -151,3 +151,11 @@ fn is_a_or_empty(piece: &str) -> bool {
     let name = piece.split('=').next().unwrap_or_default();
     piece.is_empty() || name == "a" || name == "%61"
 }
+
+/// Work that grows with the length of the name times the number of pairs would not end here.
+#[test]
+fn one_long_name_among_many_short_ones_is_sorted() {
+    let (long, short) = ("z".repeat(500_000), "&a".repeat(100_000));
+    let (first, last) = (form(&format!("{short}&{long}{short}")), form(&format!("{short}{short}&{long}")));
+    assert!(first.iter().eq(&last));
+}

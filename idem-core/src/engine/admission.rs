@@ -3,10 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::{Semaphore, watch},
     time::{Instant, sleep_until, timeout},
 };
 
+use super::share::{Permit, Share};
 use crate::{Error, Policy, error::ErrorKind, planted};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,13 +30,14 @@ struct Runs {
 #[derive(Clone, Debug)]
 pub(super) struct Admission {
     places: Arc<Semaphore>,
+    share: Option<Arc<Share>>,
     runs: Arc<watch::Sender<Runs>>,
 }
 
 /// The place of a run, which is free again when this value is dropped.
 #[derive(Debug)]
 pub(crate) struct Place {
-    _permit: OwnedSemaphorePermit,
+    _permit: Permit,
     runs: Arc<watch::Sender<Runs>>,
     pinned: bool,
 }
@@ -44,8 +46,14 @@ impl Admission {
     pub(super) fn new(runs: usize) -> Self {
         Self {
             places: Arc::new(Semaphore::new(runs.clamp(1, Semaphore::MAX_PERMITS))),
+            share: None,
             runs: Arc::new(watch::Sender::new(Runs { stage: Stage::Open, running: 0, pinned: 0 })),
         }
+    }
+
+    /// Returns the admission for a request that also needs a place of this share.
+    pub(super) fn within(&self, share: Option<Arc<Share>>) -> Self {
+        Self { share, ..self.clone() }
     }
 
     /// Returns a place, or `None` if all places are taken.
@@ -53,7 +61,7 @@ impl Admission {
     /// # Errors
     /// `Unavailable` if the engine is draining.
     pub(super) fn enter(&self) -> Result<Option<Place>, Error> {
-        self.admit(Arc::clone(&self.places).try_acquire_owned().ok())
+        self.admit(Permit::try_acquire(&self.places, self.share.as_ref()))
     }
 
     /// Waits for a place, first come, first served. Returns `None` if there is none until this time.
@@ -63,13 +71,13 @@ impl Admission {
     pub(super) async fn wait(&self, until: Instant) -> Result<Option<Place>, Error> {
         let permit = tokio::select! {
             biased;
-            permit = Arc::clone(&self.places).acquire_owned() => permit.ok(),
+            permit = Permit::acquire(&self.places, self.share.as_ref()) => permit,
             () = self.over(until) => None,
         };
         self.admit(permit)
     }
 
-    fn admit(&self, permit: Option<OwnedSemaphorePermit>) -> Result<Option<Place>, Error> {
+    fn admit(&self, permit: Option<Permit>) -> Result<Option<Place>, Error> {
         let mut has_entered = false;
         self.runs.send_if_modified(|runs| {
             has_entered = runs.stage == Stage::Open || planted("open, then a place");
@@ -128,7 +136,7 @@ impl Place {
             let is_new = !*pinned && runs.stage != Stage::Stopping;
             *pinned |= is_new;
             runs.pinned += usize::from(is_new);
-            is_new
+            is_new && runs.stage != Stage::Open
         });
         self.pinned
     }
@@ -140,9 +148,25 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        self.runs.send_modify(|runs| {
+        self.runs.send_if_modified(|runs| {
             runs.running -= 1;
             runs.pinned -= usize::from(self.pinned);
+            // Only a drain waits for the counts. A notification wakes every run and every waiting request.
+            runs.stage != Stage::Open
         });
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_wakes_no_other_request() {
+        let admission = Admission::new(1);
+        let other = admission.runs.subscribe();
+        assert!(admission.enter().expect("open").expect("free").pin());
+        assert!(!other.has_changed().expect("open"));
     }
 }

@@ -153,7 +153,7 @@ impl<E: Send + 'static> Begin<E> {
 }
 
 pub(super) fn full() -> Error {
-    Error::new(ErrorKind::Unavailable, "the engine is at its limit; nothing ran")
+    Error::new(ErrorKind::Unavailable, "the engine is at its limit, in all or for this scope; nothing ran")
 }
 
 /// Returns why the work must not start, and how to end the run.

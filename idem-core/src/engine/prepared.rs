@@ -142,7 +142,8 @@ impl<'e> Prepared<'e> {
             ClaimRequest::new(id.clone(), same.clone(), policy.lease_span(), policy.retention_span())
                 .map_err(Error::from)?;
         claim.request = request;
-        let (store, admission) = (Arc::clone(&engine.store), engine.admission.clone());
+        let share = engine.shares.as_ref().map(|shares| shares.of(id.scope()));
+        let (store, admission) = (Arc::clone(&engine.store), engine.admission.within(share));
         let mut begin = Begin { store, admission, policy, request: claim, route, only, resent, work };
         let span = event::span(&id);
         if wait.is_zero() {

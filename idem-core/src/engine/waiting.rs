@@ -7,11 +7,15 @@ use std::{
 };
 
 use tokio::{
-    sync::{self, Notify, OwnedSemaphorePermit, Semaphore, watch},
+    sync::{self, Notify, Semaphore, watch},
     time::{Instant, sleep_until},
 };
 
-use super::{Answer, admission::Admission};
+use super::{
+    Answer,
+    admission::Admission,
+    share::{Permit, Share, Shares},
+};
 use crate::{Engine, KeyId, fingerprint::Fingerprints, planted};
 
 /// The first pause between two queries to the store, which doubles up to [`LONGEST_PAUSE`].
@@ -27,6 +31,7 @@ type Groups = HashMap<GroupKey, Weak<Group>>;
 pub(super) struct Waiting {
     groups: Arc<Mutex<Groups>>,
     places: Arc<Semaphore>,
+    pub(super) shares: Option<Arc<Shares>>,
 }
 
 /// The requests of this process with the same key and the same fingerprints.
@@ -63,16 +68,18 @@ pub(super) struct Member {
     pub(super) until: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
     /// Its place among the waiting requests.
-    place: Option<OwnedSemaphorePermit>,
+    place: Option<Permit>,
+    share: Option<Arc<Share>>,
 }
 
 impl Waiting {
     pub(super) fn new() -> Self {
-        Self { groups: Arc::default(), places: Arc::new(Semaphore::new(Engine::MAX_WAITING)) }
+        Self { groups: Arc::default(), places: Arc::new(Semaphore::new(Engine::MAX_WAITING)), shares: None }
     }
 
     /// Joins the group of the same request. Returns `None` if too many requests wait.
     pub(super) fn join(&self, key: GroupKey, until: Instant) -> Option<Member> {
+        let share = self.shares.as_ref().map(|shares| shares.of(key.0.scope()));
         let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
         let there = groups.get(&key).and_then(Weak::upgrade);
         let is_first = there.is_none();
@@ -88,7 +95,7 @@ impl Waiting {
             group
         });
         drop(groups);
-        let mut member = Member { outcome: group.outcome.subscribe(), group, until, place: None };
+        let mut member = Member { outcome: group.outcome.subscribe(), group, until, place: None, share };
         // The first member asks the store before it waits.
         (is_first || member.may_wait()).then_some(member)
     }
@@ -107,7 +114,7 @@ impl Member {
     /// Takes a place among the waiting requests. Returns `false` if there is none.
     pub(super) fn may_wait(&mut self) -> bool {
         let places = &self.group.waiting.places;
-        self.place = self.place.take().or_else(|| Arc::clone(places).try_acquire_owned().ok());
+        self.place = self.place.take().or_else(|| Permit::try_acquire(places, self.share.as_ref()));
         self.place.is_some()
     }
 }

@@ -6,8 +6,11 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 use super::{Fingerprint, Fingerprints};
-use crate::canonical::{canonical_json, canonical_pairs};
+use crate::canonical::{canonical_json, canonical_pairs, ordered_pairs};
 
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod fuzz_tests;
 mod legacy;
 
 /// The version that [`FingerprintBuilder::finish`] writes.
@@ -15,6 +18,8 @@ const VERSION: u8 = 1;
 
 /// The start of every message of version 1. It separates these digests from digests for other purposes.
 const DOMAIN: &[u8] = b"idem fingerprint 1";
+
+const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// A builder that collects the parts of a request for its fingerprint. Start with [`Fingerprint::of`].
 ///
@@ -32,8 +37,9 @@ const DOMAIN: &[u8] = b"idem fingerprint 1";
 ///
 /// ```text
 /// digest = H( "idem fingerprint 1" | length of kind | kind | part … )     H is SHA-256, or HMAC with the pepper
-/// part   = tag | length of name | name | SHA-256(content)                 sorted by tag, then name
+/// part   = tag | length of name | name | SHA-256(content)                 sorted by tag in lower case, then name
 /// tag    = 'b' exact body   'c' content type   'f' field   'j' canonical JSON   'm' multipart   'q' query   'w' form body
+///          'Q' query in its order   'W' form body in its order            only with `revised`
 /// ```
 ///
 /// Only fields have a name; the other names are empty. Two different lists of parts never make the same message, because each
@@ -60,6 +66,7 @@ pub struct FingerprintBuilder {
     kind: String,
     parts: Vec<Part>,
     keyed: Option<Hmac<Sha256>>,
+    is_revised: bool,
 }
 
 /// Parts are sorted only by tag and name. The sort is stable, so parts with equal tags and names keep their order.
@@ -67,12 +74,16 @@ struct Part {
     tag: Tag,
     name: String,
     digest: [u8; 32],
+    /// The tag and the digest by the revised rules, if they differ.
+    revised: Option<(Tag, [u8; 32])>,
 }
 
 /// The discriminant is the byte in the hashed message.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 #[repr(u8)]
 enum Tag {
+    OrderedQuery = b'Q',
+    OrderedForm = b'W',
     Exact = b'b',
     ContentType = b'c',
     Field = b'f',
@@ -82,9 +93,16 @@ enum Tag {
     Form = b'w',
 }
 
+impl Tag {
+    /// Two queries keep their order even if only one of them repeats a name.
+    fn rank(self) -> u8 {
+        (self as u8).to_ascii_lowercase()
+    }
+}
+
 impl FingerprintBuilder {
     pub(super) fn new(kind: &str) -> Self {
-        Self { kind: kind.to_owned(), parts: Vec::new(), keyed: None }
+        Self { kind: kind.to_owned(), parts: Vec::new(), keyed: None, is_revised: false }
     }
 
     /// Adds a named value, which is compared byte for byte.
@@ -105,6 +123,7 @@ impl FingerprintBuilder {
     /// Names are compared after decoding. Upper and lower case differ.
     pub fn query_ignoring(self, query: &str, ignored: &[&str]) -> Self {
         self.part(Tag::Query, &canonical_pairs(query.as_bytes(), ignored))
+            .or_revised(Tag::OrderedQuery, ordered_pairs(query.as_bytes(), ignored))
     }
 
     /// Adds a body, which is compared byte for byte. Use it for every format without a method of its own here.
@@ -118,13 +137,14 @@ impl FingerprintBuilder {
     pub fn json_body(self, body: &[u8]) -> Self {
         match canonical_json(body) {
             Some(canonical) => self.part(Tag::Json, &canonical),
-            None => self.body(body),
+            None => self.body(body).or_revised(Tag::Json, body.strip_prefix(BOM).and_then(canonical_json)),
         }
     }
 
     /// Adds a body of type `application/x-www-form-urlencoded`, by the rules of [`query`](Self::query).
     pub fn form_body(self, body: &[u8]) -> Self {
         self.part(Tag::Form, &canonical_pairs(body, &[]))
+            .or_revised(Tag::OrderedForm, ordered_pairs(body, &[]))
     }
 
     /// Adds a body with its content type, which selects the rules: [`json_body`](Self::json_body) for `application/json` and
@@ -169,21 +189,53 @@ impl FingerprintBuilder {
         self
     }
 
-    /// Returns the fingerprints for all versions of the rules. Today only version 1 exists.
-    pub fn finish(mut self) -> Fingerprints {
-        self.parts.sort_by(|one, other| (one.tag, &one.name).cmp(&(other.tag, &other.name)));
+    /// Gives new records the revised rules; default off. The order of calls does not matter.
+    ///
+    /// * If a name repeats in a form or a query, the order of all its pairs counts. So `sku=A&gift=on&sku=B`
+    ///   differs from `sku=A&sku=B&gift=on`.
+    /// * JSON after a byte order mark is compared by its value.
+    ///
+    /// Other requests keep their fingerprint, and records of both kinds match with and without this call.
+    /// Use it unless a process of idem 0.1.0 shares the store, which would take such a retry for a mismatch.
+    pub fn revised(mut self) -> Self {
+        self.is_revised = true;
+        self
+    }
+
+    /// Returns the fingerprint for a new record, and a second one if the [`revised`](Self::revised) rules
+    /// make a difference.
+    pub fn finish(self) -> Fingerprints {
+        let current = Fingerprints::new(self.digest(self.is_revised));
+        if self.parts.iter().all(|part| part.revised.is_none()) {
+            return current;
+        }
+        current.accept(self.digest(!self.is_revised))
+    }
+
+    fn digest(&self, is_revised: bool) -> Fingerprint {
+        let chosen = |part: &Part| part.revised.filter(|_| is_revised).unwrap_or((part.tag, part.digest));
+        let mut parts: Vec<_> = self.parts.iter().map(|part| (chosen(part), &part.name)).collect();
+        parts.sort_by_key(|&((tag, _), name)| (tag.rank(), name));
         let mut message = DOMAIN.to_vec();
         push_counted(self.kind.as_bytes(), &mut message);
-        for part in &self.parts {
-            message.push(part.tag as u8);
-            push_counted(part.name.as_bytes(), &mut message);
-            message.extend_from_slice(&part.digest);
+        for ((tag, digest), name) in parts {
+            message.push(tag as u8);
+            push_counted(name.as_bytes(), &mut message);
+            message.extend_from_slice(&digest);
         }
-        let digest = match self.keyed {
+        let digest = match self.keyed.clone() {
             Some(keyed) => keyed.chain_update(&message).finalize().into_bytes().into(),
             None => Sha256::digest(&message).into(),
         };
-        Fingerprints::new(Fingerprint { version: VERSION, digest })
+        Fingerprint { version: VERSION, digest }
+    }
+
+    /// Sets what the revised rules make of the last part.
+    fn or_revised(mut self, tag: Tag, content: Option<Vec<u8>>) -> Self {
+        if let Some(part) = self.parts.last_mut() {
+            part.revised = content.map(|content| (tag, Sha256::digest(content).into()));
+        }
+        self
     }
 
     fn part(self, tag: Tag, content: &[u8]) -> Self {
@@ -191,7 +243,12 @@ impl FingerprintBuilder {
     }
 
     fn named(mut self, tag: Tag, name: &str, content: &[u8]) -> Self {
-        self.parts.push(Part { tag, name: name.to_owned(), digest: Sha256::digest(content).into() });
+        self.parts.push(Part {
+            tag,
+            name: name.to_owned(),
+            digest: Sha256::digest(content).into(),
+            revised: None,
+        });
         self
     }
 }

@@ -148,3 +148,27 @@ impl Journal {
         sealed.skip_used();
     }
 }
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzz_journals() {
+        let valid = [
+            r#"{"v":1,"route":"POST /a","effects":[{"name":"a","result":{"id":[1]}},{"name":"b","open":"keyed"}]}"#,
+            r#"{"v":2,"effects":[{"name":"charge","result":null,"input":"00ff","reference":"order 7"}]}"#,
+            r#"{"v":1,"effects":[{"name":"a","open":"never"},{"name":"idem:notes {\"failure\":\"why\"}"}]}"#,
+        ];
+        crate::fuzz::run("journals", &valid.map(str::as_bytes), |data| {
+            let point = RecoveryPoint::new(1, "a", data.to_vec()).expect("small");
+            let Ok(mut journal) = Journal::decode(1, Some(&point)) else { return false };
+            journal.seal();
+            let Ok(point) = journal.point("a") else { return false };
+            let again = Journal::decode(2, Some(&point)).expect("what was written decodes");
+            assert!(again.recorded().eq(journal.recorded()) && again.open() == journal.open());
+            true
+        });
+    }
+}

@@ -164,13 +164,22 @@ impl fmt::Debug for InTransaction {
 }
 
 /// A step of an operation, which is new or was committed by an earlier run.
-#[derive(Debug)]
 #[must_use = "do the step only if it is `Begun`"]
 pub enum Step<T> {
     /// An earlier run committed the step with this result.
     Recorded(T),
     /// The step is new, and has to be done in a transaction of the store.
     Begun(InStep),
+}
+
+/// Hides the result, which may be confidential.
+impl<T> fmt::Debug for Step<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recorded(_) => f.write_str("Recorded(..)"),
+            Self::Begun(step) => f.debug_tuple("Begun").field(step).finish(),
+        }
+    }
 }
 
 /// An operation during a step in a transaction of its store. See [`InTransaction`] for the rules.

@@ -52,7 +52,7 @@ impl fmt::Debug for OpenEffect {
 }
 
 /// The result of a look-up.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Finding<T> {
     /// It happened. The next run gets this result, or the client this answer.
     Happened(T),
@@ -61,6 +61,17 @@ pub enum Finding<T> {
     DidNotHappen,
     /// The provider cannot tell yet. The worker asks again later.
     StillUnknown,
+}
+
+/// Hides the result, which may be confidential.
+impl<T> fmt::Debug for Finding<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Happened(_) => "Happened(..)",
+            Self::DidNotHappen => "DidNotHappen",
+            Self::StillUnknown => "StillUnknown",
+        })
+    }
 }
 
 type Found<T> = Pin<Box<dyn Future<Output = Result<Finding<T>, BoxError>> + Send>>;

@@ -107,6 +107,10 @@ fn a_placeholder_is_no_key() {
         "()=>crypto.randomUUID()",
         "order-%!s(MISSING)",
         "<your key>",
+        "<uuid-v4>",
+        "<function uuid4 at 0x7f1234567890>",
+        "() => v4()",
+        "order => order.id",
         "00000000-0000-0000-0000-000000000000",
         "00000000000000000000000000000000",
         "{00000000-0000-0000-0000-000000000000}",
@@ -136,6 +140,20 @@ proptest! {
         if HeaderValue::from_bytes(&bytes).is_ok() {
             let _ = (read(false, &[&bytes]), read(true, &[&bytes]));
         }
-        let _ = KeyHeader { member: Some("k".to_owned()), ..KeyHeader::default() }.read_body(&bytes);
+        let _ = KeyHeader { member: Some("k".to_owned()), ..KeyHeader::default() }.read_body(&HeaderMap::new(), &bytes);
     }
+}
+
+#[test]
+fn fuzz_keys() {
+    let valid =
+        [r#""a\"b";v=1"#, "<1@example.com>", r#"{"a":{"b":[1]},"key":"order 1"}"#, "a%5Bb%5D=1&key=order+2"];
+    let place = KeyHeader { member: Some("key".to_owned()), ..KeyHeader::default() };
+    crate::fuzz::run("keys", &valid.map(str::as_bytes), |bytes| {
+        let in_body = place.read_body(&HeaderMap::new(), bytes);
+        let is_named = bytes.windows(7).any(|piece| piece == br#","key":"#);
+        assert!(!is_named || in_body != Ok(None), "it would run unprotected");
+        let in_header = HeaderValue::from_bytes(bytes).is_ok() && read(false, &[bytes]).is_ok();
+        in_header || matches!(in_body, Ok(Some(_)))
+    });
 }

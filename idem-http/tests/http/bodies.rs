@@ -342,3 +342,27 @@ async fn the_size_of_a_body_that_is_known_is_announced() {
         assert_eq!(read(response).await.text(), "12345");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_answer_that_ends_before_its_size_hint_is_not_stored() {
+    /// What hyper makes of an HTTP/2 answer of another service that is reset with `NO_ERROR`.
+    struct Reset;
+
+    impl http_body::Body for Reset {
+        type Data = Bytes;
+        type Error = std::io::Error;
+
+        fn poll_frame(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Chunk>> {
+            Poll::Ready(None)
+        }
+
+        fn size_hint(&self) -> SizeHint {
+            SizeHint::with_exact(9)
+        }
+    }
+
+    let bench = Bench::new();
+    let app = bench.app(bench.idem(), |_| Body::new(Reset));
+    assert!(!send(&app, keyed("k")).await.whole);
+    assert_tombstone(&send(&app, keyed("k")).await, 200);
+}

@@ -142,7 +142,7 @@ async fn the_body_carries_the_key_where_no_header_does() {
     ] {
         assert_eq!(post(malformed).await.problem(), "malformed-key", "{malformed}");
     }
-    for without in ["{}", r#"{"order":{"idempotency_key":"k"}}"#, "a book", ""] {
+    for without in ["{}", r#"{"about":"idempotency_key"}"#, "a book", ""] {
         assert_eq!(post(without).await.marker(), None, "{without}");
     }
     assert_eq!(bench.runs(), 7);

@@ -335,11 +335,11 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn retry_after_of_a_completed_answer_reaches_the_first_client() {
+async fn retry_after_of_a_completed_202_reaches_every_client() {
     let accepts = async |op: Operation| {
         let answer = StoredResponse::new(202, "accepted")?.header("retry-after", "7");
         Ok::<Reply, Problem>(op.complete(answer).await?.into())
     };
     let (first, again) = twice(&charges(Bench::new().idem().resumable(accepts))).await;
-    assert_eq!((first.header("retry-after"), again.header("retry-after")), (Some("7"), None));
+    assert_eq!((first.header("retry-after"), again.header("retry-after")), (Some("7"), Some("7")));
 }

@@ -234,3 +234,46 @@ fn a_pepper_that_can_be_guessed_is_reported() {
         assert_eq!(text.contains(" WARN "), warns, "{text}");
     }
 }
+
+#[test]
+fn cors_inside_the_layer_is_logged_once() {
+    let text = logged(async {
+        let app = charges(async || "ran").layer(tower_http::cors::CorsLayer::permissive());
+        let app = app.route_layer(Bench::new().idem().layer());
+        send(&app, keyed("a")).await;
+        send(&app, keyed("b")).await;
+    });
+    assert_eq!(text.matches("put the CORS layer outside").count(), 1, "{text}");
+}
+
+#[test]
+fn a_full_budget_is_logged_with_its_setting() {
+    let text = logged(async {
+        let idem = Bench::new().idem().max_buffered(4);
+        let app = charges(idem.at_most_once(|| crate::bench::work_for(std::time::Duration::from_secs(1))));
+        tokio::join!(send(&app, keyed("a")), send(&app, keyed("b")));
+    });
+    assert_eq!(text.matches("`max_buffered` (4 bytes)").count(), 1, "{text}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn debug_shows_no_key_body_or_result() {
+    let bench = Bench::new();
+    let handler = async |op: Operation| {
+        let before = format!("{op:?}");
+        let answer = StoredResponse::new(201, "SECRET").expect("valid").header("location", "/SECRET");
+        let completed = op.complete(answer).await.expect("stored");
+        let shown = format!("{before} {completed:?}") + &format!("{:?}", Reply::from(completed));
+        [("x-shown", shown)]
+    };
+    let app = charges(bench.idem().completable("charges").resumable(handler));
+    let got = send(&app, keyed("SECRET").map(|_| "SECRET".into())).await;
+    let all = (
+        got.header("x-shown").expect("sent"),
+        bench.record("SECRET").await.expect("kept"),
+        Problem::new(StatusCode::GONE, "SECRET").detail("SECRET"),
+        Step::Recorded("SECRET"),
+        idem_core::worker::Finding::Happened("SECRET"),
+    );
+    assert!(!format!("{all:?}").contains("SECRET"), "{all:?}");
+}

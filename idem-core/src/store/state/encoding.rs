@@ -224,3 +224,37 @@ impl<'a> Reader<'a> {
         }
     }
 }
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzz_records() {
+        let at = SystemTime::UNIX_EPOCH + Duration::new(1_800_000_000, 7);
+        let running = Record {
+            id: KeyId::new(Scope::new("é").expect("valid"), "k".parse().expect("valid")),
+            operation: OperationId::from_bytes([1; 16]),
+            attempt: AttemptId::from_bytes([2; 16]),
+            fingerprint: Fingerprint::from_bytes([1; 33]),
+            token: 2,
+            version: 5,
+            checkpoint: 3,
+            created_at: at,
+            claimed_at: at,
+            lease_until: at,
+            expires_at: at,
+            repeat_until: RepeatUntil::At(at),
+            point: RecoveryPoint::new(3, "charge", "{}").ok(),
+            request: StoredRequest::new("charges", "body").ok(),
+            state: State::InProgress,
+        };
+        let state =
+            State::Completed { response: StoredResponse::json(201, "ok").expect("valid"), ended_at: at };
+        let completed = Record { state, request: None, ..running.clone() };
+        crate::fuzz::run("records", &[&running.encode(), &completed.encode()], |bytes| {
+            Record::decode(bytes).inspect(|record| assert_eq!(record.encode(), bytes)).is_ok()
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! The part of an engine that one scope may take.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+};
+
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::Scope;
+
+/// The same number of places for each scope. Only scopes with a request in progress take memory.
+#[derive(Debug)]
+pub(super) struct Shares {
+    places: usize,
+    scopes: Mutex<HashMap<Scope, Weak<Share>>>,
+}
+
+/// The places of one scope.
+#[derive(Debug)]
+pub(super) struct Share {
+    scope: Scope,
+    shares: Arc<Shares>,
+    places: Arc<Semaphore>,
+}
+
+/// One of the engine's places, and one of the scope's if scopes are limited.
+#[derive(Debug)]
+pub(super) struct Permit {
+    _of_engine: OwnedSemaphorePermit,
+    _of_scope: Option<(OwnedSemaphorePermit, Arc<Share>)>,
+}
+
+impl Shares {
+    pub(super) fn new(places: usize) -> Arc<Self> {
+        Arc::new(Self { places: places.clamp(1, Semaphore::MAX_PERMITS), scopes: Mutex::default() })
+    }
+
+    pub(super) fn of(self: &Arc<Self>, scope: &Scope) -> Arc<Share> {
+        let mut scopes = self.scopes();
+        scopes.get(scope).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let places = Arc::new(Semaphore::new(self.places));
+            let share = Arc::new(Share { scope: scope.clone(), shares: Arc::clone(self), places });
+            scopes.insert(scope.clone(), Arc::downgrade(&share));
+            share
+        })
+    }
+
+    fn scopes(&self) -> MutexGuard<'_, HashMap<Scope, Weak<Share>>> {
+        self.scopes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut scopes = self.shares.scopes();
+        // A new request may have replaced the entry already.
+        if scopes.get(&self.scope).is_some_and(|there| there.strong_count() == 0) {
+            scopes.remove(&self.scope);
+        }
+    }
+}
+
+impl Permit {
+    pub(super) fn try_acquire(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
+        let of_scope = match share {
+            Some(share) => Some((Arc::clone(&share.places).try_acquire_owned().ok()?, Arc::clone(share))),
+            None => None,
+        };
+        Some(Self { _of_engine: Arc::clone(engine).try_acquire_owned().ok()?, _of_scope: of_scope })
+    }
+
+    /// Waits for the scope's place first, so that its surplus never stands in the queue of the engine.
+    pub(super) async fn acquire(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
+        let of_scope = match share {
+            Some(share) => Some((Arc::clone(&share.places).acquire_owned().await.ok()?, Arc::clone(share))),
+            None => None,
+        };
+        Some(Self { _of_engine: Arc::clone(engine).acquire_owned().await.ok()?, _of_scope: of_scope })
+    }
+}
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_is_remembered_exactly_as_long_as_it_holds_a_place() {
+        let (engine, shares) = (Arc::new(Semaphore::new(9)), Shares::new(1));
+        let take = || Permit::try_acquire(&engine, Some(&shares.of(&Scope::new(7).expect("valid"))));
+        let held = take().expect("free");
+        assert!(take().is_none());
+        drop(held);
+        assert_eq!((shares.scopes().len(), engine.available_permits()), (0, 9));
+    }
+}

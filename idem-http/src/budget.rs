@@ -1,0 +1,120 @@
+//! Limits the bytes of all request bodies that are in memory.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use idem_core::Scope;
+
+use crate::Idempotency;
+
+impl Idempotency {
+    /// Limits the sum of the request bodies that are being read, wait or run, in bytes; default 256 MiB.
+    ///
+    /// A request that does not fit gets 503 before its body is read, or, without a `Content-Length`, as soon
+    /// as it has grown too large. A scope may hold only as much as is still free, so one scope gets about half
+    /// and leaves room for others. One body counts as half of the budget at most.
+    ///
+    /// The returned value and its clones share a new budget. What handlers make of a body does not count.
+    #[must_use]
+    pub fn max_buffered(self, bytes: usize) -> Self {
+        self.set(|settings| settings.budget = Arc::new(Budget::new(bytes)))
+    }
+}
+
+pub(crate) struct Budget {
+    limit: usize,
+    used: Mutex<Used>,
+}
+
+#[derive(Default)]
+struct Used {
+    total: usize,
+    /// `None` stands for all requests whose scope is not known yet.
+    scopes: HashMap<Option<Scope>, usize>,
+}
+
+/// The bytes of one body, which are free again when this value is dropped.
+pub(crate) struct Reservation {
+    budget: Arc<Budget>,
+    scope: Option<Scope>,
+    bytes: usize,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("request bodies fill `max_buffered` ({0} bytes), or this scope's part of it; nothing ran")]
+pub(crate) struct Exhausted(usize);
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(256 << 20)
+    }
+}
+
+impl Budget {
+    fn new(limit: usize) -> Self {
+        // Half of it must count as something.
+        Self { limit: limit.max(2), used: Mutex::default() }
+    }
+
+    pub(crate) fn reservation(self: &Arc<Self>, scope: Option<Scope>) -> Reservation {
+        Reservation { budget: Arc::clone(self), scope, bytes: 0 }
+    }
+
+    fn used(&self) -> MutexGuard<'_, Used> {
+        self.used.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Reservation {
+    pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Exhausted> {
+        let limit = self.budget.limit;
+        // Otherwise a body that `max_request` allows might never fit.
+        let more = bytes.min(limit / 2).saturating_sub(self.bytes);
+        if more == 0 {
+            return Ok(());
+        }
+        let mut used = self.budget.used();
+        let held = used.scopes.get(&self.scope).copied().unwrap_or(0);
+        if (held - self.bytes).saturating_add(more) > limit - used.total {
+            return Err(Exhausted(limit));
+        }
+        used.scopes.insert(self.scope.clone(), held + more);
+        used.total += more;
+        self.bytes += more;
+        Ok(())
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        let mut used = self.budget.used();
+        used.total -= self.bytes;
+        if let Some(held) = used.scopes.get_mut(&self.scope) {
+            *held -= self.bytes;
+            if *held == 0 {
+                used.scopes.remove(&self.scope);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_scope_leaves_half_of_the_rest_and_all_is_given_back() {
+        let budget = Arc::new(Budget::new(1600));
+        let take = |scope: u8| {
+            let mut reservation = budget.reservation(Scope::new(scope).ok());
+            reservation.grow_to(40).and_then(|()| reservation.grow_to(100)).ok().map(|()| reservation)
+        };
+        let held = [1, 2, 3, 4, 5, 6].map(|scope| (0..99).map_while(|_| take(scope)).collect::<Vec<_>>());
+        assert_eq!(held.map(|bodies| bodies.len()), [8, 4, 2, 1, 1, 0]);
+        assert!(budget.reservation(None).grow_to(usize::MAX).is_ok());
+        let used = budget.used();
+        assert_eq!((used.total, used.scopes.len()), (0, 0));
+    }
+}

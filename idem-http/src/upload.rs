@@ -1,0 +1,141 @@
+//! Reads the body of a request whole, or discards it.
+
+use std::{error::Error as StdError, pin::Pin, time::Duration};
+
+use bytes::{Buf as _, BufMut as _, Bytes};
+use http::{Version, header, request::Parts};
+use http_body::Body;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use idem_core::{BoxError, engine::report_failure};
+use tokio::{sync::Semaphore, time::timeout};
+
+use crate::{Rejection, budget::Reservation};
+
+/// The longest silence in an upload. A dead connection would otherwise keep its reservation for good.
+const MAX_SILENCE: Duration = Duration::from_mins(1);
+
+/// The limits for discarding a body: bytes and time.
+const DRAIN: (usize, Duration) = (16 << 20, Duration::from_secs(30));
+
+/// A body of up to so many bytes hardly enlarges the read buffer of its connection.
+const SMALL: u64 = 16 << 10;
+
+/// The large bodies that the process discards at the same time.
+static DRAINS: Semaphore = Semaphore::const_new(128);
+
+/// Returns whether reading the body may grow the buffer of an HTTP/1 connection: in hyper to 400 KiB, which
+/// stay until it closes.
+pub(crate) fn grows_buffer(parts: &Parts, body: &impl Body) -> bool {
+    parts.version < Version::HTTP_2 && !is_small(body)
+}
+
+fn is_small(body: &impl Body) -> bool {
+    body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL)
+}
+
+/// Discards the rest of the body of a refused request. The answer does not wait for a large one.
+///
+/// Many clients read the answer only after they have sent the whole request. If the server closes the
+/// connection earlier, they see a broken pipe. A client that sent `Expect` waits for the answer first.
+pub(crate) async fn drain<B>(parts: &Parts, body: B, why: &Rejection)
+where
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
+{
+    if parts.headers.contains_key(header::EXPECT) || body.size_hint().lower() > DRAIN.0 as u64 {
+        return;
+    }
+    let (is_small, needs_turn) = (is_small(&body), grows_buffer(parts, &body));
+    let mut rest: Pin<Box<dyn Body<Data = B::Data, Error = BoxError> + Send>> =
+        Box::pin(Limited::new(body, DRAIN.0));
+    let discarding = timeout(DRAIN.1, async move {
+        let _turn = if needs_turn { DRAINS.acquire().await.ok() } else { None };
+        while let Some(Ok(_)) = std::future::poll_fn(|cx| rest.as_mut().poll_frame(cx)).await {}
+    });
+    if is_small && *why != Rejection::StoreUnavailable {
+        let _too_slow = discarding.await;
+    } else {
+        #[expect(clippy::disallowed_methods, reason = "one for each open upload, and it has a time limit")]
+        drop(tokio::spawn(discarding));
+    }
+}
+
+/// Reads the whole body. Trailers are dropped, because the handler gets a body that is made from the bytes.
+///
+/// # Errors
+/// `BodyTooLarge` above `limit` bytes or the limit of a layer further out, `IncompleteBody` if it breaks off
+/// or stalls, and `StoreUnavailable` if the reservation cannot grow.
+pub(crate) async fn read<B>(
+    parts: &Parts,
+    body: B,
+    limit: usize,
+    reservation: &mut Reservation,
+) -> Result<Bytes, Rejection>
+where
+    B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
+{
+    let hint = body.size_hint();
+    let mut body = Box::pin(body);
+    let whole = match collect(body.as_mut(), limit, reservation).await {
+        Ok(whole) => whole,
+        Err(why @ (Rejection::IncompleteBody | Rejection::BodyTooLarge { limit: None })) => return Err(why),
+        Err(why) => {
+            drain(parts, body, &why).await;
+            return Err(why);
+        }
+    };
+    // hyper ends an HTTP/2 body without an error if the client resets its stream with NO_ERROR.
+    let length = whole.len() as u64;
+    if length < hint.lower() {
+        return Err(Rejection::IncompleteBody);
+    }
+    if parts.version >= Version::HTTP_2 {
+        let announced =
+            parts.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+        // A layer that replaces the body often leaves the header, so an exact hint goes first.
+        if hint.exact().or(announced).is_some_and(|announced| length < announced) {
+            return Err(Rejection::IncompleteBody);
+        }
+        if announced != Some(length) {
+            // Only the server knows of a reset, since wrappers of bodies need not pass `is_end_stream` on. It
+            // drops the request at its next wait, which therefore has to come before the claim.
+            tokio::task::yield_now().await;
+        }
+    }
+    Ok(whole.into())
+}
+
+/// Copies each chunk, because a tiny one may keep a large buffer of its connection alive.
+async fn collect<B: Body<Error: Into<BoxError>>>(
+    mut body: Pin<&mut B>,
+    limit: usize,
+    reservation: &mut Reservation,
+) -> Result<Vec<u8>, Rejection> {
+    let mut reserve = |bytes: usize| {
+        if bytes > limit {
+            return Err(Rejection::BodyTooLarge { limit: Some(limit) });
+        }
+        reservation.grow_to(bytes).map_err(|exhausted| {
+            report_failure(&exhausted);
+            Rejection::StoreUnavailable
+        })
+    };
+    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+    reserve(announced)?;
+    // Without a real limit, a false length must not cause a huge allocation.
+    let mut whole = Vec::with_capacity(announced.min(DRAIN.0));
+    while let Some(frame) = timeout(MAX_SILENCE, body.frame()).await.map_err(|_| Rejection::IncompleteBody)? {
+        if let Ok(data) = frame.map_err(|error| cause(&*error.into()))?.into_data() {
+            reserve(whole.len().saturating_add(data.remaining()))?;
+            whole.put(data);
+        }
+    }
+    whole.shrink_to_fit();
+    Ok(whole)
+}
+
+fn cause(error: &(dyn StdError + 'static)) -> Rejection {
+    if error.is::<LengthLimitError>() {
+        return Rejection::BodyTooLarge { limit: None };
+    }
+    error.source().map_or(Rejection::IncompleteBody, cause)
+}
