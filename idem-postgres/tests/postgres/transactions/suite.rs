@@ -1,6 +1,12 @@
 //! Runs the suite for transactions that record a step or end an operation.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use idem_conformance::{
     Harness, async_trait,
@@ -85,6 +91,11 @@ impl Transactions for Shop {
     }
 
     async fn lose_commit(&self, happens: bool) {
-        drop(self.strike_commit(if happens { Fault::LoseReply } else { Fault::LoseRequest }));
+        // Behind a pooler, the claim before the order has a COMMIT too.
+        let has_ordered = AtomicBool::new(false);
+        let commit = move |sql: &str| {
+            has_ordered.fetch_or(sql.starts_with("INSERT INTO orders"), Ordering::SeqCst) && sql == "COMMIT"
+        };
+        drop(self.proxy.next(commit, if happens { Fault::LoseReply } else { Fault::LoseRequest }));
     }
 }
