@@ -19,7 +19,7 @@ use idem::{
     postgres::{Message, Outgoing, Publisher, Relay},
     worker::Worker,
 };
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{net::TcpListener, sync::watch, time::timeout};
 
 static IS_HOLDING: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 
@@ -83,12 +83,16 @@ async fn consume(
     State(store): State<PostgresStore>,
     Json(event): Json<String>,
 ) -> Result<StatusCode, Problem> {
-    let mut tx = store.pool().begin().await?;
-    if store.inbox().once(&mut tx, "shipping", event.as_str()).await? {
-        sqlx::query("INSERT INTO parcels (event) VALUES ($1)").bind(&event).execute(&mut *tx).await?;
-    }
+    let work = async {
+        let mut tx = store.pool().begin().await?;
+        if store.inbox().once(&mut tx, "shipping", event.as_str()).await? {
+            sqlx::query("INSERT INTO parcels (event) VALUES ($1)").bind(&event).execute(&mut *tx).await?;
+        }
+        Ok::<_, Problem>(tx)
+    };
+    let tx = timeout(Duration::from_secs(5), work).await??;
     before("commit", &event).await;
-    tx.commit().await?;
+    store.commit(tx).await?;
     Ok(StatusCode::CREATED)
 }
 
@@ -123,7 +127,7 @@ async fn main() -> Result<(), BoxError> {
         idem = idem.doubt_unseen();
     }
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("{} {}", listener.local_addr()?.port(), store.pool().options().get_max_connections());
+    println!("{} {}", listener.local_addr()?.port(), PostgresStore::pool_options().get_max_connections());
     let app = Router::new()
         .route("/charges", post(idem.resumable(charge)))
         .route("/once", post(idem.at_most_once(once)))
