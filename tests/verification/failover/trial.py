@@ -54,7 +54,7 @@ class Trial:
     async def rounds(self) -> None:
         for number, fault in enumerate(self.faults):
             await self.round(fault, Random(f"{self.seed} {self.name} {number}"))
-            if self.violations():
+            if self.errors or self.audit.violations():
                 return
         await self.audit.finish()
         if not self.backends["lasting"]:
