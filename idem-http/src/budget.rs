@@ -12,8 +12,8 @@ use crate::Idempotency;
 impl Idempotency {
     /// Limits the sum of the request bodies that are being read, wait or run, in bytes; default 256 MiB.
     ///
-    /// A request that does not fit gets 503 before its body is read, or, without a `Content-Length`, as soon
-    /// as it has grown too large. A scope may hold only as much as is still free, so one scope gets about half
+    /// A request that does not fit gets 503 before its body is read. A body without a length counts as
+    /// 1 MiB while it is read. A scope may hold only as much as is still free, so one scope gets about half
     /// and leaves room for others. One body counts as half of the budget at most.
     ///
     /// The returned value and its clones share a new budget. What handlers make of a body does not count.
@@ -85,18 +85,27 @@ impl Reservation {
         self.bytes += more;
         Ok(())
     }
-}
 
-impl Drop for Reservation {
-    fn drop(&mut self) {
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        let freed = self.bytes.saturating_sub(bytes);
+        if freed == 0 {
+            return;
+        }
+        self.bytes -= freed;
         let mut used = self.budget.used();
-        used.total -= self.bytes;
+        used.total -= freed;
         if let Some(held) = used.scopes.get_mut(&self.scope) {
-            *held -= self.bytes;
+            *held -= freed;
             if *held == 0 {
                 used.scopes.remove(&self.scope);
             }
         }
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
     }
 }
 

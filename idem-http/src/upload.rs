@@ -14,6 +14,10 @@ use crate::{Rejection, budget::Reservation};
 /// The longest silence in an upload. A dead connection would otherwise keep its reservation for good.
 const MAX_SILENCE: Duration = Duration::from_mins(1);
 
+/// What a body without a length reserves while it is read. Otherwise thousands would begin, and each would
+/// grow the buffer of its connection before it is refused.
+const UNANNOUNCED: usize = 1 << 20;
+
 /// The limits for discarding a body: bytes and time.
 const DRAIN: (usize, Duration) = (16 << 20, Duration::from_secs(30));
 
@@ -74,8 +78,11 @@ where
     B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
 {
     let hint = body.size_hint();
+    let announced: Option<u64> =
+        parts.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
+    let expected = hint.exact().or(announced).and_then(|bytes| usize::try_from(bytes).ok());
     let mut body = Box::pin(body);
-    let whole = match collect(body.as_mut(), limit, reservation).await {
+    let whole = match collect(body.as_mut(), expected.unwrap_or(UNANNOUNCED), limit, reservation).await {
         Ok(whole) => whole,
         Err(why @ (Rejection::IncompleteBody | Rejection::BodyTooLarge { limit: None })) => return Err(why),
         Err(why) => {
@@ -89,8 +96,6 @@ where
         return Err(Rejection::IncompleteBody);
     }
     if parts.version >= Version::HTTP_2 {
-        let announced =
-            parts.headers.get(header::CONTENT_LENGTH).and_then(|it| it.to_str().ok()?.parse().ok());
         // A layer that replaces the body often leaves the header, so an exact hint goes first.
         if hint.exact().or(announced).is_some_and(|announced| length < announced) {
             return Err(Rejection::IncompleteBody);
@@ -107,6 +112,7 @@ where
 /// Copies each chunk, because a tiny one may keep a large buffer of its connection alive.
 async fn collect<B: Body<Error: Into<BoxError>>>(
     mut body: Pin<&mut B>,
+    expected: usize,
     limit: usize,
     reservation: &mut Reservation,
 ) -> Result<Vec<u8>, Rejection> {
@@ -119,10 +125,10 @@ async fn collect<B: Body<Error: Into<BoxError>>>(
             Rejection::StoreUnavailable
         })
     };
-    let announced = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
-    reserve(announced)?;
+    let expected = expected.min(limit).max(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX));
+    reserve(expected)?;
     // Without a real limit, a false length must not cause a huge allocation.
-    let mut whole = Vec::with_capacity(announced.min(DRAIN.0));
+    let mut whole = Vec::with_capacity(expected.min(DRAIN.0));
     while let Some(frame) = timeout(MAX_SILENCE, body.frame()).await.map_err(|_| Rejection::IncompleteBody)? {
         if let Ok(data) = frame.map_err(|error| cause(&*error.into()))?.into_data() {
             reserve(whole.len().saturating_add(data.remaining()))?;
@@ -130,6 +136,7 @@ async fn collect<B: Body<Error: Into<BoxError>>>(
         }
     }
     whole.shrink_to_fit();
+    reservation.shrink_to(whole.len());
     Ok(whole)
 }
 
