@@ -69,6 +69,7 @@ async fn a_slow_disk_delays_a_rush_and_refuses_no_charge() {
 
 /// The README's handler, with the pool of `connect`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs a quiet machine: tests/verification/run overload"]
 async fn an_overloaded_server_commits_an_order_for_every_charge() {
     let rig = slow("ROW").await;
     rig.sql("CREATE TABLE orders (item text)").await;
