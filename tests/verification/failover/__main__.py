@@ -103,7 +103,10 @@ def main() -> None:
         cluster = Patroni(folder) if setup == "patroni" else Cluster(folder, is_synchronous, has_proxy)
         trials.append(Trial(cluster, faults, 440 if given.wide else 80, seed))
     print(f"seed {seed}; the logs are in {root}, and stay there after a failure")
-    asyncio.run(run(trials, given.server.resolve()))
+    try:
+        asyncio.run(run(trials, given.server.resolve()))
+    except (asyncio.CancelledError, KeyboardInterrupt):
+        trials[0].errors.append("the run was interrupted")
     for name, is_synchronous in ("synchronous", True), ("asynchronous, with doubt_unseen", False):
         if alike := [trial for trial in trials if trial.cluster.is_synchronous == is_synchronous]:
             report(name, alike)

@@ -1,6 +1,7 @@
 """One cluster and its service, through a list of faults."""
 
 import asyncio
+import os
 from collections import Counter
 from pathlib import Path
 from random import Random
@@ -9,12 +10,14 @@ from audit import Audit
 from cluster import Cluster
 from faults import Faults
 from service import ROUTES, SERVERS, Operation, Service
-from system import PATIENCE, now, until
+from system import PATIENCE, now
 
 CLIENTS = 16
 MIX = ("charges", "once", "once")
 PROBE_EVERY = 0.5
 GOOD_PROBES = 3
+# One cluster under load keeps two cores busy. More would only slow down those that recover meanwhile.
+LOADING = asyncio.Semaphore(max(1, (os.cpu_count() or 1) // 2))
 
 
 class Trial:
@@ -50,6 +53,7 @@ class Trial:
         finally:
             await self.service.stop()
             await self.cluster.stop()
+        print(f"{self.name}: {'; '.join(self.violations()) or 'passed'}")
 
     async def rounds(self) -> None:
         for number, fault in enumerate(self.faults):
@@ -75,8 +79,11 @@ class Trial:
                 if not operation.acknowledged and not operation.is_in_doubt:
                     return
 
-        clients = [self.tasks.create_task(client()) for _ in range(CLIENTS)]
-        await until("the load", lambda: len(planned) <= left_at_fault, every=0.02)
+        async with LOADING:
+            # More clients share more statements, which makes a long round cheaper.
+            clients = [self.tasks.create_task(client()) for _ in range(max(CLIENTS, self.operations // 11))]
+            while len(planned) > left_at_fault and not all(each.done() for each in clients):
+                await asyncio.sleep(0.02)
         exposed = max(first, len(service.operations) - 3 * CLIENTS)
         faults = Faults(self.cluster, service, random)
         await getattr(faults, fault)()
