@@ -18,7 +18,7 @@ pub(crate) struct Sought {
 
 impl Sought {
     pub(crate) fn of(text: &str) -> Self {
-        let (whole, unescaped) = (whole(text), visible(&unescaped(text)));
+        let (whole, unescaped) = (whole(text), whole(&unescaped(text)));
         let lower = format!("{whole} {unescaped}").to_ascii_lowercase();
         let words: BTreeSet<_> = lower.split(|it: char| !it.is_ascii_alphanumeric() && it != '-').collect();
         let is_name = |word: &&&str| word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
