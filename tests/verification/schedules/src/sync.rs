@@ -61,6 +61,13 @@ impl Semaphore {
     }
 
     /// # Errors
+    /// The semaphore is closed.
+    pub async fn acquire(&self) -> Result<tokio_sync::SemaphorePermit<'_>, AcquireError> {
+        point();
+        self.0.acquire().await
+    }
+
+    /// # Errors
     /// The channel is closed.
     pub async fn acquire_owned(self: Arc<Self>) -> Result<OwnedSemaphorePermit, AcquireError> {
         point();
