@@ -51,6 +51,6 @@ async fn take(store: &PostgresStore, message: &Message) -> Result<(), BoxError> 
         let insert = sqlx::query("INSERT INTO mail (event, reference) VALUES ($1, $2)");
         insert.bind(id).bind(&order.reference).execute(&mut *tx).await?;
     }
-    tx.commit().await?;
+    store.commit(tx).await?;
     message.ack().await
 }
