@@ -67,7 +67,11 @@ pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bo
     }
     store.migrate().await?;
     if !store.migration().await?.is_empty() {
-        return Err("this role may not change the tables: connect as their owner, or use --print".into());
+        return Err(
+            "this role may not change the tables: connect as their owner, or use --print; or a backup or a \
+            vacuum uses them: try again after it"
+                .into(),
+        );
     }
     Ok(("The tables are up to date.\n".to_owned(), 0))
 }

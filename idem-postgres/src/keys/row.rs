@@ -16,7 +16,10 @@ use crate::connection::{Columns, since_1970};
 
 impl Columns<'_> {
     pub(crate) fn fence(&self) -> Result<Fence, StoreError> {
-        Ok(Fence { operation: self.operation_id()?, token: self.count("token")? })
+        match self.count("token")? {
+            0 => Err(self.corrupt("token")),
+            token => Ok(Fence { operation: self.operation_id()?, token }),
+        }
     }
 
     pub(crate) fn operation_id(&self) -> Result<OperationId, StoreError> {
@@ -121,6 +124,13 @@ impl Columns<'_> {
             ("failed", Some(ended_at)) => State::Failed { ended_at },
             _ => return Err(self.corrupt("an unknown status, or one that contradicts ended_at")),
         };
+        if matches!(state, State::Failed { .. }) && repeat_until != RepeatUntil::Always {
+            return Err(self.corrupt("a failed record with an open effect"));
+        }
+        if !matches!(state, State::Completed { .. }) && self.value::<Option<i16>>("response_code")?.is_some()
+        {
+            return Err(self.corrupt("an answer in a record that is not completed"));
+        }
         let request = self.request()?;
         if request.is_some() && matches!(state, State::Completed { .. }) {
             return Err(self.corrupt("a completed record that still has its request"));

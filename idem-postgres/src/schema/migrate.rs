@@ -24,9 +24,10 @@ struct Migration {
 }
 
 /// The migrations in order; number `n` is at `n - 1`. One that was released is never changed.
-const MIGRATIONS: [Migration; 2] = [
+const MIGRATIONS: [Migration; 3] = [
     Migration { sql: include_str!("../../migrations/0001_tables.sql"), oldest_code: 1 },
     Migration { sql: include_str!("../../migrations/0002_parts.sql"), oldest_code: 1 },
+    Migration { sql: include_str!("../../migrations/0003_unchecked.sql"), oldest_code: 1 },
 ];
 
 /// The version of this code, which is the version of the tables that it creates.
@@ -37,6 +38,11 @@ const LOCK_TIMEOUT: &str = "100ms";
 /// Between two attempts, which together take about a minute.
 const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
+/// The attempts for migrations that the store works without.
+const FEW_ATTEMPTS: usize = 8;
+
+const IN_USE: &str =
+    "another session, such as a backup, uses the tables that have to change: end it, or wait for it";
 
 /// The oldest tables that this code works with. The migrations after them may wait.
 const OLDEST_TABLES: usize = 1;
@@ -57,9 +63,9 @@ impl PostgresStore {
     /// tries again for about a minute, and holds no connection between two attempts. Processes of an older version can go on and
     /// restart, unless a migration says that they cannot work with the new tables.
     ///
-    /// If this role may not apply a migration that the store [works without](Self::needs_migration), the call
-    /// logs a warning and succeeds. Tables of idem 7dc7878 are converted, and locked meanwhile: stop its
-    /// processes first, as `docs/upgrading.md` describes.
+    /// If this role may not apply a migration that the store [works without](Self::needs_migration), or if its
+    /// tables stay in use for about 5 s, the call logs a warning and succeeds. Tables of idem 7dc7878 are
+    /// converted, and locked meanwhile: stop its processes first, as `docs/upgrading.md` describes.
     ///
     /// # Errors
     /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing was changed. `Invalid`
@@ -118,6 +124,15 @@ impl PostgresStore {
                     tracing::warn!(%error, "a migration is pending, and this role may not apply it: run `idem migrate`");
                     return Ok(());
                 }
+                // Nor may a backup keep it from starting.
+                Err(Failure::Locked(_))
+                    if attempt >= FEW_ATTEMPTS
+                        && migrations.len() == VERSION
+                        && self.needs_migration().await.is_ok_and(|it| !it) =>
+                {
+                    tracing::warn!("a migration is pending: {IN_USE}, then run `idem migrate`");
+                    return Ok(());
+                }
                 Ok(None) | Err(Failure::Locked(_) | Failure::Again(_)) => {}
                 Err(failure) if failure.has_code("42P07") => {
                     return Err(failure.into_error("migrate").because(unlisted(&self.settings)));
@@ -125,9 +140,7 @@ impl PostgresStore {
                 Err(failure) => return Err(failure.into_error("migrate")),
             }
         }
-        Err(StoreError::new(StoreErrorKind::Unavailable, "migrate").because(
-            "another session, such as a backup, uses the tables that have to change: end it, or wait for it",
-        ))
+        Err(StoreError::new(StoreErrorKind::Unavailable, "migrate").because(IN_USE))
     }
 
     /// Returns what is applied afterwards, or `None` if another process migrates.

@@ -169,7 +169,8 @@ async fn parts_are_written_only_under_the_fence_and_a_missing_one_is_noticed() {
 #[tokio::test]
 async fn before_the_migration_a_journal_is_written_whole_up_to_its_limit() {
     let rig = Rig::new().await;
-    rig.sql("DROP TABLE idempotency_key_part; DELETE FROM idempotency_key_migration WHERE version = 2").await;
+    rig.sql("DROP TABLE idempotency_key_part; DELETE FROM idempotency_key_migration WHERE version >= 2")
+        .await;
     assert!(pay_and_leave(&rig, 12, 100_000).await.unwrap_err().contains("at most 917504 bytes"));
     assert!(Notes::of(&rig.record(&id("k")).await.unwrap()).failure().is_some());
     assert_eq!(rig.store.search(&Wanted::Content("po_3")).await.unwrap().len(), 1);

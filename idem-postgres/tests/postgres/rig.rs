@@ -36,7 +36,9 @@ impl Rig {
         let database = server.database().await;
         let store = open(pool(&database, connections), settings).await;
         store.migrate().await.expect("an empty database takes the table");
-        Self { store, direct: pool(&database, 4), database }
+        let rig = Self { store, direct: pool(&database, 4), database };
+        rig.sql(checks("idempotency_key")).await;
+        rig
     }
 
     /// Another store for the same table, with its own connections.
@@ -112,6 +114,14 @@ impl Rig {
         }
         panic!("it never became {number} but {seen}: {sql}");
     }
+}
+
+/// Gives a table the constraints of the first migration back, so that every test notices an impossible write.
+pub(crate) fn checks(table: &str) -> String {
+    let (keys, _) = include_str!("../../migrations/0001_tables.sql").split_once(") WITH").unwrap();
+    let checks = keys.lines().filter_map(|line| line.trim_end_matches(',').split_once("CHECK "));
+    let checks: Vec<_> = checks.map(|(_, condition)| format!("ADD CHECK {condition}")).collect();
+    format!("ALTER TABLE IF EXISTS {table} {}", checks.join(", "))
 }
 
 /// A pool that connects when needed and does not test a connection before each call, as in production.

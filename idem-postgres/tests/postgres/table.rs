@@ -8,7 +8,7 @@ use idem_test_support::postgres;
 
 use crate::{
     races::together,
-    rig::{RETENTION, Rig, answer, asks, claimed, id, pool},
+    rig::{RETENTION, Rig, answer, asks, checks, claimed, id, pool},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -29,7 +29,7 @@ async fn many_processes_may_migrate_at_once_and_again() {
         .fetch_one(store.pool())
         .await
         .unwrap();
-    assert_eq!(applied, 2, "each migration once");
+    assert_eq!(applied, 3, "each migration once");
 }
 
 #[tokio::test]
@@ -57,7 +57,34 @@ async fn schema_and_table_are_settings_and_tables_do_not_mix() {
 }
 
 #[tokio::test]
-async fn the_table_refuses_impossible_rows() {
+async fn the_third_migration_drops_only_our_checks_and_does_not_wait_for_a_backup() {
+    let (rig, table) = (Rig::new().await, "x".repeat(48));
+    let store =
+        PostgresStore::with(pool(&rig.database, 2), Settings::new().table(&table).unwrap()).await.unwrap();
+    store.migrate().await.unwrap();
+    let count =
+        "SELECT count(*) FROM pg_constraint WHERE contype = 'c' AND conrelid = repeat('x', 48)::regclass";
+    assert_eq!(rig.count(count).await, 0);
+    let claim = claimed(store.claim(&asks(&id("k"))).await);
+    rig.sql(checks(&table)).await;
+    rig.sql(format!(
+        "ALTER TABLE {table} ADD CHECK (scope <> key), ADD CHECK (key <> 'x'), ADD CONSTRAINT my_check CHECK (true);
+         DELETE FROM {table}_migration WHERE version = 3"
+    ))
+    .await;
+
+    let mut backup = rig.direct.begin().await.unwrap();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(format!("TABLE {table}"))).execute(&mut *backup).await.unwrap();
+    store.migrate().await.expect("the service starts");
+    assert_eq!(rig.count(count).await, 23);
+    backup.rollback().await.unwrap();
+    store.migrate().await.unwrap();
+    assert_eq!(rig.count(count).await, 3);
+    store.complete(&claim, &answer(), RETENTION).await.expect("nothing was lost");
+}
+
+#[tokio::test]
+async fn the_table_of_these_tests_refuses_impossible_rows() {
     let rig = Rig::new().await;
     drop(rig.take(&id("k")).await);
     let rows = [

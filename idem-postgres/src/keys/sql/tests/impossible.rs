@@ -72,8 +72,10 @@ async fn impossible_requests_are_corrupt() {
         rig.sql(format!("UPDATE idempotency_key SET {set}")).await;
         rig.store.find(&id("k")).await.map(|record| record.and_then(|record| record.request))
     };
-    let (at_work, ended) =
-        ("status = 'in_progress', ended_at = NULL", "status = 'completed', ended_at = now()");
+    let (at_work, ended) = (
+        "status = 'in_progress', ended_at = NULL, response_code = NULL",
+        "status = 'completed', ended_at = now(), response_code = 201",
+    );
     assert!(find(at_work, "'charges', ''").await.is_ok_and(|request| request.is_some()));
     assert_eq!(find(at_work, "NULL, NULL").await.ok(), Some(None));
     for (what, state, request) in [
@@ -84,5 +86,32 @@ async fn impossible_requests_are_corrupt() {
         ("beside an answer", ended, "'charges', ''"),
     ] {
         assert_eq!(kind(find(state, request).await), StoreErrorKind::Corrupt, "{what}");
+    }
+}
+
+#[tokio::test]
+async fn what_no_constraint_refuses_is_corrupt_when_it_is_read() {
+    let rig = unguarded().await;
+    rig.sql("CREATE TABLE sound AS SELECT * FROM idempotency_key").await;
+    for change in [
+        "token = 0",
+        "checkpoint = -1",
+        "fingerprint = '\\x01'",
+        "ended_at = NULL",
+        "status = 'failed'",
+        "status = 'failed', response_code = NULL, repeat_until = '-infinity'",
+        "response_code = 99",
+        "recovery_point = 'here', checkpoint = 1",
+        "recovery_point = 'here', recovery_data = ''",
+        "recovery_point = '', recovery_data = '', checkpoint = 1",
+        "expires_at = '-infinity'",
+    ] {
+        rig.sql("DELETE FROM idempotency_key; INSERT INTO idempotency_key SELECT * FROM sound").await;
+        rig.sql(format!("UPDATE idempotency_key SET {change}")).await;
+        assert_eq!(
+            rig.store.find(&id("k")).await.err().map(|it| it.kind()),
+            Some(StoreErrorKind::Corrupt),
+            "{change}"
+        );
     }
 }

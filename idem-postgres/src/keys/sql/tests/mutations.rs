@@ -49,10 +49,6 @@ const EQUIVALENT: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "the table's CHECK refuses to release an open effect, and the caller gets `Invalid` too",
-        &["release: k.repeat_until = 'infinity' → true"],
-    ),
-    (
         "for the next version and token, the other compared columns already determine the state",
         &[
             "resolve: status = 'completed' → true",
