@@ -262,6 +262,10 @@ impl KeyStore for Faulty {
         self.store.identity()
     }
 
+    fn takes_marks(&self) -> bool {
+        false // a planned fault has to meet each checkpoint
+    }
+
     async fn ended(&self, claim: &Claim) {
         let now = async {
             self.store.ended(claim).await;

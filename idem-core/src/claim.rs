@@ -13,7 +13,7 @@ use crate::{
     Fingerprint, KeyId, StoredResponse,
     error::Invalid,
     fingerprint::Fingerprints,
-    store::{RecoveryPoint, StoredRequest, probe::Probe},
+    store::{RecoveryPoint, Repeat, StoredRequest, probe::Probe},
 };
 
 /// The maximum for a lease or a retention: ten years. No clock of a store can overflow.
@@ -97,6 +97,10 @@ pub struct ClaimRequest {
     pub retention: Duration,
     /// The request to store, if any. Only the claim that begins an operation stores a request.
     pub request: Option<StoredRequest>,
+    /// The first checkpoint, with `Until` or `Never`. A store may write it with a new record, and then returns it
+    /// in the claim. Not a stable interface.
+    #[doc(hidden)]
+    pub mark: Option<(RecoveryPoint, Repeat)>,
 }
 
 impl ClaimRequest {
@@ -116,7 +120,15 @@ impl ClaimRequest {
         if retention > MAX_SPAN {
             return Err(Invalid::new("retention", "at most 10 years, in ms").seen(retention.as_millis()));
         }
-        Ok(Self { id, attempt: AttemptId::random(), fingerprints, lease, retention, request: None })
+        Ok(Self {
+            id,
+            attempt: AttemptId::random(),
+            fingerprints,
+            lease,
+            retention,
+            request: None,
+            mark: None,
+        })
     }
 
     /// Adds the request to store, so that a [`Worker`](crate::worker::Worker) can finish the operation without the client.
@@ -136,6 +148,7 @@ impl ClaimRequest {
             lease: self.lease,
             retention: self.retention,
             request: self.request.clone(),
+            mark: self.mark.clone(),
         }
     }
 }

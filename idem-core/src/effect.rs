@@ -13,14 +13,17 @@ use crate::{
 
 /// How often a system outside the database may be called for one effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Effect(pub(crate) Repeat);
+pub struct Effect {
+    pub(crate) repeat: Repeat,
+    pub(crate) is_deferred: bool,
+}
 
 impl Effect {
     /// An effect that may always be repeated. Use this kind to set a value, or when a duplicate is better than a loss.
     ///
     /// No mark is committed before the call.
     pub const fn repeatable() -> Self {
-        Self(Repeat::Always)
+        Self { repeat: Repeat::Always, is_deferred: false }
     }
 
     /// An effect whose provider recognises a repeat by its idempotency key, for the time `window` after the first call.
@@ -28,19 +31,31 @@ impl Effect {
     /// A mark is committed before each call. The window counts from the first mark. The effect is repeated only if the call can
     /// still arrive within the window. After that, the operation is in doubt. The window is at most the policy's retention.
     pub const fn keyed(window: Duration) -> Self {
-        Self(Repeat::Until(window))
+        Self { repeat: Repeat::Until(window), is_deferred: false }
     }
 
     /// An effect that is never repeated. Use this kind when a loss is better than a duplicate. If its outcome is unknown, the
     /// operation is in doubt.
     pub const fn at_most_once() -> Self {
-        Self(Repeat::Never)
+        Self { repeat: Repeat::Never, is_deferred: false }
+    }
+
+    /// Returns the result before it is committed, so that it can share the commit of the answer.
+    ///
+    /// After a crash the call is made again, and a keyed one with the same key. So show the result to nobody
+    /// before the operation has ended. It gets a commit of its own before a further effect or step, if the run
+    /// ends without an answer, and wherever the store cannot commit it with the answer.
+    ///
+    /// The result of an effect that runs [at most once](Self::at_most_once) is still committed at once.
+    #[must_use]
+    pub const fn defer_result(self) -> Self {
+        Self { is_deferred: !matches!(self.repeat, Repeat::Never), ..self }
     }
 
     /// # Errors
     /// [`Invalid`] if the window is shorter than twice the policy's margin, or longer than its retention.
     pub(crate) fn check(self, policy: &Policy) -> Result<(), Invalid> {
-        let Repeat::Until(window) = self.0 else { return Ok(()) };
+        let Repeat::Until(window) = self.repeat else { return Ok(()) };
         let refused = |allowed| Err(Invalid::new("window", allowed).seen(window.as_millis()));
         if policy.margin().saturating_mul(2) > window {
             return refused("at least twice call_within + provider_max_delay of the policy, in ms");

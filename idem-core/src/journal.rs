@@ -128,6 +128,17 @@ impl Journal {
         self.effects.iter().any(|entry| entry.unsettled && (entry.result.is_some() || entry.note.is_some()))
     }
 
+    /// Returns the name of a result that the work has got before its commit.
+    pub(crate) fn deferred(&self) -> Option<&str> {
+        self.effects.iter().rfind(|entry| entry.unsettled && entry.passed).map(|entry| entry.name.as_str())
+    }
+
+    /// Returns the checkpoint with the deferred results, if it is short and leaves no effect open.
+    pub(crate) fn deferred_point(&mut self) -> Option<RecoveryPoint> {
+        let name = self.deferred().filter(|_| self.sealed.is_none() && self.open().is_none())?.to_owned();
+        self.point(&name).ok().filter(|point| point.data().len() <= RecoveryPoint::MAX_DATA)
+    }
+
     /// Returns until when a new owner may repeat the work after the next checkpoint.
     pub(crate) fn repeat(&self) -> Repeat {
         if self.effects.iter().any(|entry| entry.open.is_some() && entry.note.is_some()) {

@@ -1,6 +1,10 @@
 //! The handle that the work uses during a run.
 
-use std::{fmt, pin::Pin, sync::Arc};
+use std::{
+    fmt,
+    pin::Pin,
+    sync::{Arc, atomic::Ordering},
+};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -281,6 +285,9 @@ impl Operation {
                 progress.refused = Some(ErrorKind::Invalid);
                 return Err(error);
             }
+            if progress.journal.deferred().is_some() {
+                run.settle_earlier(&mut progress).await?;
+            }
             run.end(&mut progress, End::Complete(run.kept(response))).await
         };
         shield(ending).await.map_err(|error| self.run.noted(error))?;
@@ -298,7 +305,20 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_transaction(self) -> Result<InTransaction, Error> {
-        InTransaction::join(Arc::clone(&self.run)).await.map_err(|error| self.run.noted(error))
+        InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))
+    }
+
+    /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
+    #[doc(hidden)]
+    pub fn expect_transaction(&self) {
+        self.run.expects_transaction.store(true, Ordering::Relaxed);
+    }
+
+    /// The same as `join_transaction`, for a store that commits [`InTransaction::deferred`] with the answer.
+    /// Not a stable interface.
+    #[doc(hidden)]
+    pub async fn join_transaction_with_results(self) -> Result<InTransaction, Error> {
+        InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.noted(error))
     }
 
     /// Begins a step, or returns the result that an earlier run committed. For store crates, like

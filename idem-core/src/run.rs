@@ -1,6 +1,7 @@
 //! One run of an operation, which controls which task may write the record.
 
 mod batch;
+pub(crate) mod early;
 mod effects;
 pub(crate) mod failure;
 pub(crate) mod lease;
@@ -28,6 +29,7 @@ use crate::{
     settle::settle,
     store::{Claim, ClaimRequest},
 };
+use early::EarlyMark;
 use failure::Failure;
 use lease::Lease;
 
@@ -46,6 +48,8 @@ pub(crate) struct Run {
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
     pub(crate) stranded: Semaphore,
+    /// The work has begun to collect the writes of a transaction.
+    pub(crate) expects_transaction: AtomicBool,
     /// The record may lack the last writes of an earlier owner.
     doubts_unseen: AtomicBool,
     failure: StdMutex<Option<Failure>>,
@@ -61,6 +65,7 @@ pub(crate) struct Run {
 #[derive(Debug)]
 pub(crate) struct Progress {
     pub(crate) journal: Journal,
+    early: Option<EarlyMark>,
     pub(crate) stage: Stage,
     /// Set if an answer of the work cannot end the operation. `Invalid`: a call or the answer was refused. `RolledBack`: the
     /// transaction that was to end the operation was rolled back. `EffectUnknown`: a mark may be lost.
@@ -113,7 +118,7 @@ impl Run {
         store: Arc<dyn KeyStore>,
         (request, claim, sent): (ClaimRequest, Claim, Instant),
         policy: Policy,
-        journal: Journal,
+        (journal, early): (Journal, Option<EarlyMark>),
         place: Place,
     ) -> Arc<Self> {
         Arc::new(Self {
@@ -126,6 +131,7 @@ impl Run {
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
             stranded: Semaphore::new(0),
+            expects_transaction: AtomicBool::new(false),
             doubts_unseen: AtomicBool::new(false),
             failure: StdMutex::new(None),
             started: sent,
@@ -133,6 +139,7 @@ impl Run {
             calls: Arc::new(Semaphore::new(1)),
             progress: Arc::new(Mutex::new(Progress {
                 journal,
+                early,
                 stage: Stage::Running,
                 refused: None,
                 dropped_transaction: false,
@@ -205,6 +212,9 @@ impl Run {
 
     /// Writes the end of the run.
     pub(crate) async fn end(&self, progress: &mut Progress, end: End) -> Result<(), Error> {
+        if let Err(error) = self.withdraw_early(progress).await {
+            return Err(self.failed(progress, error));
+        }
         let (store, claim, within) = (&self.store, &*self.claim, self.policy.settle_span());
         let retention = self.policy.retention_span();
         let result = match &end {

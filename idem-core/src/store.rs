@@ -121,6 +121,13 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     fn identity(&self) -> Option<String> {
         None
     }
+
+    /// Returns whether a claim may carry a mark. A wrapper that has to see each checkpoint keeps the default.
+    /// Not a stable interface.
+    #[doc(hidden)]
+    fn takes_marks(&self) -> bool {
+        false
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -162,5 +169,8 @@ impl<S: KeyStore + ?Sized> KeyStore for Arc<S> {
     }
     fn identity(&self) -> Option<String> {
         (**self).identity()
+    }
+    fn takes_marks(&self) -> bool {
+        (**self).takes_marks()
     }
 }

@@ -1,6 +1,6 @@
 //! Wrappers that run an axum handler once for each key.
 
-use std::{convert::Infallible, fmt, marker::PhantomData, pin::Pin};
+use std::{convert::Infallible, fmt, marker::PhantomData, pin::Pin, sync::Arc};
 
 use axum::{
     Router,
@@ -10,10 +10,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use idem_core::{Operation, engine::Ending, worker};
+use idem_core::{Effect, Operation, engine::Ending, worker};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
+    first_mark::FirstMark,
     refusal::overrule,
     rejection::Style,
     run::{Failed, IsFinal},
@@ -167,7 +168,8 @@ impl Idempotency {
     where
         H: PlainHandler<T, S>,
     {
-        AtMostOnce { idem: self.clone(), handler, errors_are_final: false, of: PhantomData }
+        let idem = self.clone().set(|settings| settings.first_mark = FirstMark::Handler(Arc::default()));
+        AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
     }
 
     /// Wraps an axum handler that takes the [`Operation`] as its first argument and records what it does.
@@ -250,6 +252,15 @@ pub struct Resumable<H, T, S> {
     of: PhantomData<fn() -> (T, S)>,
 }
 
+impl<H, T, S> Resumable<H, T, S> {
+    /// Names the effect with which the handler always begins, which saves a commit on Postgres. See
+    /// [`Prepared::first_effect`](idem_core::engine::Prepared::first_effect).
+    #[must_use]
+    pub fn first_effect(self, name: &'static str, effect: Effect) -> Self {
+        Self { idem: self.idem.set(|settings| settings.first_mark = FirstMark::Effect(name, effect)), ..self }
+    }
+}
+
 impl<H, T, S> Resumable<H, T, S>
 where
     H: OperationHandler<T, S>,
@@ -314,8 +325,10 @@ where
 
     fn call(self, request: Request, state: S) -> Ready {
         let Self { idem, handler, errors_are_final, .. } = self;
+        let first_mark = idem.settings.first_mark.clone();
         let call = async move |operation: Option<Operation>, request: Request| {
-            let ready = match handler.ready(request, state).await {
+            let first_mark = if operation.is_some() { first_mark } else { FirstMark::Unknown };
+            let ready = match first_mark.watch(handler.ready(request, state)).await {
                 Ok(ready) => ready,
                 Err(refusal) => return Ok(refused(operation, refusal, Ending::NotStarted).await),
             };

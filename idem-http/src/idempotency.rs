@@ -11,7 +11,8 @@ use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts}
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
 use crate::{
-    IdempotencyLayer, budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader, rejection::Style,
+    IdempotencyLayer, budget::Budget, fingerprint_rule::FingerprintRule, first_mark::FirstMark,
+    header::KeyHeader, rejection::Style,
 };
 
 /// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a 429, does not count.
@@ -92,6 +93,7 @@ pub(crate) struct Settings {
     /// Rebuilds the extensions of a stored request.
     pub(crate) restore: Option<Restore>,
     pub(crate) doubt_unseen: bool,
+    pub(crate) first_mark: FirstMark,
 }
 
 impl Idempotency {
@@ -130,6 +132,7 @@ impl Idempotency {
             completable: None,
             restore: None,
             doubt_unseen: false,
+            first_mark: FirstMark::Unknown,
         };
         Self { engine, settings: Arc::new(settings) }
     }

@@ -96,6 +96,7 @@ mod buffer;
 mod captured;
 mod complete;
 mod fingerprint_rule;
+mod first_mark;
 #[cfg(test)]
 #[path = "../../tests/support/fuzz.rs"]
 mod fuzz;

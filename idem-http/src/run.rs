@@ -185,7 +185,8 @@ impl Idempotency {
             let _ = hand_over.send(response);
             Ok(ending)
         };
-        let prepared = self.engine.prepare(id, same, &settings.policy).route(route);
+        let prepared =
+            settings.first_mark.announce(self.engine.prepare(id, same, &settings.policy)).route(route);
         let answer = prepared.store_request(captured).resent(is_resent).wait(settings.wait).run(work).await;
         let inner = handed_over.await.ok();
         Ok(match answer {

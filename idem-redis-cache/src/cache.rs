@@ -149,6 +149,10 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
         self.store.identity()
     }
 
+    fn takes_marks(&self) -> bool {
+        self.store.takes_marks()
+    }
+
     async fn ended(&self, claim: &Claim) {
         join!(self.hints.forget(claim.id(), claim.fence()), self.store.ended(claim));
     }

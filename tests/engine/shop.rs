@@ -251,6 +251,10 @@ impl KeyStore for Waiting {
         self.store.identity()
     }
 
+    fn takes_marks(&self) -> bool {
+        false
+    }
+
     async fn ended(&self, claim: &Claim) {
         self.wait(self.store.ended(claim)).await;
     }

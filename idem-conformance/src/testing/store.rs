@@ -99,6 +99,10 @@ impl KeyStore for Watched {
         self.store.identity()
     }
 
+    fn takes_marks(&self) -> bool {
+        self.store.takes_marks()
+    }
+
     async fn ended(&self, claim: &Claim) {
         self.store.ended(claim).await;
     }

@@ -7,7 +7,10 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use tokio::{task::JoinHandle, time::timeout};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, timeout},
+};
 use tracing::Instrument as _;
 
 use super::{
@@ -23,7 +26,7 @@ use crate::{
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{Journal, Open},
-    run::Run,
+    run::{Run, early::EarlyMark},
     settle::{catch_panic, settle_claim},
     shield::shield,
     store::{ClaimOutcome, ClaimRequest, OperationId, Origin, probe},
@@ -92,6 +95,7 @@ impl<E: Send + 'static> Begin<E> {
 
     /// Claims the key and starts the work in a task of its own.
     async fn claim(self, place: Place, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
+        let asked = Instant::now();
         let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_span(), false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {
@@ -104,11 +108,12 @@ impl<E: Send + 'static> Begin<E> {
             }
             Err(error) => return Err(Error::from(error).reported()),
         };
-        let Self { store, admission, policy, request, route, only, resent, work } = self;
-        let read = Journal::of(&claim);
+        let Self { store, admission, policy, mut request, route, only, resent, work } = self;
+        let (early, blank) = EarlyMark::of(&claim, request.mark.take(), asked).unzip();
+        let read = blank.map_or_else(|| Journal::of(&claim), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(&claim));
         journal.resume(route);
-        let run = Run::new(store, (request, claim, sent), policy, journal, place);
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), place);
         let has_client = only.is_none();
         let running = async move {
             run.renew_late_claim().await;

@@ -1,6 +1,6 @@
 //! Ends a run and builds the answer for its caller.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use super::{
     Answer, RunError,
@@ -42,6 +42,7 @@ pub(super) async fn finish<E: 'static>(
     let mut progress = run.lock().await;
     let (mut refused, mut cause) = (None, None);
     if matches!(progress.stage, Stage::Running) {
+        progress.dropped_transaction |= run.expects_transaction.load(Ordering::Relaxed);
         if progress.dropped_transaction && returned.is_success() {
             // A commit that failed has a cause of its own.
             if progress.refused.is_none() {

@@ -11,12 +11,13 @@ use super::{
     waiting::{Next, Outcome},
 };
 use crate::{
-    Error, KeyId, Operation, Policy,
+    Effect, Error, KeyId, Operation, Policy,
     engine::Ending,
     error::ErrorKind,
     event,
     fingerprint::Fingerprints,
-    run::failure::Failure,
+    journal::HANDLER,
+    run::{early::first_mark, failure::Failure},
     store::{ClaimRequest, MAX_SPAN, OperationId, StoredRequest},
 };
 
@@ -43,6 +44,7 @@ pub struct Prepared<'e> {
     request: Option<StoredRequest>,
     route: Option<String>,
     only: Option<OperationId>,
+    first: Option<(&'static str, Effect)>,
     resent: bool,
     wait: Duration,
 }
@@ -57,6 +59,7 @@ impl<'e> Prepared<'e> {
             request: None,
             route: None,
             only: None,
+            first: None,
             resent: false,
             wait: Duration::ZERO,
         }
@@ -75,6 +78,21 @@ impl<'e> Prepared<'e> {
     pub fn route(mut self, route: impl Into<Option<String>>) -> Self {
         self.route = route.into();
         self
+    }
+
+    /// Names the effect with which the work begins, so that the store may commit its mark with the claim.
+    ///
+    /// If the work does anything else first, or gives the effect an input or a reference, the mark is withdrawn,
+    /// which costs a commit. After a crash the effect counts as begun, so use this only if every run reaches it.
+    pub fn first_effect(mut self, name: &'static str, effect: Effect) -> Self {
+        self.first = Some((name, effect));
+        self
+    }
+
+    /// The same for work that begins with [`Operation::at_most_once`]. Not a stable interface.
+    #[doc(hidden)]
+    pub fn begins_at_most_once(self) -> Self {
+        self.first_effect(HANDLER, Effect::at_most_once())
     }
 
     /// Says that the client has sent this request before, so that a record must exist. The default is `false`.
@@ -136,12 +154,15 @@ impl<'e> Prepared<'e> {
     }
 
     async fn answer<E: Send + 'static>(self, work: Work<E>) -> Result<Answer, RunError<E>> {
-        let Self { engine, id, same, policy, request, route, only, resent, wait } = self;
+        let Self { engine, id, same, policy, request, route, only, first, resent, wait } = self;
         policy.check().map_err(Error::from)?;
         let mut claim =
             ClaimRequest::new(id.clone(), same.clone(), policy.lease_span(), policy.retention_span())
                 .map_err(Error::from)?;
         claim.request = request;
+        if let Some(first) = first.filter(|_| !resent && engine.store.takes_marks()) {
+            claim.mark = first_mark(first, route.clone(), &policy)?;
+        }
         let share = engine.shares.as_ref().map(|shares| shares.of(id.scope()));
         let (store, admission) = (Arc::clone(&engine.store), engine.admission.within(share));
         let mut begin = Begin { store, admission, policy, request: claim, route, only, resent, work };

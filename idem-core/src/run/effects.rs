@@ -58,7 +58,7 @@ impl Run {
             event::effect_failed(&self.claim, name, &**why);
         }
         let error = match outcome {
-            Ok(value) => return self.keep(name, value, true).await,
+            Ok(value) => return self.keep(name, value, Some(effect)).await,
             Err(Fault::NotDone(error)) if open.is_none() => {
                 // A failed write is repeated before the next effect and before the end of the run.
                 let _ = self.withdraw(name).await;
@@ -144,7 +144,7 @@ impl Run {
         effect: Effect,
         open: Option<Open>,
     ) -> Result<(), Error> {
-        let (first, mut repeat) = match (effect.0, open) {
+        let (first, mut repeat) = match (effect.repeat, open) {
             (Repeat::Always, None) => return self.check_lease(),
             (Repeat::Until(window), None) => {
                 (Some(Open::Keyed), Repeat::Until(window.saturating_sub(self.policy.margin())))
@@ -161,8 +161,11 @@ impl Run {
                 Some(open) if repeat != Repeat::Again => progress.journal.mark(name, open)?,
                 Some(_) | None => progress.journal.point(name)?,
             };
-            let sent = Instant::now();
-            let marked = self.checkpoint(progress, &point, repeat).await.and_then(|()| {
+            let (sent, written) = match progress.take_early(&point, repeat) {
+                Some(sent) => (sent, Ok(())),
+                None => (Instant::now(), self.checkpoint(progress, &point, repeat).await),
+            };
+            let marked = written.and_then(|()| {
                 progress.journal.settled();
                 self.check_lease()
             });
@@ -225,7 +228,11 @@ impl Run {
         repeat: Repeat,
     ) -> Result<(), Error> {
         let send = || self.store.checkpoint(&self.claim, point, repeat);
-        match settle(self.policy.settle_span(), "checkpoint", send).await {
+        let written = match self.withdraw_early(progress).await {
+            Ok(()) => settle(self.policy.settle_span(), "checkpoint", send).await,
+            failed => failed,
+        };
+        match written {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == StoreErrorKind::ClaimLost => Err(self.failed(progress, error)),
             Err(error) => Err(error.into()),

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::{Progress, Run};
 use crate::{
-    Error,
+    Effect, Error,
     error::{ErrorKind, Invalid},
     event,
     journal::{Entry, EntryState, Label, value::round_trip},
@@ -25,7 +25,7 @@ impl Run {
         drop(calling);
         match recorded {
             Some(recorded) => Ok(recorded),
-            None => self.keep(label.name, value, false).await,
+            None => self.keep(label.name, value, None).await,
         }
     }
 
@@ -47,7 +47,12 @@ impl Run {
     /// Commits a result, even if the caller is dropped.
     ///
     /// If the result of a call cannot be stored, the effect is in doubt: a repeat would only fail again.
-    pub(super) async fn keep<T>(self: &Arc<Self>, name: &str, value: T, called: bool) -> Result<T, Error>
+    pub(super) async fn keep<T>(
+        self: &Arc<Self>,
+        name: &str,
+        value: T,
+        called: Option<Effect>,
+    ) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned + Send,
     {
@@ -64,7 +69,7 @@ impl Run {
         name: &str,
         encoded: Result<Box<RawValue>, Invalid>,
         expected: &'static str,
-        called: bool,
+        called: Option<Effect>,
     ) -> Result<(), Error> {
         let (run, name) = (Arc::clone(self), name.to_owned());
         let keeping = async move {
@@ -72,7 +77,7 @@ impl Run {
             let journal = &mut progress.journal;
             match encoded.and_then(|json| journal.check_room(json.get().len(), run.limits()).map(|()| json)) {
                 Ok(json) => journal.result(&name, json),
-                Err(invalid) if called => {
+                Err(invalid) if called.is_some() => {
                     journal.doubt(&name, expected, true);
                     // A failed write is repeated before the next effect and before the end of the run.
                     let _ = run.settle_earlier(&mut progress).await;
@@ -82,7 +87,9 @@ impl Run {
                 }
                 Err(invalid) => return Err(invalid.into()),
             }
-            run.settle_journal(&mut progress, &name).await?;
+            if !called.is_some_and(|effect| effect.is_deferred) {
+                run.settle_journal(&mut progress, &name).await?;
+            }
             progress.journal.pass(&name);
             Ok(())
         };

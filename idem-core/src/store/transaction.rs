@@ -34,27 +34,44 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 pub struct InTransaction {
     run: Arc<Run>,
     progress: ProgressGuard,
+    deferred: Option<RecoveryPoint>,
     _calling: OwnedSemaphorePermit,
 }
 
 impl InTransaction {
-    pub(crate) async fn join(run: Arc<Run>) -> Result<Self, Error> {
+    pub(crate) async fn join(run: Arc<Run>, takes_results: bool) -> Result<Self, Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
         if let Err(error) = progress.check_end() {
             progress.refused = Some(ErrorKind::Invalid);
             return Err(error);
         }
-        run.settle_earlier(&mut progress).await?;
+        let deferred = takes_results.then(|| progress.journal.deferred_point()).flatten();
+        if deferred.is_none() {
+            run.settle_earlier(&mut progress).await?;
+        }
         progress.dropped_transaction = true; // until a call completes it or rolls it back
-        Ok(Self::begin(run, progress, calling).await)
+        Ok(Self { deferred, ..Self::begin(run, progress, calling).await? })
     }
 
     /// Keeps the lock on the record of the run, so that no renewal is in progress or follows.
-    async fn begin(run: Arc<Run>, progress: ProgressGuard, calling: OwnedSemaphorePermit) -> Self {
+    async fn begin(
+        run: Arc<Run>,
+        mut progress: ProgressGuard,
+        calling: OwnedSemaphorePermit,
+    ) -> Result<Self, Error> {
+        if let Err(error) = run.withdraw_early(&mut progress).await {
+            return Err(run.failed(&mut progress, error));
+        }
         // The store lets a paused owner hold the row only for the rest of the lease.
         run.renew_if_overdue().await;
-        Self { run, progress, _calling: calling }
+        Ok(Self { run, progress, deferred: None, _calling: calling })
+    }
+
+    /// Returns the checkpoint to write before the answer, with `Repeat::Always`. Not a stable interface.
+    #[doc(hidden)]
+    pub fn deferred(&self) -> Option<&RecoveryPoint> {
+        self.deferred.as_ref()
     }
 
     /// Returns the claim. The first statement and the last ones have to match its fence.
@@ -195,7 +212,7 @@ impl InStep {
         if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
             return Ok(Step::Recorded(recorded));
         }
-        let inner = InTransaction::begin(Arc::clone(run), progress, calling).await;
+        let inner = InTransaction::begin(Arc::clone(run), progress, calling).await?;
         Ok(Step::Begun(Self { inner, name: name.to_owned() }))
     }
 
