@@ -13,7 +13,7 @@ use sqlx::PgPool;
 use tokio::time::Instant;
 
 use crate::{
-    contest::{RETENTION, answer, request},
+    keys::{RETENTION, answer, request},
     stores::{self, claim},
 };
 use figures::Spread;

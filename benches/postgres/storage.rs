@@ -11,7 +11,7 @@ use idem_test_support::Database;
 use tokio::task::JoinSet;
 
 use crate::{
-    contest::{RETENTION, answer, request},
+    keys::{RETENTION, answer, request},
     stores::{self, claim},
 };
 

@@ -1,23 +1,13 @@
 //! The stores of idem.
 
-use std::{fmt::Debug, time::Duration};
+use std::time::Duration;
 
-use async_trait::async_trait;
 use idem::{
-    KeyStore, StoredResponse,
+    KeyStore,
     store::{Claim, ClaimOutcome, ClaimRequest},
 };
 use idem_test_support::Database;
 use sqlx::{PgPool, postgres::PgPoolOptions};
-
-use crate::contest::{Contestant, RETENTION, answer};
-
-#[derive(Debug)]
-pub(crate) struct Store<S> {
-    name: &'static str,
-    keys: S,
-    answer: StoredResponse,
-}
 
 /// A pool with the settings of [`idem::PostgresStore::connect`] and with open connections.
 pub(crate) async fn pool(database: &Database) -> PgPool {
@@ -29,24 +19,6 @@ pub(crate) async fn pool(database: &Database) -> PgPool {
         .connect_with(database.options())
         .await
         .expect("a pool")
-}
-
-impl<S: KeyStore> Store<S> {
-    pub(crate) fn new(name: &'static str, keys: S) -> Self {
-        Self { name, keys, answer: answer() }
-    }
-}
-
-#[async_trait]
-impl<S: KeyStore + Debug> Contestant for Store<S> {
-    fn name(&self) -> &'static str {
-        self.name
-    }
-
-    async fn operation(&self, request: &ClaimRequest) {
-        let claim = claim(&self.keys, request).await;
-        self.keys.complete(&claim, &self.answer, RETENTION).await.expect("an end");
-    }
 }
 
 /// Claims a new key.

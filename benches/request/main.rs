@@ -1,20 +1,26 @@
 //! Whole requests through axum, beside the usual recipe on its own table: `cargo bench --bench request`.
 //!
-//! `IDEM_BENCH_ROWS` fills both tables with so many keys first.
+//! The arguments `loopback` and `link` choose one table. `IDEM_BENCH_ROWS` compares a database with so many keys
+//! with an empty one instead. `benches/peer` builds this bench with durare beside idem.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
+#![allow(unexpected_cfgs, reason = "only the package in benches/peer has the feature")]
 
 mod link;
 mod load;
 mod ours;
+#[cfg(feature = "durare")]
+#[path = "../peer/peer.rs"]
+mod peer;
+mod picture;
 mod recipe;
 
 use std::{env, time::Duration};
 
 use axum::Router;
-use idem_test_support::Postgres;
-use sqlx::PgPool;
+use idem_test_support::{Database, Postgres};
+use sqlx::{AssertSqlSafe, PgPool, postgres::PgConnectOptions};
 
 use figures::{Spread, take_turns};
 use link::Link;
@@ -44,50 +50,115 @@ fn main() {
     figures::run("request", Plan { rows, ..Plan::FULL }, Plan::TINY, measure);
 }
 
-async fn measure(plan: Plan) {
-    let server =
-        Postgres::builder().setting("fsync", plan.fsync).setting("max_connections", "200").start().await;
-    let database = server.database().await;
-    let (direct, pool) = (database.options(), database.pool(1).await);
-    sqlx::raw_sql(recipe::TABLES).execute(&pool).await.expect("tables");
-    let apps = [recipe::app(direct.clone()), ours::app(direct.clone()).await];
-    fill(&apps, &pool, plan.rows).await;
-    println!("\non loopback, after {} keys; medians of {} rounds", plan.rows, plan.rounds);
-    table(&plan, &apps, &pool, None).await;
+/// A contestant and its name.
+type Way<'a> = (&'static str, &'a Router);
 
-    let link = Link::to(format!("{}:{}", direct.get_host(), direct.get_port()), Duration::from_millis(1));
-    let delayed = direct.host("127.0.0.1").port(link.port);
-    println!("\nwith 1 ms more for each round trip");
-    table(&plan, &[recipe::app(delayed.clone()), ours::app(delayed).await], &pool, Some(&link)).await;
+/// A contestant's median ratio to the first one.
+struct Ratio {
+    job: Job,
+    way: &'static str,
+    in_flight: usize,
+    median: f64,
 }
 
-/// Copies the row of one real charge under random keys.
-async fn fill(apps: &[Router; 2], pool: &PgPool, rows: i64) {
-    for (app, copy) in apps.iter().zip([recipe::COPY, ours::COPY]) {
-        load::send(app, Job::Charge, uuid::Uuid::new_v4()).await;
-        sqlx::query(copy).bind(rows).execute(pool).await.expect("rows");
+async fn measure(plan: Plan) {
+    let mut server = Postgres::builder().setting("fsync", plan.fsync).setting("max_connections", "300");
+    if plan.rows > 100_000 {
+        server = server.setting("shared_buffers", "2GB").setting("max_wal_size", "4GB");
     }
-    if rows > 0 {
-        for sql in ["VACUUM ANALYZE", "CHECKPOINT"] {
-            sqlx::raw_sql(sql).execute(pool).await.expect("maintenance");
+    let server = server.start().await;
+    let (database, pool) = shop(&server).await;
+    let direct = database.options();
+    if plan.rows > 0 {
+        Box::pin(large(&plan, &server, direct.clone())).await;
+        if !plan.each.is_zero() {
+            return;
         }
     }
+    let is_asked = |table: &str| env::args().any(|argument| argument == table);
+    if is_asked("loopback") || !is_asked("link") {
+        heading(&plan, "on loopback");
+        picture::write(&table(&plan, direct.clone(), &pool, None).await);
+    }
+    if is_asked("link") || !is_asked("loopback") {
+        let link = Link::to(format!("{}:{}", direct.get_host(), direct.get_port()), Duration::from_millis(1));
+        heading(&plan, "with 1 ms more for each round trip");
+        table(&plan, direct.host("127.0.0.1").port(link.port), &pool, Some(&link)).await;
+    }
 }
 
-async fn table(plan: &Plan, apps: &[Router; 2], pool: &PgPool, link: Option<&Link>) {
+async fn shop(server: &Postgres) -> (Database, PgPool) {
+    let database = server.database().await;
+    let pool = database.pool(1).await;
+    sqlx::raw_sql(recipe::TABLES).execute(&pool).await.expect("tables");
+    (database, pool)
+}
+
+async fn table(plan: &Plan, server: PgConnectOptions, pool: &PgPool, link: Option<&Link>) -> Vec<Ratio> {
+    #[cfg(feature = "durare")]
+    let peer = peer::app(&server).await;
+    let (recipe, [usual, tuned]) = (recipe::app(server.clone()), ours::apps(server).await);
+    let charges = [
+        ("recipe", &recipe),
+        ("idem", &usual),
+        ("tuned", &tuned),
+        #[cfg(feature = "durare")]
+        ("durare", &peer),
+    ];
+    let mut ratios = compare(plan, Job::Charge, charges, pool, link).await;
+    for job in [Job::AtMostOnce, Job::Replay] {
+        ratios.extend(compare(plan, job, [("recipe", &recipe), ("idem", &usual)], pool, link).await);
+    }
+    ratios
+}
+
+/// Compares idem on a large table with idem on an empty one.
+async fn large(plan: &Plan, server: &Postgres, empty: PgConnectOptions) {
+    let (database, pool) = shop(server).await;
+    let ([empty, empty_tuned], [large, large_tuned]) =
+        (ours::apps(empty).await, ours::apps(database.options()).await);
+    load::send(&large, Job::Charge, uuid::Uuid::new_v4()).await;
+    let send = async |sql: &str| sqlx::raw_sql(AssertSqlSafe(sql)).execute(&pool).await.expect("maintenance");
+    // Copies of one real charge under random keys.
+    sqlx::query(ours::COPY).bind(plan.rows).execute(&pool).await.expect("rows");
+    send("VACUUM ANALYZE idempotency_key").await;
+    send("CHECKPOINT").await;
+    heading(plan, &format!("{} keys, right after a checkpoint, against none", plan.rows));
+    for job in [Job::Charge, Job::AtMostOnce, Job::Replay] {
+        compare(plan, job, [("idem", &empty), ("large", &large)], &pool, None).await;
+    }
+    compare(plan, Job::Charge, [("tuned", &empty_tuned), ("large", &large_tuned)], &pool, None).await;
+}
+
+fn heading(plan: &Plan, title: &str) {
+    println!("\n{title}; medians of {} rounds", plan.rounds);
     println!(
         "job           in flight  way     requests/s  p99 ms  commits  trips  WAL bytes  ratio (quartiles)"
     );
-    for job in [Job::Charge, Job::AtMostOnce, Job::Replay] {
-        for &in_flight in plan.in_flight {
-            let load = Load { job, in_flight, each: plan.each, pool, link };
-            let [recipe, ours] = take_turns(plan.rounds, apps, async |app| load.round(app).await).await;
-            let Spread { low, median, high } =
-                Spread::of(ours.iter().zip(&recipe).map(|(ours, recipe)| ours.rate / recipe.rate).collect());
-            println!("{:<13} {in_flight:>9}  recipe  {}", job.name(), line(&recipe));
-            println!("{:23}  idem    {}  {median:.2} ({low:.2} to {high:.2})", "", line(&ours));
+}
+
+async fn compare<const N: usize>(
+    plan: &Plan,
+    job: Job,
+    ways: [Way<'_>; N],
+    pool: &PgPool,
+    link: Option<&Link>,
+) -> Vec<Ratio> {
+    let rates = |rounds: &[Round]| rounds.iter().map(|round| round.rate).collect::<Vec<_>>();
+    let mut ratios = Vec::new();
+    for &in_flight in plan.in_flight {
+        let load = Load { job, in_flight, each: plan.each, pool, link };
+        let rounds = take_turns(plan.rounds, &ways, async |(_, app)| load.round(app).await).await;
+        let mut results = ways.iter().map(|(way, _)| *way).zip(&rounds);
+        let (way, first) = results.next().expect("a baseline");
+        println!("{:<13} {in_flight:>9}  {way:<7} {}", job.name(), line(first));
+        for (way, rounds) in results {
+            let Spread { low, median, high } = Spread::of_ratios(&rates(rounds), &rates(first));
+            println!("{:23}  {way:<7} {}  {median:.2} ({low:.2} to {high:.2})", "", line(rounds));
+            ratios.push(Ratio { job, way, in_flight, median });
         }
     }
+    ratios
 }
 
 fn line(rounds: &[Round]) -> String {

@@ -1,4 +1,4 @@
-//! The README's handler, and an empty one that runs at most once.
+//! The README's handler, the same with two commits, and an empty one that runs at most once.
 
 use std::time::Duration;
 
@@ -10,13 +10,16 @@ use crate::{CHARGE, CONNECTIONS};
 
 pub(crate) const COPY: &str = "
 INSERT INTO idempotency_key
-SELECT (n % 100)::text, gen_random_uuid()::text, gen_random_uuid(), attempt, token, fingerprint, status, version,
+SELECT (n % 100)::text, gen_random_uuid()::text, operation, attempt, token, fingerprint, status, version,
   checkpoint, claimed_at, lease_until, repeat_until, recovery_point, recovery_data, request_route, request_data,
   response_code, response_headers, response_body, clock_timestamp(), ended_at,
   clock_timestamp() + interval '1 day', is_late, name
 FROM (SELECT * FROM idempotency_key LIMIT 1) k, generate_series(1, $1) n";
 
-pub(crate) async fn app(server: PgConnectOptions) -> Router {
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+/// Both routers use one pool.
+pub(crate) async fn apps(server: PgConnectOptions) -> [Router; 2] {
     let pool = PostgresStore::pool_options().max_connections(CONNECTIONS).connect_lazy_with(server);
     let store = PostgresStore::new(pool).await.expect("a store");
     store.migrate().await.expect("tables");
@@ -24,10 +27,11 @@ pub(crate) async fn app(server: PgConnectOptions) -> Router {
         Scope::new(request.headers.get("account")?.to_str().ok()?).ok()
     });
     let once = async |Json(_): Json<String>| (StatusCode::CREATED, Json(CHARGE));
-    Router::new()
+    let usual = Router::new()
         .route("/charges", post(idem.resumable(charge)))
-        .route("/once", post(idem.at_most_once(once)))
-        .with_state(store)
+        .route("/once", post(idem.at_most_once(once)));
+    let tuned = Router::new().route("/charges", post(idem.resumable(tuned).first_effect("charge", KEYED)));
+    [usual, tuned].map(|app| app.with_state(store.clone()))
 }
 
 async fn charge(
@@ -35,9 +39,19 @@ async fn charge(
     State(store): State<PostgresStore>,
     Json(item): Json<String>,
 ) -> Result<Reply, Problem> {
-    let keyed = Effect::keyed(Duration::from_hours(6));
-    let charge: String = op.effect("charge", keyed, async |key| Ok(format!("ch_{key}"))).await?;
+    let charge: String = op.effect("charge", KEYED, async |key| Ok(format!("ch_{key}"))).await?;
     let mut tx = store.begin(op).await?;
     sqlx::query(crate::ORDER).bind(&item).bind(&charge).execute(&mut *tx).await?;
     Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+async fn tuned(
+    mut op: Operation,
+    State(store): State<PostgresStore>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let charge: String =
+        op.effect("charge", KEYED.defer_result(), async |key| Ok(format!("ch_{key}"))).await?;
+    let writes = store.write_set(op).execute(sqlx::query(crate::ORDER).bind(&item).bind(&charge));
+    Ok(writes.complete(StoredResponse::json(201, &charge)?).await?.into())
 }

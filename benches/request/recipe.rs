@@ -23,12 +23,6 @@ CREATE TABLE recipe (
   expires_at timestamptz NOT NULL DEFAULT now() + interval '24 hours', PRIMARY KEY (user_id, key));
 CREATE INDEX ON recipe (expires_at)";
 
-pub(crate) const COPY: &str = "
-INSERT INTO recipe
-SELECT gen_random_uuid()::text, n % 100, request_hash, status, response_code, response_body, locked_at,
-  clock_timestamp() + interval '1 day'
-FROM (SELECT * FROM recipe LIMIT 1) k, generate_series(1, $1) n";
-
 const CLAIM: &str = "INSERT INTO recipe VALUES ($1, $2, $3, 'in_progress') ON CONFLICT DO NOTHING";
 const REPLAY: &str = "SELECT response_body FROM recipe WHERE key = $1 AND user_id = $2 AND request_hash = $3";
 const COMPLETE: &str = "

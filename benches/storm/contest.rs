@@ -3,16 +3,12 @@
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem::{Fingerprint, KeyId, Scope, StoredResponse, store::ClaimRequest};
+use idem::store::ClaimRequest;
 use sqlx::{AssertSqlSafe, PgPool};
 use tokio::{task::JoinSet, time::Instant};
-use uuid::Uuid;
 
+use crate::keys::request;
 use figures::{Spread, take_turns};
-
-pub(crate) const RETENTION: Duration = Duration::from_hours(24);
-
-const LEASE: Duration = Duration::from_mins(10);
 
 /// A way to claim a key and complete its operation.
 #[async_trait]
@@ -22,11 +18,6 @@ pub(crate) trait Contestant: Debug + Send + Sync {
 
     /// Does one operation and waits for both commits.
     async fn operation(&self, request: &ClaimRequest);
-}
-
-/// The answer of every operation, 200 bytes.
-pub(crate) fn answer() -> StoredResponse {
-    StoredResponse::new(201, vec![b'x'; 200]).expect("an answer")
 }
 
 /// The length of a contest.
@@ -106,12 +97,4 @@ async fn turn(contestant: &Arc<dyn Contestant>, in_flight: usize, span: Duration
     let took = begun.elapsed();
     times.sort();
     Turn { times, took }
-}
-
-/// A request for a new key. Keys are random, as those of clients.
-pub(crate) fn request() -> ClaimRequest {
-    let scope = Scope::new("bench").expect("a scope");
-    let id = KeyId::new(scope, Uuid::new_v4().to_string().parse().expect("a key"));
-    let same = Fingerprint::of("bench").body(b"{\"amount\":1000}").finish();
-    ClaimRequest::new(id, same, LEASE, RETENTION).expect("a request")
 }

@@ -5,9 +5,11 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
-#[path = "../postgres/contest.rs"]
 mod contest;
 mod duplicates;
+#[path = "../postgres/keys.rs"]
+mod keys;
+mod server;
 mod ways;
 
 use std::{sync::Arc, time::Duration};
@@ -17,19 +19,18 @@ use idem::{
     redis_cache::{Hints, NegativeCache},
 };
 use idem_test_support::{Postgres, Redis};
-use sqlx::{PgPool, postgres::PgPoolOptions};
+use sqlx::{ConnectOptions as _, PgPool, postgres::PgPoolOptions};
 
 use contest::{Contestant, Length, Turn, contest, median};
 use duplicates::Storm;
 use figures::Spread;
-use ways::{Beside, Fresh, Replay};
+use ways::{Fresh, Replay};
 
 const MANY: usize = 32;
-/// After this time an operation has its hint in Redis.
-const HINTED: Duration = Duration::from_millis(50);
 const TABLES: &str = "idempotency_key";
 
 fn main() {
+    server::serve_if_asked();
     figures::run("storm", Plan::FULL, Plan::TINY, measure);
 }
 
@@ -43,18 +44,19 @@ struct Plan {
 impl Plan {
     const FULL: Self = Self {
         fsync: "on",
-        length: Length { rounds: 21, turn: Duration::from_millis(300) },
-        storm: Storm { duplicates: 10_000, in_flight: 256 },
+        length: Length { rounds: 11, turn: Duration::from_millis(300) },
+        storm: Storm { servers: 8, keys: 16, work: Duration::from_secs(2), rounds: 3 },
     };
     const TINY: Self = Self {
         fsync: "off",
         length: Length { rounds: 1, turn: Duration::from_millis(10) },
-        storm: Storm { duplicates: 500, in_flight: 16 },
+        storm: Storm { servers: 2, keys: 1, work: Duration::from_millis(50), rounds: 1 },
     };
 }
 
 async fn measure(plan: Plan) {
-    let server = Postgres::builder().setting("fsync", plan.fsync).start().await;
+    let server =
+        Postgres::builder().setting("fsync", plan.fsync).setting("max_connections", "600").start().await;
     let database = server.database().await;
     let pool = PgPoolOptions::new().max_connections(32).min_connections(32).test_before_acquire(false);
     let pool = pool.connect_with(database.options()).await.expect("a pool");
@@ -63,26 +65,12 @@ async fn measure(plan: Plan) {
     let redis = Redis::own().await;
     let hints = Hints::open(&redis.url()).expect("a URL");
     hints.connect().await.expect("a Redis");
-    let behind = |hints| NegativeCache::new(postgres.clone(), hints);
+    plan.storm.compare(database.options().to_url_lossy().as_str(), &redis.url()).await;
 
-    println!("\n{} duplicates of one running key, {} in flight", plan.storm.duplicates, plan.storm.in_flight);
-    println!("{:>42} {:>10} {:>10} {:>12}", "answers/s", "p50", "p99", "statements");
-    for _ in 0..3 {
-        let cached = |store| NegativeCache::new(store, hints.clone());
-        plan.storm.rage("Postgres", postgres.clone(), Duration::ZERO, |store| store).await;
-        plan.storm.rage("Redis in front", postgres.clone(), HINTED, cached).await;
-        plan.storm.rage("  from the first moment on", postgres.clone(), Duration::ZERO, cached).await;
-    }
-
-    let asked = behind(hints.clone().always_ask());
-    let cached = behind(hints.clone());
-    let eager = behind(hints.clone().after(Duration::ZERO).expect("at once"));
-    let ways: [Arc<dyn Contestant>; 5] = [
+    let cached = NegativeCache::new(postgres.clone(), hints);
+    let ways: [Arc<dyn Contestant>; 2] = [
         Arc::new(Fresh::new("Postgres", postgres.clone())),
-        Arc::new(Fresh::new("asked after recent duplicates", cached.clone())),
-        Arc::new(Fresh::new("the same, with hints at once", eager)),
-        Arc::new(Fresh::new("asked before every claim", asked)),
-        Arc::new(Beside::new("asked beside every claim", cached.clone(), &redis.url()).await),
+        Arc::new(Fresh::new("Redis in front", cached.clone())),
     ];
     for in_flight in [1, MANY] {
         println!(

@@ -1,16 +1,15 @@
 //! The measured calls, with and without Redis.
 
-use std::fmt;
-
 use async_trait::async_trait;
 use idem::{
     KeyStore, StoredResponse,
     store::{ClaimOutcome, ClaimRequest},
 };
-use redis::aio::MultiplexedConnection;
-use tokio::join;
 
-use crate::contest::{Contestant, RETENTION, answer, request};
+use crate::{
+    contest::Contestant,
+    keys::{RETENTION, answer, request},
+};
 
 /// An operation on a new key: its claim and its end.
 #[derive(Debug)]
@@ -42,43 +41,6 @@ impl<S: KeyStore> Contestant for Fresh<S> {
     async fn operation(&self, request: &ClaimRequest) {
         let outcome = self.store.claim(request).await.expect("a claim");
         self.end(outcome).await;
-    }
-}
-
-/// The same with a question to Redis at the same time as the claim.
-pub(crate) struct Beside<S> {
-    fresh: Fresh<S>,
-    redis: MultiplexedConnection,
-}
-
-impl<S: KeyStore> Beside<S> {
-    pub(crate) async fn new(name: &'static str, store: S, url: &str) -> Self {
-        let client = redis::Client::open(url).expect("a URL");
-        let redis = client.get_multiplexed_async_connection().await.expect("a Redis");
-        Self { fresh: Fresh::new(name, store), redis }
-    }
-}
-
-impl<S> fmt::Debug for Beside<S> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Beside")
-    }
-}
-
-#[async_trait]
-impl<S: KeyStore> Contestant for Beside<S> {
-    fn name(&self) -> &'static str {
-        self.fresh.name
-    }
-
-    async fn operation(&self, request: &ClaimRequest) {
-        let mut redis = self.redis.clone();
-        let mut look = redis::cmd("GET");
-        look.arg(request.id.key().as_str());
-        let (outcome, seen) =
-            join!(self.fresh.store.claim(request), look.query_async::<Option<Vec<u8>>>(&mut redis));
-        assert!(seen.expect("an answer").is_none(), "the key is new");
-        self.fresh.end(outcome.expect("a claim")).await;
     }
 }
 

@@ -11,6 +11,8 @@ pub(crate) mod sql;
 mod step;
 mod store;
 mod transaction;
+pub(crate) mod write_set;
 
 pub use operation_tx::OperationTx;
 pub use step::StepTx;
+pub use write_set::WriteSet;

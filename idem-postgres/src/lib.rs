@@ -45,7 +45,7 @@ pub use idem_core::{
 #[cfg(feature = "jetstream")]
 pub use idem_nats::JetStream;
 pub use inbox::Inbox;
-pub use keys::{OperationTx, StepTx};
+pub use keys::{OperationTx, StepTx, WriteSet};
 pub use outbox::Outbox;
 pub use schema::{Checked, Replication, Warning};
 pub use settings::Settings;

@@ -19,7 +19,7 @@ use tokio::{
 use crate::{
     connection::{BACKEND, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
     inbox::Inbox,
-    keys::{group::Groups, parts::Parts, sql::Sql},
+    keys::{group::Groups, parts::Parts, sql::Sql, write_set::Shared},
     outbox::Outbox,
     schema,
     settings::Settings,
@@ -27,6 +27,7 @@ use crate::{
 
 /// How long the default pool waits for a connection, and for a rollback.
 const POOL_TIMEOUT: Duration = Duration::from_secs(5);
+const TESTED_FOR: Duration = Duration::from_millis(20);
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
@@ -41,6 +42,7 @@ pub struct PostgresStore {
     pub(crate) groups: Groups,
     pub(crate) sql: Arc<Sql>,
     pub(crate) parts: Arc<Parts>,
+    pub(crate) write_sets: Arc<Shared>,
     pub(crate) inbox: Inbox,
     pub(crate) outbox: Outbox,
     /// Counts the sweeps; selects the table that the next one begins with.
@@ -73,7 +75,19 @@ impl PostgresStore {
         let (inbox, outbox) = (Inbox::of(&settings, &sessions), Outbox::of(&settings, &sessions));
         let groups = Groups::new(&sessions, &settings);
         let parts = Arc::new(Parts::of(&settings, &sql));
-        Ok(Self { pool, settings, sessions, groups, sql, parts, inbox, outbox, next_table: Arc::default() })
+        let write_sets = Arc::new(Shared::of(&settings));
+        Ok(Self {
+            pool,
+            settings,
+            sessions,
+            groups,
+            sql,
+            parts,
+            write_sets,
+            inbox,
+            outbox,
+            next_table: Arc::default(),
+        })
     }
 
     /// Connects a store that has its own pool of at most 32 connections.
@@ -112,19 +126,28 @@ impl PostgresStore {
     ///
     /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no answer
     /// within 5 s. Otherwise a silent server would keep that place of the pool for ever.
+    ///
+    /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If you
+    /// replace this hook, turn `test_before_acquire` on.
     pub fn pool_options() -> PgPoolOptions {
-        PgPoolOptions::new().max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(
-            |connection, _| {
-                Box::pin(async move {
-                    if connection.should_flush() {
-                        timeout(POOL_TIMEOUT, connection.ping())
-                            .await
-                            .map_err(|_| sqlx::Error::PoolTimedOut)??;
-                    }
-                    Ok(true)
-                })
-            },
-        )
+        let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
+            Box::pin(async move {
+                if age.idle_for >= TESTED_FOR {
+                    connection.ping().await?;
+                }
+                Ok(true)
+            })
+        });
+        options.max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
+            Box::pin(async move {
+                if connection.should_flush() {
+                    timeout(POOL_TIMEOUT, connection.ping())
+                        .await
+                        .map_err(|_| sqlx::Error::PoolTimedOut)??;
+                }
+                Ok(true)
+            })
+        })
     }
 
     /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`].

@@ -11,6 +11,7 @@
 )]
 
 mod calls;
+mod commits;
 mod harnesses;
 mod kit;
 mod manual;

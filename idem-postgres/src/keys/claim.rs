@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_core::{
     KeyId,
     error::{StoreError, StoreErrorKind},
-    store::{ClaimOutcome, ClaimRequest, Fence, Origin},
+    store::{ClaimOutcome, ClaimRequest, Fence, Origin, RecoveryPoint, Repeat},
 };
 use sqlx::{SqlStr, postgres::PgRow};
 use tokio::time::Instant;
@@ -36,6 +36,35 @@ pub(crate) enum Write {
     Take,
 }
 
+/// The mark that is written with a new record, if any.
+#[derive(Default)]
+pub(crate) struct FirstMark {
+    pub(crate) point: Option<RecoveryPoint>,
+    /// In microseconds.
+    pub(crate) window: Option<i64>,
+}
+
+impl FirstMark {
+    pub(crate) fn of(store: &PostgresStore, request: &ClaimRequest) -> Self {
+        match request.mark.clone() {
+            Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
+            // While a standby is away, claims are committed and not confirmed. Each would end in doubt.
+            Some((point, Repeat::Never)) if !store.sessions.server().standby.is_synchronous() => {
+                Self { point: Some(point), window: None }
+            }
+            _ => Self::default(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.point.as_ref().map(RecoveryPoint::name)
+    }
+
+    pub(crate) fn data(&self) -> Option<&[u8]> {
+        self.point.as_ref().map(|point| &point.data()[..])
+    }
+}
+
 /// Sends a claim without a group.
 pub(crate) async fn claim(
     store: &PostgresStore,
@@ -44,19 +73,21 @@ pub(crate) async fn claim(
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
     let (call, bound) = (Call::start(store, "claim").in_turn(turn, since), Values::of(store, request));
-    let name = request.id.name();
+    let (name, mark) = (request.id.name(), FirstMark::of(store, request));
+    let bind = |query| {
+        bound.asked(bound.first(query)).bind(&name).bind(mark.name()).bind(mark.data()).bind(mark.window)
+    };
     for _ in 0..ATTEMPTS {
-        let judged =
-            match call.send(&store.sql.claim, |query| bound.asked(bound.first(query)).bind(&name)).await {
-                Ok(rows) => first(&rows, request)?,
-                Err(failure) if failure.is_passing() => Found::Again,
-                // Another insert of this key or a long transaction on its row is under way. Read the row without waiting.
-                Err(Failure::Locked(error)) => match first(&bound.look(store, &call).await?, request)? {
-                    Found::Answer(outcome) => Found::Answer(outcome),
-                    Found::Write(..) | Found::Again => return Err(Failure::Locked(error).into_error("claim")),
-                },
-                Err(failure) => return Err(failure.into_error("claim")),
-            };
+        let judged = match call.send(&store.sql.claim, bind).await {
+            Ok(rows) => first(&rows, request)?,
+            Err(failure) if failure.is_passing() => Found::Again,
+            // Another insert of this key or a long transaction on its row is under way. Read the row without waiting.
+            Err(Failure::Locked(error)) => match first(&bound.look(store, &call).await?, request)? {
+                Found::Answer(outcome) => Found::Answer(outcome),
+                Found::Write(..) | Found::Again => return Err(Failure::Locked(error).into_error("claim")),
+            },
+            Err(failure) => return Err(failure.into_error("claim")),
+        };
         let outcome = match judged {
             Found::Answer(outcome) => Some(outcome),
             Found::Write(write, seen) => bound.write(store, &call, write, seen, request).await?,
@@ -101,14 +132,18 @@ pub(crate) async fn look(
 }
 
 fn first(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
-    rows.first().map_or(Ok(Found::Again), |row| judge(row, &request.id))
+    rows.first()
+        .map_or(Ok(Found::Again), |row| judge(row, &request.id, request.mark.as_ref().map(|it| &it.0)))
 }
 
 /// Reads the judgement of one row.
-pub(crate) fn judge(row: &PgRow, id: &KeyId) -> Result<Found, StoreError> {
+pub(crate) fn judge(row: &PgRow, id: &KeyId, mark: Option<&RecoveryPoint>) -> Result<Found, StoreError> {
     let columns = Columns::of(row, "claim");
     Ok(match columns.value::<&str>("judged")? {
         "new" => Found::Answer(ClaimOutcome::Claimed(columns.fresh_claim(id, Origin::New)?)),
+        "marked" => Found::Answer(ClaimOutcome::Claimed(
+            columns.fresh_claim(id, Origin::New)?.resumed_at(1, mark.cloned()),
+        )),
         "completed" => Found::Answer(ClaimOutcome::Completed(columns.response()?)),
         "live" => Found::Answer(ClaimOutcome::InProgress { retry_after: columns.span("lease_left")? }),
         "mismatch" => Found::Answer(ClaimOutcome::Mismatch),

@@ -89,7 +89,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// A dropped call has done nothing. As after a dropped transaction, a success can no longer end the operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
-        let operation = operation.join_transaction().await?;
+        let operation = operation.join_transaction_with_results().await?;
         match Open::begin(self, operation.claim()).await {
             Ok(open) => Ok(OperationTx::of(self, open, operation)),
             Err(error) => Err(operation.failed(error)),
@@ -111,7 +111,7 @@ impl PostgresStore {
         transaction: Transaction<'static, Postgres>,
         operation: Operation,
     ) -> Result<OperationTx, Error> {
-        let operation = operation.join_transaction().await?;
+        let operation = operation.join_transaction_with_results().await?;
         match Open::join(self, operation.claim(), transaction).await {
             Ok(open) => Ok(OperationTx::of(self, open, operation)),
             Err(error) => Err(operation.failed(error)),
@@ -161,10 +161,12 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { store, open, operation, watch, messages: _ } = self;
+        let Self { store, mut open, operation, watch, messages: _ } = self;
         drop(watch);
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
+        let deferred = operation.deferred().cloned();
         let commit = |kept: StoredResponse| async move {
+            open.record(&store, &claim, deferred.as_ref()).await?;
             let wait = store.settings.lock_timeout_for(None);
             let bind = |query| completed(fenced(query, &claim, &wait), &kept, retention);
             open.commit(&store, &store.sql.complete, [bind]).await

@@ -125,16 +125,21 @@ pub(crate) const BEGUN: &str =
 /// Atomic because the primary key decides which insert wins. The second half reads with the statement's snapshot. If a row was
 /// committed after it, the insert does nothing and the read finds nothing. Then the result is empty, and the statement is sent
 /// again. A replay, a conflict and a mismatch write nothing: no transaction id, no WAL, no lock.
+///
+/// `$12` to `$14` are the name, the data and the window of a first mark. Without a window it is never repeated.
 const CLAIM: &str = "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, clock_timestamp() AS now),
 ins AS (
-  INSERT INTO {table} ({begun})
-  SELECT $1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, 0,
-         now, now + $6 * interval '1 microsecond', 'infinity', now, now + ($6 + $7) * interval '1 microsecond', $9, $10, $11
+  INSERT INTO {table} ({begun}, recovery_point, recovery_data)
+  SELECT $1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
+         now, now + $6 * interval '1 microsecond',
+         CASE WHEN $12 IS NULL THEN 'infinity' ELSE coalesce(now + $14 * interval '1 microsecond', '-infinity') END,
+         now, now + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12, $13
   FROM t WHERE lock_timeout IS NOT NULL
   ON CONFLICT (scope, key) DO NOTHING
   RETURNING operation, token, fingerprint)
-SELECT 'new' AS judged, operation, token, fingerprint, NULL::smallint AS response_code,
+SELECT CASE WHEN $12 IS NULL THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
   NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
   {standbys}
 FROM ins
@@ -230,7 +235,7 @@ SELECT 'written' AS verdict FROM u";
 const CHECKPOINT: &str = "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
 l AS MATERIALIZED (
-  SELECT k.* FROM {table} k, t
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM {table} k, t
   WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
     AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
 c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),

@@ -126,7 +126,8 @@ impl KeyStore for PostgresStore {
         }
         let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
         let alone = async { claim::claim(self, request, turn, since).await.map(Some) };
-        let outcome = self.groups.claims.send("claim", || Seek::new(request, true), alone).await?;
+        let row = || Seek::new(request, true).with(claim::FirstMark::of(self, request));
+        let outcome = self.groups.claims.send("claim", row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }
 
@@ -195,6 +196,10 @@ impl KeyStore for PostgresStore {
 
     fn max_recovery_data(&self) -> usize {
         self.parts.max_data()
+    }
+
+    fn takes_marks(&self) -> bool {
+        true
     }
 
     fn identity(&self) -> Option<String> {

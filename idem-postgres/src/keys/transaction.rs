@@ -2,7 +2,7 @@
 
 use idem_core::{
     error::{StoreError, StoreErrorKind},
-    store::Claim,
+    store::{Claim, RecoveryPoint, Repeat},
 };
 use sqlx::{
     Connection as _, Postgres, SqlStr, Transaction,
@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 use crate::{
     connection::{Bound, Columns, Failure, Tx},
-    keys::store::fenced,
+    keys::store::{checkpointed, fenced},
     store::PostgresStore,
 };
 
@@ -82,6 +82,21 @@ impl Open {
             StoreError::new(StoreErrorKind::Unavailable, COMMITTING)
                 .because("the transaction's session is gone, or another server is the primary")
         }
+    }
+
+    /// Writes the results that have waited for this transaction. The write of the answer judges the fence.
+    pub(crate) async fn record(
+        &mut self,
+        store: &PostgresStore,
+        claim: &Claim,
+        deferred: Option<&RecoveryPoint>,
+    ) -> Result<(), StoreError> {
+        let Some(point) = deferred else { return Ok(()) };
+        let query =
+            fenced(sqlx::query(store.sql.checkpoint.clone()), claim, &store.settings.lock_timeout_for(None));
+        let query = checkpointed(query, point, point.data(), Repeat::Always);
+        let written = self.0.send(&store.sessions, query, Instant::now() + store.settings.call_timeout).await;
+        written.map(drop).map_err(|failure| failure.into_error(COMMITTING))
     }
 
     /// Writes the record and commits. After the verdict `gap`, it tries the next values.

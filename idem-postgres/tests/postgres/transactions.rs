@@ -8,3 +8,4 @@ mod messages;
 pub(crate) mod shop;
 mod steps;
 mod suite;
+mod write_sets;

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::Row;
 use crate::{
     connection::{Bound, Columns, bigint, micros},
-    keys::claim::{Found, judge},
+    keys::claim::{FirstMark, Found, judge},
 };
 
 /// The size of a row without its texts and bytes.
@@ -97,6 +97,7 @@ pub(crate) struct Seek {
     lease: Duration,
     retention: Duration,
     request: Option<StoredRequest>,
+    mark: FirstMark,
     is_claim: bool,
 }
 
@@ -110,12 +111,17 @@ impl Seek {
             lease: request.lease,
             retention: request.retention,
             request: request.request.clone(),
+            mark: FirstMark::default(),
             is_claim,
         }
     }
 
+    pub(crate) fn with(self, mark: FirstMark) -> Self {
+        Self { mark, ..self }
+    }
+
     fn answer(&self, row: &PgRow) -> Option<<Self as Row>::Answer> {
-        match judge(row, &self.id) {
+        match judge(row, &self.id, self.mark.point.as_ref()) {
             Ok(Found::Answer(ClaimOutcome::Mismatch)) if self.has_older => None,
             Ok(Found::Answer(outcome)) => Some(Some(outcome)),
             Ok(Found::Write(..)) if !self.is_claim => Some(None),
@@ -145,6 +151,9 @@ impl Row for Seek {
             .bind(column(rows, |row| row.request.as_ref().map(|request| &request.data()[..])))
             .bind(column(rows, |row| row.is_claim))
             .bind(column(rows, |row| row.id.name()))
+            .bind(column(rows, |row| row.mark.name()))
+            .bind(column(rows, |row| row.mark.data()))
+            .bind(column(rows, |row| row.mark.window))
     }
 
     fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Answer>> {

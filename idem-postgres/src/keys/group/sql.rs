@@ -29,21 +29,25 @@ pub(super) fn seeks(table: &str) -> SqlStr {
         "{begin},
 f AS MATERIALIZED (
   SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
+    r.point, r.journal, r.span,
     k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
     k.response_code, k.response_headers, k.response_body
   FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
-      $11::text[]) WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, n)
+      $11::text[], $12::text[], $13::bytea[], $14::bigint[])
+    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, span, n)
   LEFT JOIN {table} k ON k.scope = r.scope AND k.key = r.key
   WHERE t.lock_timeout IS NOT NULL),
 ins AS (
-  INSERT INTO {table} ({begun})
-  SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, 0, t.now, t.now + f.lease * interval '1 microsecond',
-    'infinity', t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name
+  INSERT INTO {table} ({begun}, recovery_point, recovery_data)
+  SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point), t.now, t.now + f.lease * interval '1 microsecond',
+    CASE WHEN f.point IS NULL THEN 'infinity' ELSE coalesce(t.now + f.span * interval '1 microsecond', '-infinity') END,
+    t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
   FROM f, t WHERE f.status IS NULL AND f.is_claim
   ORDER BY f.scope COLLATE \"C\", f.key COLLATE \"C\"
   ON CONFLICT (scope, key) DO NOTHING
-  RETURNING attempt, operation, token, fingerprint)
-SELECT NULL::bigint AS n, attempt, 'new' AS judged, operation, token, fingerprint, NULL::smallint AS response_code,
+  RETURNING attempt, operation, token, fingerprint, checkpoint)
+SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
   NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
   {standbys}
 FROM ins

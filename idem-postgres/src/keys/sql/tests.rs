@@ -5,6 +5,7 @@ mod forms;
 mod impossible;
 mod late;
 mod locks;
+mod marks;
 mod mutations;
 mod overtaken;
 #[expect(dead_code, reason = "the other tests use the rest of it")]

@@ -14,6 +14,7 @@ pub(super) enum Path {
     Keys,
     Begin,
     BeginIn,
+    WriteSet,
     Step,
     Outbox,
     Relay,
@@ -43,10 +44,11 @@ pub(super) async fn order(connection: &mut PgConnection, name: &str) -> Result<(
 }
 
 impl Path {
-    pub(super) const ALL: [Self; 9] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::Keys,
         Self::Begin,
         Self::BeginIn,
+        Self::WriteSet,
         Self::Step,
         Self::Outbox,
         Self::Relay,
@@ -66,7 +68,7 @@ impl Path {
     /// A part of one of its statements.
     pub(super) fn statement(self) -> &'static str {
         match self {
-            Self::Keys | Self::BeginIn => "SET status = 'completed'",
+            Self::Keys | Self::BeginIn | Self::WriteSet => "SET status = 'completed'",
             Self::Step => "SET checkpoint",
             Self::Begin | Self::Outbox | Self::Relay => "_outbox",
             Self::Inbox => "_inbox",
@@ -95,7 +97,9 @@ impl Path {
     /// Succeeds if the caller may take the work for done.
     pub(super) async fn go(self, store: &PostgresStore, name: &str) -> Result<(), BoxError> {
         match self {
-            Self::Keys | Self::Begin | Self::BeginIn | Self::Step => return self.operate(store, name).await,
+            Self::Keys | Self::Begin | Self::BeginIn | Self::WriteSet | Self::Step => {
+                return self.operate(store, name).await;
+            }
             Self::Outbox => {
                 let mut tx = store.pool().begin().await?;
                 store.outbox().add(&mut tx, Message::json(name, &1)?).await?;
@@ -127,6 +131,10 @@ impl Path {
         let (engine, key, store, name) =
             (Engine::new(store.clone()), id(name), store.clone(), name.to_owned());
         let work = move |mut op: Operation| async move {
+            if self == Self::WriteSet {
+                let order = sqlx::query("INSERT INTO public.orders VALUES ($1)").bind(&name);
+                return Ok(store.write_set(op).execute(order).complete(answer()).await?);
+            }
             if self == Self::Step {
                 let name = name.clone();
                 store.step(&mut op, "order", async move |tx| order(tx, &name).await).await?;
@@ -153,7 +161,7 @@ impl Path {
     pub(super) async fn is_done_once(self, rig: &Rig, name: &str) {
         let rows = match self {
             Self::Keys => "idempotency_key WHERE status = 'completed' AND key",
-            Self::Begin | Self::BeginIn | Self::Step | Self::Inbox => "orders WHERE item",
+            Self::Begin | Self::BeginIn | Self::WriteSet | Self::Step | Self::Inbox => "orders WHERE item",
             Self::Outbox => "idempotency_key_outbox WHERE topic",
             Self::Relay => "idempotency_key_outbox WHERE published_at IS NOT NULL AND topic",
             Self::Migrate | Self::Check => return,

@@ -16,7 +16,7 @@ use sqlx::postgres::PgPoolOptions;
 use tokio::runtime::Runtime;
 
 use super::{
-    super::{fences, impossible, late, locks, overtaken, sweeps},
+    super::{fences, impossible, late, locks, marks, overtaken, sweeps},
     mutant::{MUTANT, Mutant, OwnTable, STORE},
 };
 use crate::PostgresStore;
@@ -57,6 +57,9 @@ of_our_own! {
         a_claim_whose_insert_was_blocked_still_gets_the_stored_answer
         writes_behind_a_lock_are_not_done_and_reads_do_not_wait
         a_claim_sent_again_that_waited_behind_its_own_end_retries
+    }
+    marks {
+        only_a_new_record_gets_the_mark_of_its_claim
     }
     impossible {
         impossible_rows_are_corrupt_and_nothing_runs

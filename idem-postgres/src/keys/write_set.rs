@@ -1,0 +1,199 @@
+//! An end whose statements are known in advance, so that waiting operations can share one transaction.
+
+mod group;
+mod sharable;
+mod sql;
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use idem_core::{
+    Error, Operation, StoredResponse,
+    engine::Completed,
+    error::{StoreError, StoreErrorKind},
+    outbox::MessageCounter,
+    store::{Claim, RecoveryPoint},
+};
+use sqlx::{
+    Execute, Postgres, SqlStr,
+    postgres::{PgArguments, PgConnection},
+};
+
+use crate::{
+    Message, MessageId,
+    connection::after_sending,
+    keys::{
+        store::{completed, fenced},
+        transaction::Open,
+    },
+    store::PostgresStore,
+};
+pub(crate) use group::Shared;
+
+const COMMITTING: &str = "commit";
+
+/// Statements and messages that are committed together with the answer, or not at all.
+///
+/// Nothing is sent before [`complete`](Self::complete). Under load, several write sets share a transaction, which
+/// makes them faster than [`PostgresStore::begin`]. Use that one if you need a result of a statement.
+///
+/// Write sets in one transaction run one after the other, at READ COMMITTED, and see the same `now()`. If a
+/// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone. A
+/// write set that might change its session, such as through a trigger, always runs alone.
+///
+/// ```no_run
+/// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
+/// use idem_postgres::{Message, PostgresStore};
+///
+/// async fn settle(op: Operation, store: PostgresStore, order: i64) -> Result<Completed, BoxError> {
+///     let writes = store
+///         .write_set(op)
+///         .execute_one(sqlx::query("UPDATE orders SET settled = true WHERE id = $1").bind(order))
+///         .emit(Message::json("order.settled", &order)?);
+///     Ok(writes.complete(StoredResponse::json(201, &order)?).await?)
+/// }
+/// ```
+#[must_use = "nothing is written before `complete`"]
+pub struct WriteSet {
+    store: PostgresStore,
+    operation: Operation,
+    statements: Vec<Result<Statement, StoreError>>,
+    messages: Vec<Message>,
+}
+
+struct Statement {
+    sql: SqlStr,
+    arguments: PgArguments,
+    is_persistent: bool,
+    needs_one_row: bool,
+}
+
+/// Everything that the end of one operation writes.
+struct Writes {
+    claim: Arc<Claim>,
+    deferred: Option<RecoveryPoint>,
+    statements: Vec<Statement>,
+    messages: Vec<(MessageId, Message)>,
+    response: StoredResponse,
+    retention: Duration,
+}
+
+impl PostgresStore {
+    /// Starts to collect the writes that end the operation.
+    pub fn write_set(&self, operation: Operation) -> WriteSet {
+        operation.expect_transaction();
+        WriteSet { store: self.clone(), operation, statements: Vec::new(), messages: Vec::new() }
+    }
+}
+
+#[expect(single_use_lifetimes, reason = "`impl Trait` needs the name")]
+impl WriteSet {
+    /// Adds one statement, such as `sqlx::query(…).bind(…)`. The rows that it returns are dropped.
+    pub fn execute<'q>(self, query: impl Execute<'q, Postgres>) -> Self {
+        self.push(query, false)
+    }
+
+    /// Adds a statement that has to affect exactly one row. Otherwise nothing is committed.
+    pub fn execute_one<'q>(self, query: impl Execute<'q, Postgres>) -> Self {
+        self.push(query, true)
+    }
+
+    /// Adds a message to the outbox, with the id that [`OperationTx::emit`](crate::OperationTx::emit) would give it.
+    pub fn emit(mut self, message: Message) -> Self {
+        self.messages.push(message);
+        self
+    }
+
+    /// Runs the statements in order, and commits them with the messages and the answer.
+    ///
+    /// # Errors
+    /// Those of [`PostgresStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete). `RolledBack`
+    /// if a statement failed; the log has its number and its SQLSTATE. `Invalid` if a value could not be encoded,
+    /// or if a statement would begin or end a transaction.
+    ///
+    /// # Cancel safety
+    /// A dropped call may still commit, and the engine then waits for it. Otherwise, as after a dropped write set,
+    /// a success can no longer end the operation.
+    pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
+        let Self { store, operation, statements, messages } = self;
+        let operation = operation.join_transaction_with_results().await?;
+        let statements = match statements.into_iter().collect() {
+            Ok(statements) => statements,
+            Err(error) => return Err(operation.failed(error)),
+        };
+        let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
+        let (mut counter, deferred) = (MessageCounter::new(&claim, ""), operation.deferred().cloned());
+        let messages = messages.into_iter().map(|message| (counter.id(&message), message)).collect();
+        let commit = |response| async move {
+            let writes = Arc::new(Writes { claim, deferred, statements, messages, response, retention });
+            match group::commit(&store, &writes).await {
+                Some(committed) => committed.map_err(|failure| failure.into_error(COMMITTING)),
+                None => Box::pin(writes.commit_alone(&store)).await,
+            }
+        };
+        operation.complete(response, commit).await
+    }
+
+    fn push<'q>(mut self, mut query: impl Execute<'q, Postgres>, needs_one_row: bool) -> Self {
+        let (arguments, is_persistent, sql) = (query.take_arguments(), query.persistent(), query.sql());
+        let invalid = |why| refusal(StoreErrorKind::Invalid, self.statements.len(), why);
+        let statement = match arguments {
+            Ok(_) if sharable::controls_transaction(sql.as_str()) => {
+                Err(invalid("begins or ends a transaction"))
+            }
+            // With arguments, the server refuses a text that has several statements.
+            Ok(arguments) => {
+                Ok(Statement { sql, arguments: arguments.unwrap_or_default(), is_persistent, needs_one_row })
+            }
+            Err(error) => Err(invalid("has a value that cannot be encoded").with_source(error)),
+        };
+        self.statements.push(statement);
+        self
+    }
+}
+
+impl Writes {
+    /// Sends the statements and the messages.
+    async fn send(&self, store: &PostgresStore, connection: &mut PgConnection) -> Result<(), StoreError> {
+        for (index, statement) in self.statements.iter().enumerate() {
+            let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
+            let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
+            let query = query.persistent(statement.is_persistent && store.sessions.has_names());
+            let done = query.execute(&mut *connection).await.map_err(|error| {
+                let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+                failed(
+                    &code.map_or("got no answer".to_owned(), |code| format!("failed with SQLSTATE {code}")),
+                )
+                .with_source(after_sending(error).not_done().into_error(COMMITTING))
+            })?;
+            if statement.needs_one_row && done.rows_affected() != 1 {
+                return Err(failed(&format!("affected {} rows instead of 1", done.rows_affected())));
+            }
+        }
+        store.outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone()).await
+    }
+
+    /// Does what a handler does with [`PostgresStore::begin`].
+    async fn commit_alone(&self, store: &PostgresStore) -> Result<(), StoreError> {
+        let mut open = Open::begin(store, &self.claim).await?;
+        let lost = open.lost();
+        tokio::select! {
+            biased;
+            sent = self.send(store, open.connection_mut()) => sent?,
+            error = lost => return Err(error),
+        }
+        open.record(store, &self.claim, self.deferred.as_ref()).await?;
+        let wait = store.settings.lock_timeout_for(None);
+        let bind = |query| completed(fenced(query, &self.claim, &wait), &self.response, self.retention);
+        open.commit(store, &store.sql.complete, [bind]).await
+    }
+}
+
+fn refusal(kind: StoreErrorKind, index: usize, why: &str) -> StoreError {
+    StoreError::new(kind, COMMITTING).because(format!("statement {} of the write set {why}", index + 1))
+}
+
+impl fmt::Debug for WriteSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WriteSet").field("operation", &self.operation).finish_non_exhaustive()
+    }
+}
