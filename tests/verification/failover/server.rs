@@ -17,9 +17,12 @@ use idem::{
     BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, Scope,
     StoredResponse,
     postgres::{Message, Outgoing, Publisher, Relay},
+    store::OperationId,
     worker::Worker,
 };
 use tokio::{net::TcpListener, sync::watch, time::timeout};
+
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
 static IS_HOLDING: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 
@@ -60,9 +63,8 @@ async fn charge(
     State(store): State<PostgresStore>,
     Item(item): Item,
 ) -> Result<Reply, Problem> {
-    let keyed = Effect::keyed(Duration::from_hours(6));
     let charge: String =
-        op.effect("charge", keyed, async |key| Ok(charge_card(&item, &key.hex()).await)).await?;
+        op.effect("charge", KEYED, async |key| Ok(charge_card(&item, &key.hex()).await)).await?;
     let mut tx = store.begin(op).await?;
     before("insert", &item).await;
     let insert = sqlx::query_scalar("INSERT INTO orders (item, charge) VALUES ($1, $2) RETURNING id::text");
@@ -71,6 +73,23 @@ async fn charge(
     tx.emit(Message::json("order.placed", &item)?.stable_id()).await?;
     before("commit", &item).await;
     Ok(tx.complete(StoredResponse::json(201, &order)?).await?.into())
+}
+
+/// The same with two commits.
+async fn fast_charge(
+    mut op: Operation,
+    State(store): State<PostgresStore>,
+    Item(item): Item,
+) -> Result<Reply, Problem> {
+    let charge: String = op
+        .effect("charge", KEYED.defer_result(), async |key| Ok(charge_card(&item, &key.hex()).await))
+        .await?;
+    let order = OperationId::random().to_string();
+    let insert =
+        sqlx::query("INSERT INTO orders VALUES ($1::uuid, $2, $3)").bind(&order).bind(&item).bind(&charge);
+    let writes = store.write_set(op).execute(insert).emit(Message::json("order.placed", &item)?.stable_id());
+    before("commit", &item).await;
+    Ok(writes.complete(StoredResponse::json(201, &order)?).await?.into())
 }
 
 /// Its provider takes no key, so each call is a charge.
@@ -131,6 +150,9 @@ async fn main() -> Result<(), BoxError> {
     let app = Router::new()
         .route("/charges", post(idem.resumable(charge)))
         .route("/once", post(idem.at_most_once(once)))
+        .route("/charges/fast", post(idem.resumable(fast_charge).first_effect("charge", KEYED)))
+        // Its extractor is never held, so its mark may go with the claim.
+        .route("/once/fast", post(idem.at_most_once(once)))
         .route("/consume", post(consume))
         .route("/hold", post(hold))
         // Once the driver has read this line, it has read all earlier ones.

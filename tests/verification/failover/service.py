@@ -7,6 +7,7 @@ import subprocess
 from collections import defaultdict
 from dataclasses import dataclass
 from pathlib import Path
+from zlib import crc32
 
 from client import Answer, hang_up, request
 from cluster import Cluster
@@ -33,6 +34,11 @@ class Operation:
     acknowledged: Answer | None = None
     is_in_doubt: bool = False
     ended: float | None = None
+
+    def path(self) -> str:
+        """Half of the requests take the form with fewer commits, unless they aim at a write that it lacks."""
+        has_form = self.route != "consume" and not self.item.endswith(("mark", "insert", "emit"))
+        return f"/{self.route}/fast" if has_form and crc32(self.item.encode()) % 2 else f"/{self.route}"
 
 
 class Service:
@@ -100,7 +106,7 @@ class Service:
         port, operation.server = self.ports[operation.server], 1 - operation.server
         operation.counted += 1
         headers = f"Idempotency-Key: {operation.item}\r\nIdempotency-Attempt: {operation.counted}\r\n"
-        answer = await request(port, f"POST /{operation.route}", operation.item, headers)
+        answer = await request(port, f"POST {operation.path()}", operation.item, headers)
         operation.counted -= answer.text == "store-unavailable"
         if answer.status == 201 and not operation.acknowledged:
             operation.acknowledged = answer

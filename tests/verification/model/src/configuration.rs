@@ -54,6 +54,15 @@ pub(crate) fn base() -> Vec<Model> {
         model("a finding that does not decode: reconciler", &two, &[Keyed])
             .handler(Handler::UnreadableFinding)
             .reconciler(),
+        model("fewer commits, keyed: reconciler, failures", &two, &[Keyed])
+            .handler(Handler::FewerCommits)
+            .reconciler()
+            .failures(1),
+        model("fewer commits, keyed: heartbeat", &two, &[Keyed]).handler(Handler::FewerCommits).heartbeat(),
+        model("fewer commits, handler at most once: reconciler, failures", &two, &[WholeHandler])
+            .handler(Handler::FewerCommits)
+            .reconciler()
+            .failures(1),
     ]
 }
 

@@ -65,6 +65,8 @@ pub(crate) enum Handler {
     UnstorableResult,
     /// The findings of the reconciler do not decode.
     UnreadableFinding,
+    /// The first mark is committed with the claim, and the last result, if it is keyed, with the answer.
+    FewerCommits,
 }
 
 /// A client's request: its content, and the fingerprint versions that its server knows.

@@ -69,7 +69,7 @@ impl Model {
         })
     }
 
-    fn first_mark(&self, effect: u8) -> Repeats {
+    pub(crate) fn first_mark(&self, effect: u8) -> Repeats {
         let margin = if self.breaks(Rule::Margin) { 0 } else { self.bounds.margin() };
         match self.effects[usize::from(effect)] {
             Kind::Keyed => Repeats::Until(self.bounds.window - margin),
@@ -149,8 +149,13 @@ impl Model {
                 }
                 // Of two attempts, the other one has recorded whatever the claim hands over.
                 let differs = self.bounds.handler == Handler::OtherInput && journal != Journal::default();
+                let is_own = fence.token == 1 || self.breaks(Rule::EarlyMarkIsOwn);
                 if differs && !self.breaks(Rule::InputCompared) {
                     At::ReleaseLease
+                } else if self.bounds.handler == Handler::FewerCommits && is_own && journal.0[0] == Mark::Open
+                {
+                    attempt.marked = attempt.asked.unwrap_or(sent);
+                    At::Call(0)
                 } else {
                     self.next(number, attempt)
                 }
@@ -198,6 +203,13 @@ impl Model {
             }
             At::Call(effect) if self.bounds.handler == Handler::UnstorableResult && by == 1 => {
                 At::Doubt(effect)
+            }
+            At::Call(effect)
+                if self.bounds.handler == Handler::FewerCommits
+                    && self.effects[usize::from(effect)..] == [Kind::Keyed] =>
+            {
+                attempt.journal = attempt.journal.with(effect, Mark::Result(by));
+                self.next(usize::from(by) - 1, attempt)
             }
             At::Doubt(_) => At::ReleaseLease,
             At::Call(effect) => At::Note(effect),
@@ -278,6 +290,9 @@ impl Model {
         let (clock, lives) = (world.clock, world.known.lives);
         let attempt = &mut world.attempts[number];
         attempt.unknown = true;
+        if attempt.at == At::Claim && self.bounds.handler == Handler::FewerCommits {
+            attempt.asked.get_or_insert(clock);
+        }
         attempt.at = match attempt.at {
             At::Claim if self.breaks(Rule::ClaimAcknowledged) => {
                 attempt.fence = Fence { operation: 1, token: 1, life: lives };

@@ -141,4 +141,5 @@ rules! {
     InputBlocksRun,
     UnstoredIsDoubt,
     FindingReopens,
+    EarlyMarkIsOwn,
 }

@@ -2,7 +2,7 @@
 
 use crate::{
     machine::{self, Answer, Call, Decided, Grant, How, Mark, Row, RowState, Settled},
-    model::Model,
+    model::{Handler, Model},
     promise::Promise,
     rule::{Rule, Stage},
     sometimes::Sometimes,
@@ -36,7 +36,8 @@ impl Model {
         let (write, answer) = self.decide_claim(world, by, Stage::Look);
         let reply = match answer {
             Answer::Claimed(grant) if grant.how == How::New && !self.breaks(Rule::InsertFirst) => {
-                return self.create(world, by, write?, grant);
+                let reply = self.create(world, by, write?, grant)?;
+                return Some(self.mark_with_claim(world, by, reply));
             }
             Answer::Claimed(grant) => {
                 let row = world.row.or(write)?;
@@ -65,6 +66,21 @@ impl Model {
             world.broken.note(Promise::S10);
         }
         Some(reply)
+    }
+
+    /// Writes the first mark in the same step as a new record.
+    fn mark_with_claim(&self, world: &mut World, by: u8, reply: Reply) -> Reply {
+        let (Reply::Claimed { fence, print, journal, .. }, Handler::FewerCommits) =
+            (reply, self.bounds.handler)
+        else {
+            return reply;
+        };
+        let journal = journal.with(0, Mark::Open);
+        self.write(
+            world,
+            Statement::Checkpoint { by, fence, number: 1, journal, repeat: self.first_mark(0) },
+        );
+        Reply::Claimed { fence, print, checkpoint: 1, journal }
     }
 
     /// The second statement. It checks every condition of its row of the table again, on the current row.

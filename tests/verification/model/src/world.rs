@@ -167,9 +167,7 @@ impl World {
             match attempt.at {
                 At::Answered(_) | At::Dead => *attempt = Self::over(attempt),
                 At::Claim | At::Take(_) => {
-                    let reply = attempt.reply;
-                    *attempt = Self::over(attempt);
-                    attempt.reply = reply;
+                    *attempt = Attempt { reply: attempt.reply, asked: attempt.asked, ..Self::over(attempt) };
                 }
                 At::Mark(_) => {}
                 At::Call(_) => attempt.unknown = false,

@@ -70,6 +70,9 @@ pub(super) const ALL: &[Mutant] = &[
     mutant("a result of a batch allows a repeat of the other calls", &[Rule::ResultKeepsMarks])
         .on(&[Keyed, Keyed])
         .handler(Handler::Batch),
+    mutant("a later owner takes the mark of the first claim for its own", &[Rule::EarlyMarkIsOwn])
+        .on(&[Keyed])
+        .handler(Handler::FewerCommits),
     mutant("a resumed run goes on with another input", &[Rule::InputCompared])
         .on(&[AtMostOnce, AtMostOnce])
         .handler(Handler::OtherInput),

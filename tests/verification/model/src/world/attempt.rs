@@ -21,6 +21,8 @@ pub(crate) struct Attempt {
     pub(crate) lease: u8,
     /// The time when its last mark was sent.
     pub(crate) marked: u8,
+    /// The time when a claim with a mark was first sent, if it had to be repeated.
+    pub(crate) asked: Option<u8>,
     /// The current effect was marked before.
     pub(crate) again: bool,
     /// Effects with an unknown outcome after which the handler continued.
@@ -104,6 +106,7 @@ impl Attempt {
             journal: Journal::default(),
             lease: 0,
             marked: 0,
+            asked: None,
             again: false,
             passed: [false; EFFECTS],
             calling: false,
