@@ -1,8 +1,10 @@
 //! How a statement reaches the server, and what its failure means. Nothing here knows a table.
 
+mod bind;
 mod call;
 mod columns;
 mod error;
+mod foreign;
 mod gate;
 mod guest;
 mod hosts;
@@ -12,9 +14,11 @@ mod sessions;
 mod standby;
 mod transaction;
 
+pub(crate) use bind::{Bind, TextQuery};
 pub(crate) use call::{ATTEMPTS, Bound, Call, Connected, delete};
 pub(crate) use columns::{Columns, bigint, micros, since_1970};
-pub(crate) use error::{Failure, after_sending, connecting, in_time};
+pub(crate) use error::{Failure, after_sending, answered, connecting, in_time};
+pub(crate) use foreign::Foreign;
 pub use hosts::Hosts;
 pub(crate) use server::{BACKEND, Backend};
 pub(crate) use sessions::{Session, Sessions, Turn};

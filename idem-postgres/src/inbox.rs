@@ -12,7 +12,7 @@ use idem_core::{
 use sqlx::{Postgres, Transaction};
 
 use crate::{
-    connection::{Columns, Failure, Sessions, delete, micros},
+    connection::{Bind, Columns, Failure, Sessions, delete, micros},
     settings::Settings,
     store::PostgresStore,
 };
@@ -75,14 +75,14 @@ use crate::{
 #[derive(Clone)]
 pub struct Inbox {
     table: String,
-    sql: Arc<sql::Sql>,
+    pub(crate) sql: Arc<sql::Sql>,
     retention: Duration,
     lock_timeout: String,
     /// A panic leaves them usable, and the public type is unwind safe.
     sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
-const MARK: &str = "mark the event";
+pub(crate) const MARK: &str = "mark the event";
 
 impl Inbox {
     pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
@@ -146,13 +146,7 @@ impl Inbox {
         }
         let sorted: BTreeSet<&str> = events.iter().copied().collect();
         let distinct = sorted.len();
-        let marked = self.sessions.send_in(tx, &self.sql.once, |query| {
-            query
-                .bind(consumer)
-                .bind(Vec::from_iter(sorted))
-                .bind(micros(self.retention))
-                .bind(&self.lock_timeout)
-        });
+        let marked = self.sessions.send_in(tx, &self.sql.once, |query| self.marked(query, consumer, &sorted));
         let row =
             marked.await.map_err(explained)?.pop().ok_or(StoreError::new(StoreErrorKind::Corrupt, MARK))?;
         let first: Vec<String> = Columns::of(&row, MARK).value("fresh")?;
@@ -160,8 +154,13 @@ impl Inbox {
         if first.len() < distinct {
             Box::pin(self.sessions.confirm_seen(tx, &row)).await.map_err(explained)?;
         }
-        let mut first: BTreeSet<&str> = first.iter().map(String::as_str).collect();
-        Ok(events.iter().map(|event| first.remove(event)).collect())
+        Ok(firsts(events, &first))
+    }
+
+    /// Binds the values of the statement that marks events.
+    pub(crate) fn marked<Q: Bind>(&self, query: Q, consumer: &str, events: &BTreeSet<&str>) -> Q {
+        let events: Vec<&str> = events.iter().copied().collect();
+        query.bind(consumer).bind(events).bind(micros(self.retention)).bind(&self.lock_timeout)
     }
 
     /// The statements by name.
@@ -178,13 +177,19 @@ impl PostgresStore {
     }
 }
 
+/// Returns for each event whether it is the first one with a freshly marked id.
+pub(crate) fn firsts(events: &[&str], fresh: &[String]) -> Vec<bool> {
+    let mut fresh: BTreeSet<&str> = fresh.iter().map(String::as_str).collect();
+    events.iter().map(|event| fresh.remove(event)).collect()
+}
+
 /// Deletes at most `limit` markers whose retention is over.
 pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
     delete(store, &store.inbox.sql.sweep, limit).await
 }
 
 /// The caller's error shows only what the store could not do, so that names the usual causes.
-fn explained(failure: Failure) -> StoreError {
+pub(crate) fn explained(failure: Failure) -> StoreError {
     let what = match &failure {
         Failure::Locked(_) => "mark the event while another delivery of it, or a lock, holds the inbox",
         Failure::Again(_) => "mark the event in a transaction that conflicts with another delivery",

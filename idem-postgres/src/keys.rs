@@ -9,8 +9,8 @@ mod row;
 mod search;
 pub(crate) mod sql;
 mod step;
-mod store;
-mod transaction;
+pub(crate) mod store;
+pub(crate) mod transaction;
 pub(crate) mod write_set;
 
 pub use operation_tx::OperationTx;

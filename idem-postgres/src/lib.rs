@@ -27,6 +27,7 @@
 extern crate self as idem_postgres;
 
 mod connection;
+pub mod driver;
 mod inbox;
 mod keys;
 mod outbox;

@@ -19,12 +19,12 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Sessions, delete},
+    connection::{Bind, Sessions, delete},
     settings::Settings,
     store::PostgresStore,
 };
 
-const ADD: &str = "add the message";
+pub(crate) const ADD: &str = "add the message";
 const RELAY: &str = "relay";
 
 /// Stores messages to other systems in a table beside the keys. Get one from [`PostgresStore::outbox`].
@@ -119,22 +119,8 @@ impl Outbox {
         if messages.is_empty() {
             return Ok(());
         }
-        let ids: Vec<Uuid> = messages.iter().map(|(id, _)| id.uuid()).collect();
-        let topics: Vec<&str> = messages.iter().map(|(_, it)| it.topic()).collect();
-        let order_keys: Vec<Option<&str>> = messages.iter().map(|(_, it)| it.order_key()).collect();
-        let content_types: Vec<&str> = messages.iter().map(|(_, it)| it.content_type()).collect();
-        let headers: Vec<Vec<u8>> = messages.iter().map(|(_, it)| it.encode_headers().to_vec()).collect();
-        let payloads: Vec<&[u8]> = messages.iter().map(|(_, it)| it.payload().as_ref()).collect();
-        let added = self.sessions.send_in(connection, &self.sql.add, |query| {
-            query
-                .bind(ids)
-                .bind(operation.map(|it| Uuid::from_bytes(it.to_bytes())))
-                .bind(topics)
-                .bind(order_keys)
-                .bind(content_types)
-                .bind(headers)
-                .bind(payloads)
-        });
+        let added =
+            self.sessions.send_in(connection, &self.sql.add, |query| added(query, operation, &messages));
         added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
     }
 
@@ -149,6 +135,28 @@ impl PostgresStore {
     pub fn outbox(&self) -> Outbox {
         self.outbox.clone()
     }
+}
+
+/// Binds the values of the statement that adds messages.
+pub(crate) fn added<Q: Bind>(
+    query: Q,
+    operation: Option<OperationId>,
+    messages: &[(MessageId, Message)],
+) -> Q {
+    let ids: Vec<Uuid> = messages.iter().map(|(id, _)| id.uuid()).collect();
+    let topics: Vec<&str> = messages.iter().map(|(_, it)| it.topic()).collect();
+    let order_keys: Vec<Option<&str>> = messages.iter().map(|(_, it)| it.order_key()).collect();
+    let content_types: Vec<&str> = messages.iter().map(|(_, it)| it.content_type()).collect();
+    let headers: Vec<Vec<u8>> = messages.iter().map(|(_, it)| it.encode_headers().to_vec()).collect();
+    let payloads: Vec<&[u8]> = messages.iter().map(|(_, it)| it.payload().as_ref()).collect();
+    query
+        .bind(ids)
+        .bind(operation.map(|it| Uuid::from_bytes(it.to_bytes())))
+        .bind(topics)
+        .bind(order_keys)
+        .bind(content_types)
+        .bind(headers)
+        .bind(payloads)
 }
 
 /// Deletes at most `limit` published messages whose retention is over.

@@ -188,12 +188,7 @@ pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
     let kind = match &*error {
         sqlx::Error::Database(answer) => match answer.try_downcast_ref::<PgDatabaseError>() {
             Some(answer) if answer.routine() == Some(CACHED_PLAN) => return Failure::Outdated(error),
-            Some(answer) => match of_code(answer.code(), is_error(answer.severity())) {
-                Verdict::Again => return Failure::Again(error),
-                Verdict::Outdated => return Failure::Outdated(error),
-                Verdict::Locked => return Failure::Locked(error),
-                Verdict::Is(kind) => kind,
-            },
+            Some(answer) => return answered(answer.code(), is_error(answer.severity()), Arc::clone(&error)),
             None => StoreErrorKind::Unknown,
         },
         // The statement was done, and its answer cannot be decoded.
@@ -208,6 +203,16 @@ pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
         _ => StoreErrorKind::Unknown,
     };
     Failure::Is(kind, error)
+}
+
+/// Judges an answer of the server.
+pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> Failure {
+    match of_code(code, is_error) {
+        Verdict::Again => Failure::Again(error),
+        Verdict::Outdated => Failure::Outdated(error),
+        Verdict::Locked => Failure::Locked(error),
+        Verdict::Is(kind) => Failure::Is(kind, error),
+    }
 }
 
 /// The function in Postgres that reports a changed result of a prepared statement. Its SQLSTATE, 0A000, has other causes too.

@@ -6,7 +6,7 @@
 use std::{
     ops::DerefMut,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -40,7 +40,7 @@ FROM pg_stat_activity WHERE datname = current_database()";
 pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(2);
 
 /// A process of a server. The time of the server's start stands for the server.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, serde::Deserialize)]
 pub(crate) struct Backend {
     pid: i32,
     pub(super) started: i64,
@@ -86,6 +86,8 @@ pub(crate) struct Server {
     pub(super) pool: PgPool,
     pub(super) call_timeout: Duration,
     pub(crate) standby: Standby,
+    /// The real name of the database, once it was asked for. A pooler may give it another.
+    pub(super) database: OnceLock<String>,
     /// The primary that a new connection has last reached, or 0.
     started: AtomicI64,
     /// The last look, with its beginning and its end. All who wait share it.
@@ -95,7 +97,14 @@ pub(crate) struct Server {
 impl Server {
     pub(super) fn new(pool: &PgPool, call_timeout: Duration) -> Self {
         let standby = Standby::new(call_timeout);
-        Self { pool: pool.clone(), call_timeout, standby, started: 0.into(), last: Mutex::default() }
+        Self {
+            pool: pool.clone(),
+            call_timeout,
+            standby,
+            database: OnceLock::new(),
+            started: 0.into(),
+            last: Mutex::default(),
+        }
     }
 
     /// The time for an answer that takes the server no work.

@@ -19,7 +19,7 @@ use tokio::{
 use super::{BEGIN, Backend, Bound, Failure, Manager, Sessions, guest::end_session, in_time, server::Server};
 
 /// How many connections are tried, besides those that other code has spoiled.
-const CONNECTIONS: u32 = 4;
+pub(super) const CONNECTIONS: u32 = 4;
 
 /// An open transaction. It is rolled back when it is dropped.
 pub(crate) struct Tx {

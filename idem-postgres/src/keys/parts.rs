@@ -19,7 +19,7 @@ use sqlx::SqlSafeStr as _;
 use tracing::warn;
 
 use crate::{
-    connection::{Bound, Call, Columns, delete},
+    connection::{Bind, Call, Columns, delete},
     keys::{sql::Sql, store::checkpointed},
     settings::Settings,
     store::PostgresStore,
@@ -83,7 +83,7 @@ impl Split {
     }
 
     /// Binds the values of a checkpoint, `$6` to `$12`.
-    pub(crate) fn bind<'q>(&self, query: Bound<'q>, point: &RecoveryPoint, repeat: Repeat) -> Bound<'q> {
+    pub(crate) fn bind<Q: Bind>(&self, query: Q, point: &RecoveryPoint, repeat: Repeat) -> Q {
         checkpointed(query, point, &self.head, repeat).bind(&*self.part).bind(&self.after)
     }
 }

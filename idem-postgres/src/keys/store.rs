@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Call, Columns, Turn, bigint, micros},
+    connection::{ATTEMPTS, Bind, Bound, Call, Columns, Turn, bigint, micros},
     keys::{
         claim,
         group::{End, Mark, Seek, repetition},
@@ -80,7 +80,7 @@ impl PostgresStore {
 }
 
 /// Binds the key and the fence of a write, `$1` to `$4`, and the lock timeout, `$5`.
-pub(crate) fn fenced<'q>(query: Bound<'q>, claim: &Claim, lock_timeout: &str) -> Bound<'q> {
+pub(crate) fn fenced<Q: Bind>(query: Q, claim: &Claim, lock_timeout: &str) -> Q {
     query
         .bind(claim.id().scope().as_str().to_owned())
         .bind(claim.id().key().as_str().to_owned())
@@ -90,12 +90,7 @@ pub(crate) fn fenced<'q>(query: Bound<'q>, claim: &Claim, lock_timeout: &str) ->
 }
 
 /// Binds the values of a checkpoint, `$6` to `$10`.
-pub(crate) fn checkpointed<'q>(
-    query: Bound<'q>,
-    point: &RecoveryPoint,
-    data: &[u8],
-    repeat: Repeat,
-) -> Bound<'q> {
+pub(crate) fn checkpointed<Q: Bind>(query: Q, point: &RecoveryPoint, data: &[u8], repeat: Repeat) -> Q {
     let (name, window) = repetition(repeat);
     query
         .bind(bigint(point.checkpoint()))
@@ -106,7 +101,7 @@ pub(crate) fn checkpointed<'q>(
 }
 
 /// Binds the answer and its retention, `$6` to `$9`.
-pub(crate) fn completed<'q>(query: Bound<'q>, response: &StoredResponse, retention: Duration) -> Bound<'q> {
+pub(crate) fn completed<Q: Bind>(query: Q, response: &StoredResponse, retention: Duration) -> Q {
     query
         .bind(i16::try_from(response.status()).unwrap_or(i16::MAX))
         .bind(response.encode_headers().to_vec())

@@ -55,14 +55,7 @@ impl Open {
 
     fn judged(self, fence: &PgRow) -> Result<Self, StoreError> {
         let fence = Columns::of(fence, BEGINNING);
-        if !fence.value::<bool>("read_committed")? {
-            return Err(StoreError::new(StoreErrorKind::Invalid, BEGINNING)
-                .because("the transaction's isolation level must be READ COMMITTED"));
-        }
-        if !fence.value::<bool>("held")? {
-            return Err(StoreError::new(StoreErrorKind::ClaimLost, BEGINNING)
-                .because("another owner has the key, or the record is in another store"));
-        }
+        judge_fence(fence.value("read_committed")?, fence.value("held")?)?;
         Ok(self)
     }
 
@@ -76,12 +69,7 @@ impl Open {
 
     /// Returns when the transaction is lost. The application's statement in it might wait for ever.
     pub(crate) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
-        let lost = self.0.lost();
-        async {
-            lost.await;
-            StoreError::new(StoreErrorKind::Unavailable, COMMITTING)
-                .because("the transaction's session is gone, or another server is the primary")
-        }
+        when_lost(self.0.lost())
     }
 
     /// Writes the results that have waited for this transaction. The write of the answer judges the fence.
@@ -142,4 +130,22 @@ impl Open {
 
 fn fence(store: &PostgresStore, claim: &Claim) -> Bound<'static> {
     fenced(sqlx::query(store.sql.fence.clone()), claim, &store.settings.lock_timeout_for(None))
+}
+
+pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreError> {
+    if !read_committed {
+        return Err(StoreError::new(StoreErrorKind::Invalid, BEGINNING)
+            .because("the transaction's isolation level must be READ COMMITTED"));
+    }
+    if !held {
+        return Err(StoreError::new(StoreErrorKind::ClaimLost, BEGINNING)
+            .because("another owner has the key, or the record is in another store"));
+    }
+    Ok(())
+}
+
+pub(crate) async fn when_lost(lost: impl Future<Output = ()> + Send) -> StoreError {
+    lost.await;
+    StoreError::new(StoreErrorKind::Unavailable, COMMITTING)
+        .because("the transaction's session is gone, or another server is the primary")
 }

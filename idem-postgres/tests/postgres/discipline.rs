@@ -1,6 +1,8 @@
 //! Every path to the server, under every condition of its connections.
 
 mod checks;
+#[cfg(feature = "tokio-postgres")]
+mod driver;
 mod hosts;
 mod paths;
 mod recovery;

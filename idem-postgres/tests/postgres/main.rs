@@ -15,6 +15,8 @@ mod crashes;
 mod deaths;
 mod discipline;
 mod doubts;
+#[cfg(feature = "tokio-postgres")]
+mod driver;
 mod faults;
 mod groups;
 mod inbox;

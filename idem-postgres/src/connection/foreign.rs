@@ -1,0 +1,278 @@
+//! Transactions of other drivers.
+//!
+//! Drivers report a success for a COMMIT that rolled back, released a savepoint, or gave up its wait for a
+//! standby. So the store notes the id of the transaction, and asks for its outcome on a connection of its own.
+
+use std::{
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
+
+use idem_core::{
+    BoxError,
+    error::{StoreError, StoreErrorKind},
+};
+use serde::{Deserialize, de::DeserializeOwned};
+use sqlx::{AssertSqlSafe, SqlSafeStr as _, postgres::PgRow};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
+
+use super::{
+    BACKEND, Backend, Call, Columns, Connected, Failure, STANDBYS, Sessions, TextQuery, Turn,
+    transaction::CONNECTIONS,
+};
+use crate::driver::{DriverError, Transaction};
+
+const IDENTITY: &str = "
+SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END";
+
+const BEGINNING: &str = "begin";
+const COMMITTING: &str = "commit";
+
+#[derive(Default, Deserialize)]
+struct Identity {
+    xid: String,
+    database: String,
+    #[serde(flatten)]
+    backend: Backend,
+    has_standbys: bool,
+}
+
+/// An open transaction. It is rolled back when it is dropped.
+pub(crate) struct Foreign<T: Transaction> {
+    /// Only a call that ends it takes it.
+    transaction: Option<T>,
+    sessions: Sessions,
+    identity: Identity,
+    /// A statement has failed, or may still arrive.
+    is_spoiled: bool,
+}
+
+impl<T: Transaction> Foreign<T> {
+    pub(crate) async fn begin<E: Into<BoxError>>(
+        sessions: &Sessions,
+        begin: impl Future<Output = Result<T, E>> + Send,
+    ) -> Result<Self, StoreError> {
+        let queued = sessions.gate().queue();
+        let transaction = timeout(sessions.call_timeout() * CONNECTIONS, Box::pin(begin))
+            .await
+            .map_or_else(|late| Err(late.into()), |begun| begun.map_err(Into::into))
+            .map_err(|error: BoxError| {
+                StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
+                    .because("the driver began no transaction")
+                    .with_source(error)
+            })?;
+        drop(queued);
+        let mut tx = Self {
+            transaction: Some(transaction),
+            sessions: sessions.clone(),
+            identity: Identity::default(),
+            is_spoiled: false,
+        };
+        tx.identity = tx.row(BEGINNING, TextQuery::of(IDENTITY)).await?;
+        tx.identity.check_place(sessions).await?;
+        Ok(tx)
+    }
+
+    /// Sends a statement that takes the server little work.
+    pub(crate) async fn send<R: DeserializeOwned>(
+        &mut self,
+        query: TextQuery<'_>,
+    ) -> Result<Option<R>, Failure> {
+        let late = tokio::time::sleep_until(Instant::now() + self.sessions.call_timeout());
+        self.send_until(&query.sql(), &query.values, late).await
+    }
+
+    /// Like [`send`](Self::send), for a statement that always has a row.
+    pub(crate) async fn row<R: DeserializeOwned>(
+        &mut self,
+        call: &'static str,
+        query: TextQuery<'_>,
+    ) -> Result<R, StoreError> {
+        self.send(query).await.map_err(|failure| failure.into_error(call))?.ok_or_else(|| {
+            StoreError::new(StoreErrorKind::Invalid, call).because("the driver's adapter returned no row")
+        })
+    }
+
+    /// Sends a statement, and waits as long as the server is seen at work on it.
+    pub(crate) async fn send_batch<R: DeserializeOwned>(
+        &mut self,
+        query: TextQuery<'_>,
+    ) -> Result<Option<R>, Failure> {
+        let (server, sql) = (Arc::clone(self.sessions.server()), query.sql());
+        self.send_until(&sql, &query.values, Box::pin(server.not_running(&sql))).await
+    }
+
+    async fn send_until<R: DeserializeOwned>(
+        &mut self,
+        sql: &str,
+        values: &[Option<String>],
+        late: impl Future<Output = ()> + Send,
+    ) -> Result<Option<R>, Failure> {
+        if std::mem::replace(&mut self.is_spoiled, true) {
+            return Err(DriverError::new("an earlier statement has failed", Some("25P02")).into_failure());
+        }
+        let sent = tokio::select! {
+            biased;
+            row = Box::pin(self.fetch(sql, values)) => row.map_err(DriverError::into_failure),
+            () = late => Err(Failure::timed_out()),
+        };
+        let row = sent.map_err(Failure::not_done)?.map(|row| serde_json::from_str(&row)).transpose();
+        self.is_spoiled = row.is_err();
+        row.map_err(|error| Failure::Is(StoreErrorKind::Invalid, Arc::new(sqlx::Error::decode(error))))
+    }
+
+    /// Returns when the transaction is lost although its connection has not said so.
+    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<T> {
+        let (server, backend) = (Arc::clone(self.sessions.server()), self.identity.backend);
+        async move { Box::pin(server.gone(backend, false)).await }
+    }
+
+    /// Confirms that the synchronous standbys have what the transaction has seen.
+    pub(crate) async fn confirm_seen(&mut self, call: &'static str) -> Result<(), StoreError> {
+        if self.identity.has_standbys {
+            self.is_spoiled = true;
+            let confirmed = self.identity.status(&self.sessions).await;
+            confirmed
+                .map_err(|error| StoreError::new(StoreErrorKind::Unavailable, call).with_source(error))?;
+            self.is_spoiled = false;
+        }
+        Ok(())
+    }
+
+    /// Checks that it is still the same transaction. In another, a record would be written without its rows.
+    pub(crate) async fn check_open(&mut self) -> Result<(), StoreError> {
+        let now: Identity = self.row(COMMITTING, TextQuery::of(IDENTITY)).await?;
+        if now.xid == self.identity.xid {
+            return Ok(());
+        }
+        Err(StoreError::new(StoreErrorKind::Invalid, COMMITTING)
+            .because("the transaction was never begun, or other code has committed it or rolled it back"))
+    }
+
+    /// Commits, and has the commit confirmed by the server and its synchronous standbys.
+    pub(crate) async fn commit(mut self) -> Result<(), StoreError> {
+        let unknown = || StoreError::new(StoreErrorKind::Unknown, COMMITTING);
+        let within = self.sessions.call_timeout();
+        let mut commit = Box::pin(self.transaction.take().ok_or_else(unknown)?.commit());
+        let Ok(reported) = timeout(within, &mut commit).await else {
+            // A backend that waits for a standby outlives its connection, so it keeps its place in the pool.
+            Handle::current().spawn(timeout(within * 12, commit));
+            return Err(Failure::timed_out().into_error(COMMITTING));
+        };
+        drop(commit);
+        let status = self.identity.status(&self.sessions).await.map_err(|it| unknown().with_source(it))?;
+        match (reported, status.as_str()) {
+            (Ok(()), "committed") => Ok(()),
+            (Ok(()), "aborted") => {
+                Err(StoreError::new(StoreErrorKind::Unavailable, COMMITTING)
+                    .because("transaction rolled back"))
+            }
+            (Ok(()), _) => {
+                tracing::error!("the driver's commit left the transaction open; it must not be a nested one");
+                Err(unknown())
+            }
+            (Err(error), "aborted") => Err(error.into_failure().not_done().into_error(COMMITTING)),
+            // After a crash of the server, another transaction may have committed under this id.
+            (Err(error), _) => Err(unknown().with_source(error)),
+        }
+    }
+
+    pub(crate) async fn roll_back(mut self) {
+        if let Some(rollback) = self.start_rollback() {
+            drop(rollback.await);
+        }
+    }
+
+    /// In a task, since some drivers leave a dropped transaction open, and with it the lock on the record.
+    fn start_rollback(&mut self) -> Option<tokio::task::JoinHandle<()>> {
+        let (transaction, within) = (self.transaction.take()?, self.sessions.call_timeout());
+        Some(
+            Handle::try_current()
+                .ok()?
+                .spawn(async move { drop(timeout(within, transaction.rollback()).await) }),
+        )
+    }
+}
+
+impl Identity {
+    /// Checks that this is the store's database. The store asks only if it knows another one, or none.
+    async fn check_place(&self, sessions: &Sessions) -> Result<(), StoreError> {
+        let server = sessions.server();
+        let options = server.pool.connect_options();
+        let known = server.database.get().map(String::as_str).or(options.get_database());
+        if server.started() == self.backend.started && known == Some(&self.database) {
+            return Ok(());
+        }
+        let row = ask(sessions, BEGINNING, None)
+            .await
+            .map_err(|error| StoreError::new(StoreErrorKind::Unavailable, BEGINNING).with_source(error))?;
+        let ours: String = Columns::of(&row, BEGINNING).value("database")?;
+        server.database.get_or_init(|| ours.clone());
+        if ours != self.database {
+            let reason =
+                format!("the transaction is in the database {}, and the store in {ours}", self.database);
+            return Err(StoreError::new(StoreErrorKind::Invalid, BEGINNING).because(reason));
+        }
+        self.check_server(&row, BEGINNING)
+    }
+
+    /// Not `Invalid`, since the two pools may follow a failover at different times.
+    fn check_server(&self, row: &PgRow, call: &'static str) -> Result<(), StoreError> {
+        if Backend::of(row).is_ok_and(|ours| ours.started == self.backend.started) {
+            return Ok(());
+        }
+        Err(StoreError::new(StoreErrorKind::Unavailable, call)
+            .because("the transaction is on another server than the store"))
+    }
+
+    async fn status(&self, sessions: &Sessions) -> Result<String, StoreError> {
+        let row = ask(sessions, COMMITTING, Some(&self.xid)).await?;
+        self.check_server(&row, COMMITTING)?;
+        Columns::of(&row, COMMITTING).value("status")
+    }
+}
+
+/// Asks on one of the store's connections. As for every call, the standbys confirm what the server shows.
+async fn ask(sessions: &Sessions, call: &'static str, xid: Option<&str>) -> Result<PgRow, StoreError> {
+    let sql = format!(
+        "SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database, {BACKEND}, {STANDBYS}"
+    );
+    let sql = AssertSqlSafe(sql).into_sql_str();
+    let asking = Call::start(sessions, call).in_turn(Turn::End, Instant::now());
+    let rows = Box::pin(asking.answer(&sql, |query| query.bind(xid)));
+    let rows = timeout(sessions.patience(Turn::Other), rows).await;
+    let mut rows = rows.map_err(|_| Failure::timed_out().into_error(call))??;
+    rows.pop().ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, call))
+}
+
+impl Connected for Sessions {
+    fn sessions(&self) -> &Sessions {
+        self
+    }
+}
+
+impl<T: Transaction> Drop for Foreign<T> {
+    fn drop(&mut self) {
+        self.start_rollback();
+    }
+}
+
+impl<T: Transaction> Deref for Foreign<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        self.transaction.as_ref().unwrap_or_else(|| unreachable!("the transaction has not ended"))
+    }
+}
+
+impl<T: Transaction> DerefMut for Foreign<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        self.transaction.as_mut().unwrap_or_else(|| unreachable!("the transaction has not ended"))
+    }
+}

@@ -1,0 +1,239 @@
+//! The steps and the end of an operation in a transaction of another driver.
+
+use std::{
+    borrow::Cow,
+    fmt,
+    ops::{Deref, DerefMut},
+    sync::Arc,
+};
+
+use idem_core::{
+    BoxError, Error, Operation, StoredResponse,
+    engine::Completed,
+    error::{StoreError, StoreErrorKind},
+    outbox::MessageCounter,
+    store::{
+        Claim, RecoveryPoint, Repeat,
+        transaction::{InTransaction, Step},
+    },
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use sqlx::SqlStr;
+use tokio::task::JoinSet;
+
+use super::{Transaction, Tx};
+use crate::{
+    PostgresStore,
+    connection::{Foreign, TextQuery},
+    keys::{
+        parts::Split,
+        store::{checkpointed, completed, fenced},
+        transaction::{judge_fence, when_lost},
+    },
+};
+
+/// The transaction of your driver that ends an operation. It dereferences to a [`Tx`], and so to your
+/// [`Transaction`]. The rules of [sqlx's `OperationTx`](crate::OperationTx) apply.
+#[must_use = "a dropped transaction is rolled back"]
+pub struct OperationTx<T: Transaction> {
+    /// Stops the handler if the transaction is lost. Dropping it ends its task.
+    watch: JoinSet<()>,
+    tx: Tx<T>,
+    operation: InTransaction,
+}
+
+#[derive(Deserialize)]
+struct Fence {
+    read_committed: bool,
+    held: bool,
+}
+
+#[derive(Deserialize)]
+struct Written {
+    verdict: String,
+}
+
+impl PostgresStore {
+    /// Like [`begin`](Self::begin), in the transaction of another driver that `begin` returns.
+    ///
+    /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), so let it take the
+    /// connection from your pool too. It should lock no rows, as for [`begin_in`](Self::begin_in).
+    ///
+    /// # Errors
+    /// As for [`begin`](Self::begin). `RolledBack` also if `begin` fails or reaches another server than the
+    /// store. `Invalid` if the transaction is in another database, or is not READ COMMITTED. After any error
+    /// the transaction is rolled back.
+    ///
+    /// # Cancel safety
+    /// As for [`begin`](Self::begin).
+    pub async fn begin_with<T: Transaction, E: Into<BoxError>>(
+        &self,
+        begin: impl Future<Output = Result<T, E>> + Send,
+        operation: Operation,
+    ) -> Result<OperationTx<T>, Error> {
+        let operation = operation.join_transaction().await?;
+        match self.fence_with(begin, operation.claim(), "").await {
+            Ok(tx) => {
+                let mut watch = JoinSet::new();
+                watch.spawn(operation.stop_when(when_lost(tx.foreign.lost())));
+                Ok(OperationTx { watch, tx, operation })
+            }
+            Err(error) => Err(operation.failed(error)),
+        }
+    }
+
+    /// Like [`step`](Self::step), in the transaction of another driver that `begin` returns. If the step is
+    /// recorded already, `begin` is not awaited.
+    ///
+    /// # Errors
+    /// As for [`step`](Self::step) and [`begin_with`](Self::begin_with).
+    ///
+    /// # Cancel safety
+    /// As for [`step`](Self::step).
+    pub async fn step_with<T, E, V, F>(
+        &self,
+        begin: impl Future<Output = Result<T, E>> + Send,
+        operation: &mut Operation,
+        name: impl Into<Cow<'static, str>> + Send,
+        work: F,
+    ) -> Result<V, Error>
+    where
+        T: Transaction,
+        E: Into<BoxError>,
+        V: Serialize + DeserializeOwned + Send,
+        F: AsyncFnOnce(&mut Tx<T>) -> Result<V, BoxError>,
+    {
+        let name = name.into();
+        let step = match operation.join_step(&name).await? {
+            Step::Recorded(value) => return Ok(value),
+            Step::Begun(step) => step,
+        };
+        let claim = Arc::clone(step.claim());
+        let mut tx = match self.fence_with(begin, &claim, &name).await {
+            Ok(tx) => tx,
+            Err(error) => return Err(step.failed(error)),
+        };
+        let lost = when_lost(tx.foreign.lost());
+        let worked = tokio::select! {
+            biased;
+            worked = work(&mut tx) => worked,
+            error = lost => return Err(step.failed(error)),
+        };
+        match worked {
+            Ok(value) => {
+                step.checkpoint(value, |point, repeat| Box::pin(checkpoint(tx, claim, point, repeat))).await
+            }
+            Err(error) => {
+                tx.foreign.roll_back().await;
+                Err(step.not_done(error))
+            }
+        }
+    }
+
+    async fn fence_with<T: Transaction, E: Into<BoxError>>(
+        &self,
+        begin: impl Future<Output = Result<T, E>> + Send,
+        claim: &Claim,
+        step: &str,
+    ) -> Result<Tx<T>, StoreError> {
+        let mut tx = self.transaction_with(Box::pin(begin)).await?;
+        let fence: Fence = tx.foreign.row("begin", self.fenced_text(&self.sql.fence, claim)).await?;
+        judge_fence(fence.read_committed, fence.held)?;
+        tx.messages = Some(MessageCounter::new(claim, step));
+        Ok(tx)
+    }
+
+    fn fenced_text<'q>(&self, sql: &'q SqlStr, claim: &Claim) -> TextQuery<'q> {
+        fenced(TextQuery::of(sql.as_str()), claim, &self.settings.lock_timeout_for(None))
+    }
+}
+
+impl<T: Transaction> OperationTx<T> {
+    /// Writes the answer and commits.
+    ///
+    /// # Errors
+    /// As [with sqlx](crate::OperationTx::complete). `Invalid` also if other code has ended the transaction.
+    ///
+    /// # Cancel safety
+    /// After its first poll, a dropped call still commits, and the engine waits for it.
+    pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
+        let Self { watch, tx: Tx { mut foreign, store, .. }, operation } = self;
+        drop(watch);
+        let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
+        let commit = |kept: StoredResponse| async move {
+            foreign.check_open().await?;
+            let query = completed(store.fenced_text(&store.sql.complete, &claim), &kept, retention);
+            let verdict = write(&mut foreign, query).await?;
+            commit(foreign, &verdict).await
+        };
+        Box::pin(operation.complete(response, commit)).await
+    }
+
+    /// Rolls the transaction back and returns the operation.
+    ///
+    /// # Cancel safety
+    /// A dropped call rolls the transaction back too.
+    pub async fn rollback(self) -> Operation {
+        let Self { watch, tx, operation } = self;
+        drop(watch);
+        tx.foreign.roll_back().await;
+        operation.rolled_back()
+    }
+}
+
+async fn checkpoint<T: Transaction>(
+    Tx { mut foreign, store, .. }: Tx<T>,
+    claim: Arc<Claim>,
+    point: RecoveryPoint,
+    repeat: Repeat,
+) -> Result<(), StoreError> {
+    foreign.check_open().await?;
+    let mut verdict = String::new();
+    if store.splits("checkpoint", &point).await? {
+        for start in Split::starts(&point) {
+            let query = store.fenced_text(&store.parts.sql.checkpoint, &claim);
+            verdict =
+                write(&mut foreign, Split::of(&point, &claim, start).bind(query, &point, repeat)).await?;
+            if verdict != "gap" {
+                break;
+            }
+        }
+    } else {
+        let query = store.fenced_text(&store.sql.checkpoint, &claim);
+        verdict = write(&mut foreign, checkpointed(query, &point, point.data(), repeat)).await?;
+    }
+    commit(foreign, &verdict).await
+}
+
+/// Writes the record, and returns the verdict.
+async fn write<T: Transaction>(foreign: &mut Foreign<T>, query: TextQuery<'_>) -> Result<String, StoreError> {
+    let row: Option<Written> = foreign.send(query).await.map_err(|failure| failure.into_error("commit"))?;
+    Ok(row.map(|row| row.verdict).unwrap_or_default())
+}
+
+async fn commit<T: Transaction>(foreign: Foreign<T>, verdict: &str) -> Result<(), StoreError> {
+    if verdict != "written" {
+        return Err(StoreError::new(StoreErrorKind::ClaimLost, "commit"));
+    }
+    foreign.commit().await
+}
+
+impl<T: Transaction> Deref for OperationTx<T> {
+    type Target = Tx<T>;
+
+    fn deref(&self) -> &Tx<T> {
+        &self.tx
+    }
+}
+
+impl<T: Transaction> DerefMut for OperationTx<T> {
+    fn deref_mut(&mut self) -> &mut Tx<T> {
+        &mut self.tx
+    }
+}
+
+impl<T: Transaction> fmt::Debug for OperationTx<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OperationTx").field("claim", self.operation.claim()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,154 @@
+//! The outbox and the inbox in a transaction of another driver.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    ops::{Deref, DerefMut},
+};
+
+use idem_core::{
+    BoxError, Error,
+    error::{Invalid, StoreError, StoreErrorKind},
+    outbox::{Message, MessageCounter, MessageId, check_delivery},
+};
+use serde::{Deserialize, de::IgnoredAny};
+
+use super::Transaction;
+use crate::{
+    PostgresStore,
+    connection::{Foreign, TextQuery},
+    inbox, outbox,
+};
+
+/// A transaction of your driver, with the store's outbox and inbox. It dereferences to your [`Transaction`].
+///
+/// After one of its calls was dropped, or its statement has failed, it can only be rolled back.
+#[must_use = "a dropped transaction is rolled back"]
+pub struct Tx<T: Transaction> {
+    pub(super) foreign: Foreign<T>,
+    pub(super) store: PostgresStore,
+    /// `None` without an operation.
+    pub(super) messages: Option<MessageCounter>,
+}
+
+#[derive(Deserialize)]
+struct Marked {
+    fresh: Vec<String>,
+}
+
+impl PostgresStore {
+    /// Begins a transaction of another driver without an operation, such as a consumer's.
+    ///
+    /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), so let it take the
+    /// connection from your pool too. Any isolation level is allowed.
+    ///
+    /// # Errors
+    /// `Invalid` if the transaction is in another database than the store. `Unavailable` if it is on another
+    /// server, if `begin` fails, or if the server does not answer.
+    ///
+    /// # Cancel safety
+    /// A dropped call has done nothing.
+    pub async fn transaction_with<T: Transaction, E: Into<BoxError>>(
+        &self,
+        begin: impl Future<Output = Result<T, E>> + Send,
+    ) -> Result<Tx<T>, StoreError> {
+        let foreign = Box::pin(Foreign::begin(&self.sessions, begin)).await?;
+        Ok(Tx { foreign, store: self.clone(), messages: None })
+    }
+}
+
+impl<T: Transaction> Tx<T> {
+    /// Adds a message to the outbox and returns its id. In an operation, the id is derived as by
+    /// [`OperationTx::emit`](crate::OperationTx::emit). Otherwise it is random.
+    ///
+    /// # Errors
+    /// As for [`Outbox::add`](crate::Outbox::add).
+    pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        let id = self.id(&message)?;
+        self.insert(&[(id, message)]).await?;
+        Ok(id)
+    }
+
+    /// Adds messages in the order given, in one statement.
+    ///
+    /// # Errors
+    /// As for [`emit`](Self::emit).
+    pub async fn emit_all(
+        &mut self,
+        messages: impl IntoIterator<Item = Message> + Send,
+    ) -> Result<Vec<MessageId>, Error> {
+        let messages: Vec<_> =
+            messages.into_iter().map(|it| self.id(&it).map(|id| (id, it))).collect::<Result<_, _>>()?;
+        self.insert(&messages).await?;
+        Ok(messages.iter().map(|(id, _)| *id).collect())
+    }
+
+    fn id(&mut self, message: &Message) -> Result<MessageId, Invalid> {
+        self.messages.as_mut().map_or_else(|| message.random_id(), |counter| Ok(counter.id(message)))
+    }
+
+    async fn insert(&mut self, messages: &[(MessageId, Message)]) -> Result<(), StoreError> {
+        let operation = self.messages.as_ref().map(MessageCounter::operation);
+        let query = outbox::added(TextQuery::of(self.store.outbox.sql.add.as_str()), operation, messages);
+        let added = self.foreign.send_batch::<IgnoredAny>(query).await;
+        added.map(drop).map_err(|failure| failure.into_error(outbox::ADD))
+    }
+
+    /// Returns whether this is the first delivery of `event` to `consumer`, and marks the event if it is.
+    ///
+    /// # Errors
+    /// As for [`Inbox::once`](crate::Inbox::once), whose rules apply.
+    pub async fn once(&mut self, consumer: &str, event: &str) -> Result<bool, Error> {
+        Ok(self.once_each(consumer, &[event]).await?.contains(&true))
+    }
+
+    /// [`once`](Self::once) for a batch, in one statement.
+    ///
+    /// # Errors
+    /// As for [`Inbox::once_each`](crate::Inbox::once_each), whose rules apply.
+    pub async fn once_each(&mut self, consumer: &str, events: &[&str]) -> Result<Vec<bool>, Error> {
+        check_delivery(consumer, events)?;
+        let (inbox, sorted): (_, BTreeSet<_>) = (&self.store.inbox, events.iter().copied().collect());
+        let query = inbox.marked(TextQuery::of(inbox.sql.once.as_str()), consumer, &sorted);
+        let marked = self.foreign.send_batch(query).await.map_err(inbox::explained)?;
+        let Marked { fresh } = marked.ok_or(StoreError::new(StoreErrorKind::Corrupt, inbox::MARK))?;
+        // The caller acknowledges a duplicate, perhaps without a commit.
+        if fresh.len() < sorted.len() {
+            self.foreign.confirm_seen(inbox::MARK).await?;
+        }
+        Ok(inbox::firsts(events, &fresh))
+    }
+
+    /// Commits, with the checks of [`PostgresStore::commit`].
+    ///
+    /// # Errors
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error this
+    /// call has committed nothing. `Invalid` if other code has ended the transaction.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have committed.
+    pub async fn commit(mut self) -> Result<(), StoreError> {
+        self.foreign.check_open().await?;
+        self.foreign.commit().await
+    }
+}
+
+impl<T: Transaction> Deref for Tx<T> {
+    type Target = T;
+
+    fn deref(&self) -> &T {
+        &self.foreign
+    }
+}
+
+impl<T: Transaction> DerefMut for Tx<T> {
+    fn deref_mut(&mut self) -> &mut T {
+        &mut self.foreign
+    }
+}
+
+impl<T: Transaction> fmt::Debug for Tx<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Tx").finish_non_exhaustive()
+    }
+}
