@@ -13,6 +13,8 @@ mod snippets {
     struct Charge;
     #[doc = include_str!("../docs/guides/client.md")]
     struct Client;
+    #[doc = include_str!("../docs/guides/commits.md")]
+    struct Commits;
     #[doc = include_str!("../docs/guides/delivery.md")]
     struct Delivery;
     #[doc = include_str!("../docs/guides/errors.md")]

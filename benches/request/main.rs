@@ -57,7 +57,6 @@ type Way<'a> = (&'static str, &'a Router);
 struct Ratio {
     job: Job,
     way: &'static str,
-    in_flight: usize,
     median: f64,
 }
 
@@ -155,7 +154,7 @@ async fn compare<const N: usize>(
         for (way, rounds) in results {
             let Spread { low, median, high } = Spread::of_ratios(&rates(rounds), &rates(first));
             println!("{:23}  {way:<7} {}  {median:.2} ({low:.2} to {high:.2})", "", line(rounds));
-            ratios.push(Ratio { job, way, in_flight, median });
+            ratios.push(Ratio { job, way, median });
         }
     }
     ratios
