@@ -147,6 +147,15 @@ async fn compare<const N: usize>(
     let mut ratios = Vec::new();
     for &in_flight in plan.in_flight {
         let load = Load { job, in_flight, each: plan.each, pool, link };
+        if let Ok(rows) = env::var("IDEM_BENCH_PROFILE") {
+            for (way, app) in ways {
+                let row = format!("{} {in_flight} {way}", job.name());
+                if rows.split(',').any(|wanted| wanted == row) {
+                    println!("{row:<32} {}", line(&[Load { each: plan.each * 10, ..load }.round(app).await]));
+                }
+            }
+            continue;
+        }
         let rounds = take_turns(plan.rounds, &ways, async |(_, app)| load.round(app).await).await;
         let mut results = ways.iter().map(|(way, _)| *way).zip(&rounds);
         let (way, first) = results.next().expect("a baseline");
