@@ -47,6 +47,26 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --component clippy && rustup default stable
       - run: cargo update
       - run: .ci/run tests features
+  citus:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      IDEM_TEST_CITUS_URL: postgres://postgres@127.0.0.1:9700/postgres
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+      - name: Start a coordinator and two workers
+        run: |
+          for port in 9700 9701 9702; do
+            docker run --detach --network host --env PGPORT=$port --env POSTGRES_HOST_AUTH_METHOD=trust \
+              citusdata/citus:13.2.0 postgres -c listen_addresses=127.0.0.1 -c max_connections=300 -c fsync=off \
+              -c citus.shard_count=4 -c citus.enable_statistics_collection=off
+            timeout 120 sh -c "until pg_isready -h 127.0.0.1 -p $port; do sleep 1; done"
+          done
+          psql "$IDEM_TEST_CITUS_URL" -v ON_ERROR_STOP=1 -c "SELECT citus_set_coordinator_host('127.0.0.1', 9700)" \
+            -c "SELECT citus_add_node('127.0.0.1', 9701)" -c "SELECT citus_add_node('127.0.0.1', 9702)"
+      - run: tests/verification/run citus
   semver:
     runs-on: ubuntu-latest
     timeout-minutes: 30

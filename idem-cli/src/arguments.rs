@@ -2,8 +2,12 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use clap::{Args, Parser, Subcommand};
+use clap::{
+    Args, Parser, Subcommand,
+    builder::{PossibleValuesParser, TypedValueParser},
+};
 use clap_complete::Shell;
+use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
 ///
@@ -128,7 +132,11 @@ pub(crate) enum Command {
         decide: Option<String>,
     },
     /// Check the server, the tables and the rights
-    Check,
+    Check {
+        /// Accept this table although Citus does not know it, because no transaction of idem writes it
+        #[arg(long, value_name = "SCHEMA.TABLE")]
+        unrelated_table: Vec<String>,
+    },
     /// Create or update the tables
     Migrate {
         /// Only print the SQL, for a person who applies it
@@ -137,6 +145,9 @@ pub(crate) enum Command {
         /// Leave out BEGIN and COMMIT, for a tool that runs the SQL in its own transaction
         #[arg(long, requires = "print")]
         no_transaction: bool,
+        /// Have Citus spread the tables over its workers; they are locked while their rows are copied
+        #[arg(long, value_name = "COLUMN", value_parser = column())]
+        distribute: Option<Distribution>,
     },
     /// Delete ended keys and messages whose retention is over
     Sweep,
@@ -147,7 +158,11 @@ pub(crate) enum Command {
         dashboard: bool,
     },
     /// Check every promise of the store on this database, in a schema or folder that is removed afterwards
-    Conformance,
+    Conformance {
+        /// Use tables that Citus distributes by this column
+        #[arg(long, value_name = "COLUMN", value_parser = column())]
+        distribute: Option<Distribution>,
+    },
     /// Measure and compare stores, in a schema or folder that is removed afterwards
     Bench(Bench),
     /// Print a script that completes this command in a shell
@@ -174,6 +189,9 @@ pub(crate) struct Bench {
     /// Write a chart to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
+    /// In each Postgres, use tables that Citus distributes by this column
+    #[arg(long, value_name = "COLUMN", value_parser = column())]
+    pub(crate) distribute: Option<Distribution>,
 }
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
@@ -219,6 +237,11 @@ pub(crate) struct Decision {
     pub(crate) by: String,
     #[command(flatten)]
     pub(crate) ask: Ask,
+}
+
+fn column() -> impl TypedValueParser<Value = Distribution> {
+    PossibleValuesParser::new(["scope", "key"])
+        .map(|name| if name == "key" { Distribution::Key } else { Distribution::Scope })
 }
 
 fn seen(text: &str) -> Result<(String, String), String> {

@@ -147,18 +147,22 @@ async fn run(arguments: Arguments) -> Output {
             decide::answer(&desk, &seen, status, &body, &content_type, &decided).await
         }
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
-        Some(Command::Check) if is_sqlite => sqlite::check(&database).await,
-        Some(Command::Migrate { print, no_transaction }) if is_sqlite => {
+        Some(Command::Check { .. }) if is_sqlite => sqlite::check(&database).await,
+        Some(Command::Migrate { distribute: Some(_), .. }) if is_sqlite => Err(only_postgres()),
+        Some(Command::Migrate { print, no_transaction, .. }) if is_sqlite => {
             sqlite::migrate(&database, print, no_transaction).await
         }
         Some(Command::Sweep) if is_sqlite => tables::sweep(&sqlite::store(&database).await?).await,
         Some(Command::Console { listen, decide }) => serve::console(desk().await?, listen, decide).await,
-        Some(Command::Check) => tables::check(&connect(&database).await?).await,
-        Some(Command::Migrate { print, no_transaction }) => {
-            tables::migrate(&database, print, no_transaction).await
+        Some(Command::Check { unrelated_table }) => {
+            let settings = unrelated_table.iter().fold(Settings::new(), |all, it| all.unrelated_table(it));
+            tables::check(&connect_with(&database, settings).await?).await
+        }
+        Some(Command::Migrate { print, no_transaction, distribute }) => {
+            tables::migrate(&database, print, no_transaction, distribute).await
         }
         Some(Command::Sweep) => tables::sweep(&store(&database).await?).await,
-        Some(Command::Conformance) => trial::conformance(&database).await,
+        Some(Command::Conformance { distribute }) => trial::conformance(&database, distribute).await,
         Some(Command::Bench(bench)) => trial::bench(&database, bench, json).await,
         Some(Command::Alerts { dashboard }) => {
             let file = if dashboard { include_str!("dashboard.json") } else { include_str!("alerts.yml") };
@@ -170,6 +174,10 @@ async fn run(arguments: Arguments) -> Output {
             Ok((String::from_utf8(script)?, 0))
         }
     }
+}
+
+fn only_postgres() -> BoxError {
+    Invalid::new("--distribute", "used with a Postgres that has Citus").into()
 }
 
 /// Connects, and refuses tables that this version cannot use. A role that may only read can look.
@@ -188,9 +196,13 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
 }
 
 async fn connect(database: &Database) -> Result<PostgresStore, BoxError> {
+    connect_with(database, Settings::new()).await
+}
+
+async fn connect_with(database: &Database, settings: Settings) -> Result<PostgresStore, BoxError> {
     let pool = PgPoolOptions::new().max_connections(2).acquire_timeout(ANSWERS_WITHIN);
     let (hosts, _) = reach(database).await?;
-    let mut settings = Settings::new().call_timeout(LONGEST_READ)?;
+    let mut settings = settings.call_timeout(LONGEST_READ)?;
     if let Some(schema) = &database.schema {
         settings = settings.schema(schema)?;
     }

@@ -1,7 +1,7 @@
 //! The commands about the tables themselves.
 
-use idem_core::admin::Admin;
-use idem_postgres::{PostgresStore, Replication, Warning};
+use idem_core::{BoxError, admin::Admin};
+use idem_postgres::{Distribution, PostgresStore, Replication, Warning};
 
 use crate::{Output, arguments::Database, connect};
 
@@ -9,7 +9,14 @@ use crate::{Output, arguments::Database, connect};
 const SWEPT: u32 = 1000;
 
 pub(crate) async fn check(store: &PostgresStore) -> Output {
-    let checked = store.check().await?;
+    let checked = store.check().await.map_err(|error| -> BoxError {
+        if error.to_string().ends_with("Settings::unrelated_table") {
+            format!("{error}, and here with --unrelated-table").into()
+        } else {
+            error.into()
+        }
+    })?;
+    let shards = shards(checked.distribution);
     if checked.warnings.contains(&Warning::StandbyAbsent) {
         return Err(advice(Warning::StandbyAbsent).into());
     }
@@ -21,7 +28,15 @@ pub(crate) async fn check(store: &PostgresStore) -> Output {
     let warnings =
         checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
     let warnings = warnings.collect::<Vec<_>>().concat();
-    Ok((format!("{warnings}{standby}Postgres {} is fit for keys.\n", checked.server_version / 10_000), 0))
+    Ok((
+        format!("{warnings}{standby}{shards}Postgres {} is fit for keys.\n", checked.server_version / 10_000),
+        0,
+    ))
+}
+
+fn shards(distribution: Option<Distribution>) -> String {
+    let column = distribution.map(|by| format!("{by:?}").to_lowercase());
+    column.map(|column| format!("Citus distributes the keys by {column}.\n")).unwrap_or_default()
 }
 
 fn advice(warning: Warning) -> &'static str {
@@ -60,12 +75,24 @@ fn advice(warning: Warning) -> &'static str {
     }
 }
 
-pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bool) -> Output {
+pub(crate) async fn migrate(
+    database: &Database,
+    print: bool,
+    no_transaction: bool,
+    distribute: Option<Distribution>,
+) -> Output {
     let store = connect(database).await?;
     if print {
-        return Ok((printed(&store.migration().await?, no_transaction), 0));
+        let sql = match distribute {
+            Some(by) => store.distribution_sql(by).await?,
+            None => store.migration().await?,
+        };
+        return Ok((printed(&sql, no_transaction), 0));
     }
-    store.migrate().await?;
+    match distribute {
+        Some(by) => store.distribute(by).await?,
+        None => store.migrate().await?,
+    }
     if !store.migration().await?.is_empty() {
         return Err(
             "this role may not change the tables: connect as their owner, or use --print; or a backup or a \
@@ -73,7 +100,7 @@ pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bo
                 .into(),
         );
     }
-    Ok(("The tables are up to date.\n".to_owned(), 0))
+    Ok((format!("The tables are up to date.\n{}", shards(distribute)), 0))
 }
 
 pub(crate) fn printed(sql: &str, no_transaction: bool) -> String {

@@ -15,12 +15,12 @@ use std::{
 use futures_util::FutureExt as _;
 use idem_conformance::{Harness, MemoryHarness, cases, run_case};
 use idem_core::{BoxError, admin::Admin};
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::{Distribution, PostgresStore, Settings};
 use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
 use tokio::signal;
 use uuid::Uuid;
 
-use crate::{Output, arguments::Database, options};
+use crate::{Output, arguments::Database, only_postgres, options};
 pub(crate) use bench::bench;
 
 /// The place of this process's suite, for [`Harness::start`], which takes no argument.
@@ -33,11 +33,11 @@ enum Scratch {
     /// A folder.
     Sqlite(PathBuf),
     /// A schema.
-    Postgres(PgPool, String),
+    Postgres(PgPool, String, Option<Distribution>),
 }
 
 impl Scratch {
-    async fn create(database: &Database) -> Result<Self, BoxError> {
+    async fn create(database: &Database, by: Option<Distribution>) -> Result<Self, BoxError> {
         let name = format!("idem_trial_{}", Uuid::new_v4().simple());
         match database.url.as_deref().filter(|_| !database.demo) {
             Some("memory") => Ok(Self::Memory),
@@ -48,7 +48,7 @@ impl Scratch {
                 let pool =
                     PgPoolOptions::new().max_connections(16).connect_with(options(database).await?).await?;
                 execute(&pool, format!("CREATE SCHEMA {name}")).await?;
-                Ok(Self::Postgres(pool, name))
+                Ok(Self::Postgres(pool, name, by))
             }
         }
     }
@@ -58,18 +58,32 @@ impl Scratch {
             Self::Memory => Ok(()),
             Self::Sqlite(folder) => fs::remove_dir_all(&folder)
                 .map_err(|error| format!("delete {} yourself: {error}", folder.display())),
-            Self::Postgres(pool, schema) => {
+            Self::Postgres(pool, schema, _) => {
                 let dropped = execute(&pool, format!("DROP SCHEMA {schema} CASCADE")).await;
                 dropped.map_err(|error| format!("drop the schema {schema} yourself: {error}"))
             }
         }
     }
 
+    /// Says what the suite will not show. Fails once, and not in every case, if tables cannot be distributed.
+    async fn caveat(&self) -> Result<&'static str, BoxError> {
+        let Self::Postgres(pool, schema, by) = self else { return Ok("") };
+        if by.is_some() {
+            return Trial::create(pool, schema, *by).await.map(|_| "");
+        }
+        let citus = sqlx::raw_sql("SELECT FROM pg_extension WHERE extname = 'citus'").fetch_all(pool).await?;
+        Ok(if citus.is_empty() {
+            ""
+        } else {
+            "These tables were not distributed. To test Citus, add --distribute.\n"
+        })
+    }
+
     async fn passes(&self, case: &str) -> Result<bool, BoxError> {
         match self {
             Self::Memory => Ok(passes::<MemoryHarness>(case).await),
             Self::Sqlite(_) => Ok(passes::<file::File>(case).await),
-            Self::Postgres(pool, schema) => {
+            Self::Postgres(pool, schema, _) => {
                 let passes = passes::<Trial>(case).await;
                 // One transaction cannot drop the tables of all cases, because it needs a lock for each.
                 execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
@@ -88,11 +102,18 @@ async fn execute(pool: &PgPool, sql: String) -> Result<(), sqlx::Error> {
 }
 
 /// Runs the work with a place in each database, and removes the places however the work ends.
-async fn in_scratch(databases: &[Database], work: impl AsyncFnOnce(&[Scratch]) -> Output) -> Output {
+async fn in_scratch(
+    databases: &[Database],
+    by: Option<Distribution>,
+    work: impl AsyncFnOnce(&[Scratch]) -> Output,
+) -> Output {
     let mut scratches = Vec::new();
     let work = async {
         for database in databases {
-            scratches.push(Scratch::create(database).await?);
+            scratches.push(Scratch::create(database, by).await?);
+        }
+        if by.is_some() && !scratches.iter().any(|it| matches!(it, Scratch::Postgres(..))) {
+            return Err(only_postgres());
         }
         work(&scratches).await
     };
@@ -139,10 +160,13 @@ struct Trial {
 }
 
 impl Trial {
-    async fn create(pool: &PgPool, schema: &str) -> Result<Self, BoxError> {
+    async fn create(pool: &PgPool, schema: &str, by: Option<Distribution>) -> Result<Self, BoxError> {
         let table = format!("t{}", Uuid::new_v4().simple());
         let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
-        store.migrate().await?;
+        match by {
+            Some(by) => store.distribute(by).await?,
+            None => store.migrate().await?,
+        }
         Ok(Self { store, table: format!("{schema}.{table}") })
     }
 }
@@ -151,8 +175,10 @@ impl Trial {
 impl Harness for Trial {
     #[expect(clippy::expect_used, reason = "a case fails by panicking")]
     async fn start() -> Self {
-        let Some(Scratch::Postgres(pool, schema)) = SCRATCH.get() else { panic!("the trial has no schema") };
-        Self::create(pool, schema).await.expect("a store")
+        let Some(Scratch::Postgres(pool, schema, by)) = SCRATCH.get() else {
+            panic!("the trial has no schema")
+        };
+        Self::create(pool, schema, *by).await.expect("a store")
     }
 
     #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
@@ -176,10 +202,11 @@ impl Harness for Trial {
 }
 
 /// Runs the published suite.
-pub(crate) async fn conformance(database: &Database) -> Output {
-    in_scratch(std::slice::from_ref(database), async |scratches| {
+pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -> Output {
+    in_scratch(std::slice::from_ref(database), by, async |scratches| {
         let scratch = scratches.first().ok_or("the trial has no place")?;
         SCRATCH.set(scratch.clone()).map_err(|_| "one trial at a time")?;
+        let caveat = scratch.caveat().await?;
         let mut failed = 0;
         for case in cases() {
             let passes = scratch.passes(case.name).await?;
@@ -188,7 +215,7 @@ pub(crate) async fn conformance(database: &Database) -> Output {
             writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
         }
         let all = cases().len();
-        Ok((format!("{} of {all} promises hold.\n", all - failed), u8::from(failed > 0)))
+        Ok((format!("{} of {all} promises hold.\n{caveat}", all - failed), u8::from(failed > 0)))
     })
     .await
 }

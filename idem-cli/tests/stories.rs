@@ -4,6 +4,8 @@
 
 #[path = "stories/bench.rs"]
 mod bench;
+#[path = "stories/citus.rs"]
+mod citus;
 #[path = "stories/input.rs"]
 mod input;
 #[path = "stories/mistakes.rs"]

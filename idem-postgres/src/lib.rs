@@ -2,7 +2,8 @@
 //!
 //! Most calls send one SQL statement, which is its own transaction. A claim sends two statements if it takes over an operation,
 //! retries a failed one, replaces an expired record, or is sent again after a lost reply. Under load, many calls share one
-//! statement. The store supports Postgres 14 to 18.
+//! statement. The store supports Postgres 14 to 18, and tables that Citus has
+//! [distributed](PostgresStore::distribute).
 //!
 //! The store keeps two connections of your pool for itself, or one if the pool has two or three, and takes more while calls wait
 //! for longer than 100 ms. Beside a pool of one connection it opens another one. Behind a pooler it keeps up to half of your pool,
@@ -26,6 +27,7 @@
 #[cfg(test)]
 extern crate self as idem_postgres;
 
+mod citus;
 mod connection;
 pub mod driver;
 mod inbox;
@@ -35,6 +37,7 @@ mod schema;
 mod settings;
 mod store;
 
+pub use citus::Distribution;
 pub use connection::Hosts;
 pub use idem_core::{
     admin::Wanted,

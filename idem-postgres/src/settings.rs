@@ -25,6 +25,7 @@ pub struct Settings {
     pub(crate) inbox_retention: Duration,
     pub(crate) redelivery_horizon: Duration,
     pub(crate) durable_without_fsync: bool,
+    pub(crate) unrelated_tables: Vec<String>,
 }
 
 impl Settings {
@@ -40,6 +41,7 @@ impl Settings {
             inbox_retention: idem_core::outbox::INBOX_RETENTION,
             redelivery_horizon: Duration::from_hours(7 * 24),
             durable_without_fsync: false,
+            unrelated_tables: Vec::new(),
         }
     }
 
@@ -117,6 +119,17 @@ impl Settings {
     #[must_use]
     pub fn durable_without_fsync(mut self) -> Self {
         self.durable_without_fsync = true;
+        self
+    }
+
+    /// Makes [`PostgresStore::check`](crate::PostgresStore::check) accept a table that Citus does not know, beside
+    /// distributed keys. Write its name as the refusal does, such as `public._sqlx_migrations`. Default: none.
+    ///
+    /// Name only tables that are never written together with an operation, the inbox or the outbox. A crash can
+    /// lose such a row although the rest of its transaction is committed.
+    #[must_use]
+    pub fn unrelated_table(mut self, table: &str) -> Self {
+        self.unrelated_tables.push(table.to_owned());
         self
     }
 

@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use crate::{
+    citus::Scopes,
     connection::{BACKEND, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
     inbox::Inbox,
     keys::{group::Groups, parts::Parts, sql::Sql, write_set::Shared},
@@ -40,6 +41,7 @@ pub struct PostgresStore {
     pub(crate) settings: Settings,
     pub(crate) sessions: Sessions,
     pub(crate) groups: Groups,
+    pub(crate) scopes: Arc<Scopes>,
     pub(crate) sql: Arc<Sql>,
     pub(crate) parts: Arc<Parts>,
     pub(crate) write_sets: Arc<Shared>,
@@ -86,8 +88,10 @@ impl PostgresStore {
             write_sets,
             inbox,
             outbox,
+            scopes: Arc::default(),
             next_table: Arc::default(),
-        })
+        }
+        .with_forms())
     }
 
     /// Connects a store that has its own pool of at most 32 connections.

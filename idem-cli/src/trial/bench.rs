@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> Output {
-    let Bench { stores, redis, in_flight, each, svg } = arguments;
+    let Bench { stores, redis, in_flight, each, svg, distribute } = arguments;
     let show = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let mut benchmark = Benchmark::new().in_flight(in_flight)?.each(each.into())?.progress(show);
     let databases = databases(database, stores)?;
@@ -30,7 +30,7 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
     if let Some(url) = redis {
         caches.push(Some(hints(&url).await?));
     }
-    in_scratch(&databases, async |scratches| {
+    in_scratch(&databases, distribute, async |scratches| {
         for scratch in scratches {
             for hints in caches.clone() {
                 benchmark = match scratch {
@@ -38,8 +38,9 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
                     Scratch::Sqlite(folder) => {
                         add(benchmark, "sqlite", SqliteHarness::in_folder(folder).await?, hints)
                     }
-                    Scratch::Postgres(pool, schema) => {
-                        add(benchmark, "postgres", Trial::create(pool, schema).await?, hints)
+                    Scratch::Postgres(pool, schema, by) => {
+                        let name = if by.is_some() { "citus" } else { "postgres" };
+                        add(benchmark, name, Trial::create(pool, schema, *by).await?, hints)
                     }
                 };
             }

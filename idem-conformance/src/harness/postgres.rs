@@ -122,10 +122,12 @@ impl fmt::Debug for PostgresHarness {
 /// The error of the server.
 pub async fn elapse(pool: &PgPool, table: &str, by: Duration) -> Result<(), sqlx::Error> {
     let by = format!("interval '{} microseconds'", by.as_micros());
+    // Citus subtracts only from times without a zone.
+    let times = ["claimed_at", "lease_until", "repeat_until", "created_at", "ended_at", "expires_at"]
+        .map(|time| format!("{time} = timezone('UTC', timezone('UTC', {time}) - {by})"))
+        .join(", ");
     let sql = format!(
-        "UPDATE {table} SET claimed_at = claimed_at - {by}, lease_until = lease_until - {by},
-           repeat_until = CASE WHEN isfinite(repeat_until) THEN repeat_until - {by} ELSE repeat_until END,
-           created_at = created_at - {by}, ended_at = ended_at - {by}, expires_at = expires_at - {by};
+        "UPDATE {table} SET {times};
          UPDATE {table}_late SET looked_until = looked_until - {by}, written_at = written_at - {by}"
     );
     sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.map(drop)

@@ -6,6 +6,8 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use tokio::time::{Instant, timeout_at};
 
+use crate::citus::LOST_COMMIT;
+
 /// The reason why a statement returned no rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
@@ -133,8 +135,8 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         return error.because(lateness.to_string()).with_source(source);
     }
     match Refusal::of(&source) {
-        // These messages name only tables and schemas.
-        Some(refusal) if matches!(&*refusal.code, READ_ONLY | "3F000" | "42501" | "42P01") => {
+        // These messages name only tables, schemas and features.
+        Some(refusal) if matches!(&*refusal.code, READ_ONLY | "0A000" | "3F000" | "42501" | "42P01") => {
             error.because(refusal.to_string()).with_source(refusal)
         }
         Some(refusal) => {
@@ -188,6 +190,11 @@ pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
     let kind = match &*error {
         sqlx::Error::Database(answer) => match answer.try_downcast_ref::<PgDatabaseError>() {
             Some(answer) if answer.routine() == Some(CACHED_PLAN) => return Failure::Outdated(error),
+            Some(answer) if answer.routine() == Some(LOST_COMMIT) => StoreErrorKind::Unknown,
+            // An infinite time has no number of microseconds, which Postgres calls an unsupported feature.
+            Some(answer) if answer.routine().is_some_and(|it| it.starts_with("numeric_int8")) => {
+                StoreErrorKind::Corrupt
+            }
             Some(answer) => return answered(answer.code(), is_error(answer.severity()), Arc::clone(&error)),
             None => StoreErrorKind::Unknown,
         },
@@ -262,10 +269,11 @@ fn of_code(code: &str, error: bool) -> Verdict {
         // A pooler or a DISCARD removed the prepared statement, or a statement of another client has its name. Or the connection
         // still leads to a server that is no primary any more.
         ("26000" | "42P05" | READ_ONLY, _) => Verdict::Outdated,
-        // The database's encoding cannot hold the text.
-        ("22021" | "22P05", _) => Verdict::Is(Invalid),
+        // The database's encoding cannot hold the text, or the server does not support the statement. Citus
+        // answers 22P04 to some that it runs in parts.
+        ("22021" | "22P05" | "0A000" | "22P04", _) => Verdict::Is(Invalid),
         // Our own values are typed and bounded. So a stored value is out of range or has the wrong type, or a page is damaged.
-        (_, Some("22")) | ("0A000" | "XX001" | "XX002", _) => Verdict::Is(Corrupt),
+        (_, Some("22")) | ("XX001" | "XX002", _) => Verdict::Is(Corrupt),
         // Violated checks, missing tables or rights, bad SQL, and values too large for an index fail again the next time.
         (_, Some("23" | "28" | "3D" | "3F" | "42" | "54")) => Verdict::Is(Invalid),
         // Missing resources, actions of operators, triggers, the state of the transaction, and the rest.
@@ -318,7 +326,8 @@ mod tests {
             ("XX000", Verdict::Is(Unavailable)),
             ("", Verdict::Is(Unavailable)),
             ("XX001", Verdict::Is(Corrupt)),
-            ("0A000", Verdict::Is(Corrupt)),
+            ("0A000", Verdict::Is(Invalid)),
+            ("22P04", Verdict::Is(Invalid)),
             ("22003", Verdict::Is(Corrupt)),
             ("22008", Verdict::Is(Corrupt)),
             ("22021", Verdict::Is(Invalid)),

@@ -177,7 +177,10 @@ impl<T: Transaction> Foreign<T> {
                 tracing::error!("the driver's commit left the transaction open; it must not be a nested one");
                 Err(unknown())
             }
-            (Err(error), "aborted") => Err(error.into_failure().not_done().into_error(COMMITTING)),
+            // A worker of Citus may have committed although the coordinator has not.
+            (Err(error), "aborted") if !self.sessions.citus().is_distributed() => {
+                Err(error.into_failure().not_done().into_error(COMMITTING))
+            }
             // After a crash of the server, another transaction may have committed under this id.
             (Err(error), _) => Err(unknown().with_source(error)),
         }

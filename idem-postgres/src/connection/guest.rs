@@ -23,6 +23,7 @@ impl Sessions {
         sql: &SqlStr,
         bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
     ) -> Result<Vec<PgRow>, Failure> {
+        let sql = self.citus().form(sql);
         let query = bind(sqlx::query(sql.clone())).persistent(self.has_names());
         let sent = tokio::select! {
             biased;

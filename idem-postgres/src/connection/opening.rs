@@ -17,7 +17,10 @@ use sqlx::{
 use tokio::time::{Instant, timeout};
 
 use super::{BACKEND, Backend, Failure, MAY_CONFIRM, STANDBYS, server::Server};
-use crate::settings::Settings;
+use crate::{
+    citus::{Citus, INSTALLED},
+    settings::Settings,
+};
 
 /// The settings of a direct connection.
 ///
@@ -50,6 +53,7 @@ pub(super) struct Own {
 
 pub(super) struct Opener {
     pub(super) server: Arc<Server>,
+    pub(super) citus: Citus,
     /// Connects as the application's pool does, with its hooks.
     own: PgPool,
     settings: Vec<(&'static str, String)>,
@@ -72,6 +76,7 @@ impl Opener {
         all.push(("statement_timeout", format!("{}ms", (settings.call_timeout * 9 / 10).as_millis().max(1))));
         Self {
             server: Arc::new(Server::new(application, settings.call_timeout)),
+            citus: Citus::new(&settings.table),
             own,
             settings: all,
             is_pooled: AtomicBool::new(false),
@@ -178,7 +183,7 @@ impl Opener {
         let question = format!(
             "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
                AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND}, {STANDBYS},
-               NOT pg_is_in_recovery() AS is_primary,
+               NOT pg_is_in_recovery() AS is_primary, {INSTALLED},
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
         );
         let rows = connection.fetch_all(AssertSqlSafe(question)).await?;
@@ -188,7 +193,11 @@ impl Opener {
             self.server.standby.set_awaited(row.try_get("is_awaited")?);
             self.server.reached(Backend::of(row)?.started);
         }
-        Ok((connection, row.try_get("is_planned")?))
+        let is_planned = row.try_get("is_planned")?;
+        if row.try_get("has_citus")? {
+            self.citus.greet(&mut connection, is_planned).await?;
+        }
+        Ok((connection, is_planned))
     }
 }
 

@@ -25,7 +25,7 @@ use super::{
     opening::{Opener, Own},
     server::Server,
 };
-use crate::settings::Settings;
+use crate::{citus::Citus, settings::Settings};
 pub(crate) use session::Session;
 
 /// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
@@ -125,8 +125,8 @@ impl Sessions {
     /// other call waits for the connection that is being opened.
     pub(crate) fn prefer_groups(&self) -> bool {
         let shared = &self.0;
-        if !shared.opener.is_direct() || shared.always_grouped.load(Ordering::Relaxed) {
-            return shared.opener.is_direct();
+        if !shared.has_groups() || self.is_always_grouped() {
+            return shared.has_groups();
         }
         let state = shared.state();
         let is_next = state.waiting.is_empty() && (state.opening > 0 || state.open < shared.usual());
@@ -139,6 +139,18 @@ impl Sessions {
 
     pub(crate) fn always_group(&self) {
         self.0.always_grouped.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_always_grouped(&self) -> bool {
+        self.0.always_grouped.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_direct(&self) -> bool {
+        self.0.opener.is_direct()
+    }
+
+    pub(crate) fn citus(&self) -> &Citus {
+        &self.0.opener.citus
     }
 
     pub(crate) fn without_names(&self) {
@@ -300,10 +312,15 @@ impl Sessions {
 }
 
 impl Shared {
+    /// Whether any calls can share a statement. On Citus only those of one scope can.
+    fn has_groups(&self) -> bool {
+        self.opener.is_direct() && !self.opener.citus.is_distributed()
+    }
+
     /// The number of connections while no call waits long. Without groups, each call needs a connection for itself.
     fn usual(&self) -> usize {
         let half = self.most / 2;
-        if self.opener.is_direct() { USUAL.min(half) } else { half }.max(1)
+        if self.has_groups() { USUAL.min(half) } else { half }.max(1)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

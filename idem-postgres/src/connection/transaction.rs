@@ -134,6 +134,7 @@ impl Tx {
         query: Bound<'_>,
         until: Instant,
     ) -> Result<Vec<PgRow>, Failure> {
+        let (query, _) = sessions.citus().adapt(query)?;
         let rows = in_time(until, query.persistent(sessions.has_names()).fetch_all(&mut **self)).await;
         rows.map_err(|it| if it.spares_connection() { it } else { self.spoiled(it.not_done()) })
     }

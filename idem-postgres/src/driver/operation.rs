@@ -143,7 +143,8 @@ impl PostgresStore {
         Ok(tx)
     }
 
-    fn fenced_text<'q>(&self, sql: &'q SqlStr, claim: &Claim) -> TextQuery<'q> {
+    fn fenced_text<'q>(&'q self, sql: &'q SqlStr, claim: &Claim) -> TextQuery<'q> {
+        let sql = self.sessions.citus().form(sql);
         fenced(TextQuery::of(sql.as_str()), claim, &self.settings.lock_timeout_for(None))
     }
 }

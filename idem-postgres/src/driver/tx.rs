@@ -109,7 +109,8 @@ impl<T: Transaction> Tx<T> {
     pub async fn once_each(&mut self, consumer: &str, events: &[&str]) -> Result<Vec<bool>, Error> {
         check_delivery(consumer, events)?;
         let (inbox, sorted): (_, BTreeSet<_>) = (&self.store.inbox, events.iter().copied().collect());
-        let query = inbox.marked(TextQuery::of(inbox.sql.once.as_str()), consumer, &sorted);
+        let sql = self.store.sessions.citus().form(&inbox.sql.once);
+        let query = inbox.marked(TextQuery::of(sql.as_str()), consumer, &sorted);
         let marked = self.foreign.send_batch(query).await.map_err(inbox::explained)?;
         let Marked { fresh } = marked.ok_or(StoreError::new(StoreErrorKind::Corrupt, inbox::MARK))?;
         // The caller acknowledges a duplicate, perhaps without a commit.

@@ -13,9 +13,14 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
+use futures_util::future::OptionFuture;
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{SqlStr, postgres::PgRow};
-use tokio::{runtime::Handle, sync::oneshot, time::Instant};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, oneshot},
+    time::Instant,
+};
 
 use crate::{
     connection::{Bound, Failure, Session, Sessions, Turn},
@@ -59,6 +64,16 @@ impl Groups {
         }
     }
 
+    /// Groups for the calls of one scope on Citus.
+    pub(crate) fn for_one_scope(&self, ends: &SqlStr, marks: &SqlStr, seeks: &SqlStr) -> Self {
+        Self {
+            ends: self.ends.in_lane(ends),
+            marks: self.marks.in_lane(marks),
+            claims: self.claims.in_lane(seeks),
+            looks: self.looks.in_lane(seeks),
+        }
+    }
+
     pub(crate) fn statements(&self) -> [(&'static str, &str); 3] {
         [
             ("group_of_ends", self.ends.0.sql.as_str()),
@@ -76,6 +91,8 @@ struct Shared<R: Row> {
     sql: SqlStr,
     turn: Turn,
     waiting: Mutex<Waiting<R>>,
+    /// The groups of one scope go one at a time, since free connections would keep them small.
+    lane: Option<Arc<Semaphore>>,
 }
 
 struct Waiting<R: Row> {
@@ -111,7 +128,13 @@ impl<R: Row> Clone for Group<R> {
 impl<R: Row> Group<R> {
     fn new(sessions: &Sessions, sql: SqlStr, turn: Turn) -> Self {
         let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
-        Self(Arc::new(Shared { sessions: sessions.clone(), sql, turn, waiting }))
+        Self(Arc::new(Shared { sessions: sessions.clone(), sql, turn, waiting, lane: None }))
+    }
+
+    fn in_lane(&self, sql: &SqlStr) -> Self {
+        let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
+        let (sessions, lane) = (self.0.sessions.clone(), Some(Arc::new(Semaphore::new(1))));
+        Self(Arc::new(Shared { sessions, sql: sql.clone(), turn: self.0.turn, waiting, lane }))
     }
 
     /// Sends the call in a group if it would have to wait for a connection. Otherwise, and if the group cannot answer it, sends it
@@ -125,7 +148,7 @@ impl<R: Row> Group<R> {
         row: impl FnOnce() -> R + Send,
         alone: impl Future<Output = Result<R::Answer, StoreError>> + Send,
     ) -> Result<R::Answer, StoreError> {
-        if !self.0.sessions.prefer_groups() {
+        if self.0.lane.is_none() && !self.0.sessions.prefer_groups() {
             return alone.await;
         }
         match self.join(row()).await {
@@ -162,6 +185,7 @@ impl<R: Row> Group<R> {
         let mut task = Task(Some(self.clone()));
         Handle::current().spawn(async move {
             let Some(Group(shared)) = &task.0 else { return };
+            let _only = OptionFuture::from(shared.lane.clone().map(Semaphore::acquire_owned)).await;
             let session = shared.sessions.enter(shared.turn, since).await;
             if let Some(group) = task.0.take() {
                 match session {
@@ -177,6 +201,10 @@ impl<R: Row> Group<R> {
     }
 
     async fn deliver(&self, mut session: Session) {
+        // These calls came before a connection had told of the shards.
+        if self.0.lane.is_none() && self.0.sessions.citus().is_distributed() {
+            return self.dismiss(|| Reply::Alone);
+        }
         let (rows, replies) = self.take();
         if rows.is_empty() {
             return;

@@ -14,6 +14,7 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
+    citus,
     connection::{Bound, Call, Columns, micros},
     keys::sql::RECORD,
     store::PostgresStore,
@@ -43,6 +44,8 @@ impl PostgresStore {
     pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
         let table = self.settings.qualified();
         let newest = format!("(SELECT * FROM {table} ORDER BY created_at DESC LIMIT {})", Wanted::WINDOW);
+        let is_distributed = self.is_distributed("search").await?;
+        let newest = if is_distributed { citus::newest(&table) } else { newest };
         match wanted {
             Wanted::Any { names, operations, keys } => {
                 let uuids: Vec<_> = operations.iter().map(|it| Uuid::from_bytes(it.to_bytes())).collect();
@@ -51,6 +54,7 @@ impl PostgresStore {
                     "(SELECT scope, key FROM {table} WHERE name = ANY ($1) OR operation = ANY ($2) OR key = ANY ($3) OFFSET 0) f
                      CROSS JOIN LATERAL (SELECT * FROM {table} WHERE scope = f.scope AND key = f.key OFFSET 0) k"
                 );
+                let from = if is_distributed { citus::found_by_any(&table) } else { from };
                 self.records(&from, wanted.limit(), |query| {
                     query.bind(names.clone()).bind(uuids.clone()).bind(keys.clone())
                 })

@@ -122,13 +122,16 @@ impl KeyStore for PostgresStore {
         let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
         let alone = async { claim::claim(self, request, turn, since).await.map(Some) };
         let row = || Seek::new(request, true).with(claim::FirstMark::of(self, request));
-        let outcome = self.groups.claims.send("claim", row, alone).await?;
+        let outcome = self.groups_of(&request.id).claims.send("claim", row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
         check_claim(request)?;
-        self.groups.looks.send("look", || Seek::new(request, false), claim::look(self, request)).await
+        self.groups_of(&request.id)
+            .looks
+            .send("look", || Seek::new(request, false), claim::look(self, request))
+            .await
     }
 
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
@@ -163,7 +166,7 @@ impl KeyStore for PostgresStore {
         if repeat == Repeat::Again {
             return alone.await;
         }
-        self.groups.marks.send("checkpoint", || Mark::new(claim, point, repeat), alone).await
+        self.groups_of(claim.id()).marks.send("checkpoint", || Mark::new(claim, point, repeat), alone).await
     }
 
     async fn complete(
@@ -177,7 +180,7 @@ impl KeyStore for PostgresStore {
         let alone = self.write("complete", &self.sql.complete, |query| {
             completed(fenced(query, claim, &wait), response, retention)
         });
-        self.groups.ends.send("complete", || End::new(claim, response, retention), alone).await
+        self.groups_of(claim.id()).ends.send("complete", || End::new(claim, response, retention), alone).await
     }
 
     async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {

@@ -4,6 +4,7 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use crate::{
+    citus::{self, Distribution},
     connection::{Call, Columns, after_sending},
     schema::{
         migrate::{Applied, VERSION, unlisted},
@@ -40,9 +41,8 @@ SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writ
   EXISTS (SELECT FROM pg_class WHERE relname = $2 || '_migration'
           AND NOT has_schema_privilege(relnamespace, 'USAGE')) AS hidden,
   ARRAY(SELECT name FROM t WHERE suffix <> '_part' AND row_security_active(id)) AS filtered,
-  ARRAY(SELECT name FROM t WHERE EXISTS (
-    SELECT FROM pg_trigger g JOIN pg_proc p ON p.oid = g.tgfoid
-    WHERE g.tgrelid = t.id AND p.proname = 'citus_truncate_trigger')) AS distributed,
+  EXISTS (SELECT FROM t JOIN pg_trigger g ON g.tgrelid = t.id JOIN pg_proc p ON p.oid = g.tgfoid
+          WHERE p.proname = 'citus_truncate_trigger') AS distributed,
   ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
         WHERE c.relname = $2 || '_migration' AND n.nspname <> $1 AND n.nspname = ANY (current_schemas(false))) AS others";
 
@@ -54,6 +54,8 @@ pub struct Checked {
     pub server_version: i32,
     /// The standbys that get the commits.
     pub replication: Replication,
+    /// The column by which Citus has distributed the keys, if it has.
+    pub distribution: Option<Distribution>,
     /// Settings that the operator should change.
     pub warnings: Vec<Warning>,
 }
@@ -112,7 +114,8 @@ impl PostgresStore {
     /// * The tables are missing or too old, or need a newer version of this code.
     /// * This role lacks a right, or row level security hides rows from it.
     /// * Another schema of the search path has got such tables too, and [`Settings::schema`] does not say which to use.
-    /// * Citus has distributed a table.
+    /// * Citus has the tables in another way than [`distribute`](Self::distribute) leaves them, a worker is not
+    ///   durable, or this role can write a table that Citus does not know.
     ///
     /// `Unavailable`, `Unknown`.
     ///
@@ -144,6 +147,7 @@ impl PostgresStore {
         };
         // The operator who has named a schema has decided between them.
         let others = if settings.schema_found { names("others")? } else { Vec::new() };
+        let cluster = if is("distributed")? { Box::pin(citus::refusal(self)).await? } else { None };
 
         // A refusal has the text that follows its reason.
         let when = |refused: bool| refused.then(String::new);
@@ -166,10 +170,7 @@ impl PostgresStore {
                 these(others),
                 "another schema of the search path has such tables too: name the right one with Settings::schema",
             ),
-            (
-                these(names("distributed")?),
-                "Citus has distributed tables, which this version does not support: undistribute them",
-            ),
+            (cluster, ""),
             // The last one, because an operator who cannot turn it on still needs the others.
             (
                 when(!is("fsync")? && !settings.durable_without_fsync),
@@ -199,6 +200,11 @@ impl PostgresStore {
         warnings.extend((is("lacks_parts")? || is("filters_parts")?).then_some(Warning::PartsDenied));
         let (replication, warning) = examine(self).await?;
         warnings.extend(warning);
-        Ok(Checked { server_version, replication, warnings })
+        Ok(Checked {
+            server_version,
+            replication,
+            distribution: self.sessions.citus().distribution(),
+            warnings,
+        })
     }
 }

@@ -137,7 +137,7 @@ impl PostgresStore {
                 Err(failure) if failure.has_code("42P07") => {
                     return Err(failure.into_error("migrate").because(unlisted(&self.settings)));
                 }
-                Err(failure) => return Err(failure.into_error("migrate")),
+                Err(failure) => return Err(Box::pin(self.failed_migration(failure)).await),
             }
         }
         Err(StoreError::new(StoreErrorKind::Unavailable, "migrate").because(IN_USE))

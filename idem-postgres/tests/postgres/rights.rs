@@ -83,7 +83,7 @@ async fn rows_that_row_level_security_hides_are_refused() {
 
 /// Citus is not installed here. This is the trigger that it creates.
 #[tokio::test]
-async fn tables_that_citus_has_distributed_are_refused() {
+async fn tables_that_an_old_citus_has_distributed_are_refused() {
     let rig = Rig::new().await;
     let store =
         PostgresStore::with(rig.direct.clone(), Settings::new().durable_without_fsync()).await.unwrap();
@@ -94,7 +94,7 @@ async fn tables_that_citus_has_distributed_are_refused() {
     )
     .await;
     let refused = refusal(&store).await;
-    assert!(refused.contains("Citus") && refused.contains("public.idempotency_key"), "{refused}");
+    assert!(refused.contains("Citus 12 or later"), "{refused}");
 }
 
 #[tokio::test]

@@ -65,7 +65,12 @@ impl Proxy {
 
     /// The options for a connection to `database` through the proxy.
     pub fn options(&self, database: &Database) -> PgConnectOptions {
-        let options = database.options().host(&self.addr.ip().to_string()).port(self.addr.port());
+        self.reroute(database.options())
+    }
+
+    /// The same options for a connection through the proxy.
+    pub fn reroute(&self, options: PgConnectOptions) -> PgConnectOptions {
+        let options = options.host(&self.addr.ip().to_string()).port(self.addr.port());
         options.ssl_mode(PgSslMode::Disable)
     }
 

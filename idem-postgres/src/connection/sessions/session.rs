@@ -9,7 +9,10 @@ use sqlx::{
 use tokio::time::Instant;
 
 use super::Sessions;
-use crate::connection::{Bound, Failure, in_time, opening::Own};
+use crate::{
+    citus,
+    connection::{Bound, Failure, in_time, opening::Own},
+};
 
 /// A connection that was idle for this long is tested before it is used.
 const TESTED_AFTER: Duration = Duration::from_secs(1);
@@ -24,6 +27,21 @@ pub(crate) struct Session {
 impl Session {
     /// Sends one statement.
     pub(crate) async fn send(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
+        let is_distributed = self.sessions.citus().is_distributed();
+        let (query, otherwise) = self.sessions.citus().adapt(query)?;
+        let rows = self.exchange(query, until, is_distributed).await?;
+        match otherwise {
+            Some(query) if rows.is_empty() => self.exchange(query, until, is_distributed).await,
+            _ => Ok(rows),
+        }
+    }
+
+    async fn exchange(
+        &mut self,
+        query: Bound<'_>,
+        until: Instant,
+        is_distributed: bool,
+    ) -> Result<Vec<PgRow>, Failure> {
         let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
         let is_new = mem::replace(&mut own.is_new, false);
         (own.is_ready, own.is_awaited) = (false, true);
@@ -46,7 +64,7 @@ impl Session {
                 }
                 return Ok(rows);
             }
-            Err(failure) => failure,
+            Err(failure) => citus::judged(failure, is_distributed, is_new),
         };
         // Without names, the rollback of the statement's transaction is only queued, and a pooler waits for it.
         own.is_ready =

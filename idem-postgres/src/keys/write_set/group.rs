@@ -67,7 +67,8 @@ impl Shared {
 pub(super) async fn commit(store: &PostgresStore, writes: &Arc<Writes>) -> Outcome {
     let shared = &store.write_sets;
     let trips = |writes: &Writes| (writes.statements.len() + writes.messages.len().min(1)).max(1);
-    if trips(writes) >= FULL {
+    // On Citus the members would be on different shards.
+    if trips(writes) >= FULL || store.sessions.citus().is_distributed() {
         return None;
     }
     for statement in &writes.statements {

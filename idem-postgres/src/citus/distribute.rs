@@ -1,0 +1,117 @@
+//! Hands the tables over to Citus.
+
+use std::time::Duration;
+
+use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _, SqlSafeStr as _};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Distribution, layout::Layout};
+use crate::{
+    PostgresStore,
+    connection::{BACKEND, BEGIN, Backend, Call, Failure, after_sending, in_time},
+};
+
+const CALL: &str = "distribute";
+/// Between two attempts, which together take about a minute.
+const PAUSE: Duration = Duration::from_millis(500);
+const ATTEMPTS: usize = 120;
+
+impl PostgresStore {
+    /// [Migrates](Self::migrate) the tables, and has Citus spread them over its workers with all their rows.
+    ///
+    /// The keys get `citus.shard_count` shards, and inbox and outbox one each. All tables move in one transaction,
+    /// and are locked while their rows are copied. Call it on the coordinator, as the owner of the tables. If
+    /// they are distributed already, it only reads. Stores recognise such tables by themselves.
+    ///
+    /// # Errors
+    /// `Invalid` without Citus 12 or later, or if Citus has a table in another way; the message has the remedy.
+    /// `Unavailable` if other sessions used the tables for a whole minute. `Unknown`: call it again. Also as for
+    /// [`migrate`](Self::migrate).
+    ///
+    /// # Cancel safety
+    /// A dropped call has distributed all tables or none.
+    pub async fn distribute(&self, by: Distribution) -> Result<(), StoreError> {
+        let failed = |failure: Failure| failure.into_error(CALL);
+        // A refusal comes before anything is created.
+        self.pending(by).await?;
+        self.migrate().await?;
+        for _ in 0..ATTEMPTS {
+            let Some(script) = self.pending(by).await? else {
+                // A new connection tells the store.
+                drop(self.sessions.connect().await.map_err(failed)?.close().await);
+                return Ok(());
+            };
+            if !self.migration().await?.is_empty() {
+                return Err(StoreError::new(StoreErrorKind::Unavailable, CALL)
+                    .because("a migration has to be applied first; the log says why it was not"));
+            }
+            match self.run_script(script).await {
+                Err(Failure::Locked(_) | Failure::Again(_)) => sleep_until(Instant::now() + PAUSE).await,
+                done => done.map_err(failed)?,
+            }
+        }
+        Err(StoreError::new(StoreErrorKind::Unavailable, CALL)
+            .because("another session, such as a backup, uses the tables: end it, or wait for it"))
+    }
+
+    /// Returns the SQL that [`distribute`](Self::distribute) would run now, as one transaction, for a person who
+    /// applies it. It is empty if there is nothing to do.
+    ///
+    /// # Errors
+    /// `Invalid` as for [`distribute`](Self::distribute). `Unavailable` if there is no connection.
+    pub async fn distribution_sql(&self, by: Distribution) -> Result<String, StoreError> {
+        let migration = self.migration().await?;
+        let Some(script) = self.pending(by).await? else { return Ok(migration) };
+        Ok(format!("{}{script}COMMIT;\n", migration.strip_suffix("COMMIT;\n").unwrap_or("BEGIN;\n")))
+    }
+
+    async fn pending(&self, by: Distribution) -> Result<Option<String>, StoreError> {
+        let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, CALL).because(reason));
+        if let Some(reason) = self.lacks_citus(CALL).await? {
+            return refused(reason);
+        }
+        let layout = Layout::read(self, CALL).await?;
+        match layout.misplaced(by) {
+            Some(reason) => refused(reason),
+            None => Ok((!layout.missing().is_empty()).then(|| layout.script(by))),
+        }
+    }
+
+    /// Tables with a single shard came with Citus 12, and so did this catalog.
+    pub(super) async fn lacks_citus(&self, call: &'static str) -> Result<Option<String>, StoreError> {
+        let sql = "SELECT WHERE to_regclass('pg_catalog.pg_dist_schema') IS NOT NULL".into_sql_str();
+        let rows = Call::start(self, call).answer(&sql, |query| query).await?;
+        let reason = "distributed tables need Citus 12 or later: install it, and run CREATE EXTENSION citus";
+        Ok(rows.is_empty().then(|| reason.to_owned()))
+    }
+
+    /// Explains the failure if it comes from schema-based sharding, where Citus reports a syntax error.
+    pub(crate) async fn failed_migration(&self, failure: Failure) -> StoreError {
+        if failure.has_code("42601") {
+            let sql = "SELECT FROM pg_dist_schema JOIN pg_namespace ON oid = schemaid WHERE nspname = $1"
+                .into_sql_str();
+            let found =
+                Call::start(self, "check").answer(&sql, |query| query.bind(&self.settings.schema)).await;
+            if found.is_ok_and(|rows| !rows.is_empty()) {
+                return failure.into_error("migrate").because(
+                    "Citus keeps this schema on one worker: choose another, or run citus_schema_undistribute for it");
+            }
+        }
+        failure.into_error("migrate")
+    }
+
+    /// The copy may take any time, as long as the server shows its session.
+    async fn run_script(&self, script: String) -> Result<(), Failure> {
+        let mut connection = self.sessions.connect().await?;
+        let begin = connection.fetch_one(AssertSqlSafe(format!("{BEGIN}; SELECT {BACKEND}")));
+        let row = in_time(Instant::now() + self.settings.call_timeout, begin).await?;
+        let backend = Backend::of(&row).map_err(after_sending)?;
+        tokio::select! {
+            done = connection.execute(AssertSqlSafe(script + "COMMIT")) => done.map_err(after_sending)?,
+            () = Box::pin(self.sessions.server().gone(backend, true)) => return Err(Failure::timed_out()),
+        };
+        drop(connection.close().await);
+        Ok(())
+    }
+}

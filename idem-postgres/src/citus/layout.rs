@@ -1,0 +1,176 @@
+//! Where each table belongs, and where it is.
+
+use idem_core::error::StoreError;
+use sqlx::SqlSafeStr as _;
+
+use super::Distribution;
+use crate::{
+    PostgresStore, Settings,
+    connection::{Call, Columns},
+};
+
+/// The tables of the schema `$1` that begin with `$2`, with their place in the words of [`Place::name`].
+const TABLES: &str = "
+SELECT substr(c.relname, length($2) + 2) AS suffix, p.colocationid,
+  CASE WHEN p.partmethod IS NULL THEN NULL
+       WHEN c.relnamespace IN (SELECT schemaid FROM pg_dist_schema) THEN 'in a distributed schema'
+       WHEN p.partmethod = 'h' AND p.repmodel <> 's' THEN 'replicated by Citus'
+       WHEN p.partmethod = 'h' THEN 'distributed by ' || column_to_column_name(c.oid, p.partkey)
+       WHEN p.repmodel = 't' THEN 'a reference table'
+       WHEN p.colocationid <> 0 THEN 'a single shard'
+       ELSE 'a local table' END AS place
+FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace LEFT JOIN pg_dist_partition p ON p.logicalrelid = c.oid
+WHERE n.nspname = $1 AND (c.relname = $2 OR starts_with(c.relname, $2 || '_'))
+  AND NOT EXISTS (SELECT FROM pg_index WHERE indexrelid = c.oid AND NOT indisvalid)";
+
+/// The suffix of the index of open operations.
+const OPEN: &str = "open";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Keys,
+    /// Written together with the record.
+    WithKeys,
+    /// Its statements lock rows in one order.
+    OneShard,
+    /// Read by `migrate` and `check`, on whichever node they run.
+    Everywhere,
+}
+
+/// By suffix. The table `_late` is not used on Citus, and may be anywhere.
+const PLACES: [(&str, Place); 6] = [
+    ("", Place::Keys),
+    ("decision", Place::WithKeys),
+    ("part", Place::WithKeys),
+    ("inbox", Place::OneShard),
+    ("outbox", Place::OneShard),
+    ("migration", Place::Everywhere),
+];
+
+impl Place {
+    fn name(self, by: Distribution) -> String {
+        match self {
+            Self::Keys | Self::WithKeys => format!("distributed by {}", by.column()),
+            Self::OneShard => "a single shard".to_owned(),
+            Self::Everywhere => "a reference table".to_owned(),
+        }
+    }
+}
+
+struct Relation {
+    suffix: String,
+    place: Option<String>,
+    colocation: Option<i32>,
+}
+
+pub(super) struct Layout<'a> {
+    settings: &'a Settings,
+    relations: Vec<Relation>,
+}
+
+impl<'a> Layout<'a> {
+    pub(super) async fn read(store: &'a PostgresStore, call: &'static str) -> Result<Self, StoreError> {
+        let settings = &store.settings;
+        let rows = Call::start(store, call)
+            .answer(&TABLES.into_sql_str(), |query| query.bind(&settings.schema).bind(&settings.table))
+            .await?;
+        let relations = rows.iter().map(|row| {
+            let row = Columns::of(row, call);
+            Ok(Relation {
+                suffix: row.value("suffix")?,
+                place: row.value("place")?,
+                colocation: row.value("colocationid")?,
+            })
+        });
+        Ok(Self { settings, relations: relations.collect::<Result<_, StoreError>>()? })
+    }
+
+    fn get(&self, suffix: &str) -> Option<&Relation> {
+        self.relations.iter().find(|it| it.suffix == suffix)
+    }
+
+    fn place(&self, suffix: &str) -> Option<&str> {
+        self.get(suffix)?.place.as_deref()
+    }
+
+    fn name(&self, suffix: &str) -> String {
+        if suffix.is_empty() { self.settings.qualified() } else { self.settings.beside(suffix) }
+    }
+
+    /// The column of the keys, or the usual one if they have none.
+    pub(super) fn distribution(&self) -> Distribution {
+        let is_by_key = self.place("") == Some(&Place::Keys.name(Distribution::Key));
+        if is_by_key { Distribution::Key } else { Distribution::Scope }
+    }
+
+    /// Describes a table that Citus has in a wrong place, with the remedy.
+    pub(super) fn misplaced(&self, by: Distribution) -> Option<String> {
+        let colocation = |suffix| self.get(suffix).and_then(|it| it.colocation);
+        PLACES.into_iter().find_map(|(suffix, place)| {
+            let (is, name, mut wanted) = (self.place(suffix)?, self.name(suffix), place.name(by));
+            if is == wanted {
+                if place != Place::WithKeys || colocation(suffix) == colocation("") {
+                    return None;
+                }
+                "colocated with the keys".clone_into(&mut wanted);
+            }
+            let undo = if is == "in a distributed schema" {
+                "citus_schema_undistribute for its schema".to_owned()
+            } else {
+                format!("SELECT undistribute_table({})", literal(&name))
+            };
+            let by = by.column();
+            Some(format!(
+                "{name} is {is}, and has to be {wanted}: run {undo}, then `idem migrate --distribute {by}`"
+            ))
+        })
+    }
+
+    /// The names of the tables that Citus does not have yet, and of the index if it is missing.
+    pub(super) fn missing(&self) -> Vec<String> {
+        let tables = PLACES.into_iter().map(|(suffix, _)| suffix).filter(|it| self.place(it).is_none());
+        tables.chain(self.get(OPEN).is_none().then_some(OPEN)).map(|it| self.name(it)).collect()
+    }
+
+    /// The statements that complete the layout, for one transaction. They judge again under their locks, since
+    /// another process may do the same.
+    pub(super) fn script(&self, by: Distribution) -> String {
+        let (keys, column) = (self.name(""), by.column());
+        let all = PLACES.map(|(suffix, _)| self.name(suffix)).join(", ");
+        let steps = PLACES.map(|(suffix, place)| {
+            let table = literal(&self.name(suffix));
+            let call = match place {
+                Place::Keys => format!("create_distributed_table(t, '{column}', colocate_with => 'none')"),
+                Place::WithKeys => {
+                    format!("create_distributed_table(t, '{column}', colocate_with => {})", literal(&keys))
+                }
+                Place::OneShard => "create_distributed_table(t, NULL, colocate_with => 'none')".to_owned(),
+                Place::Everywhere => "create_reference_table(t)".to_owned(),
+            };
+            // Citus leaves a copy of the rows on the coordinator, which no sweep would ever reach.
+            format!(
+                "SELECT {call}, truncate_local_data_after_distributing_table(t)\n  \
+                 FROM to_regclass({table}) t WHERE t NOT IN (SELECT logicalrelid FROM pg_dist_partition);\n"
+            )
+        });
+        // The index has a condition that only `stuck` names, so that the planner never takes it to find a key.
+        // The block keeps Citus from sending the whole script to the workers as the text of this statement.
+        let index = literal(&format!(
+            "BEGIN CREATE INDEX IF NOT EXISTS {}_{OPEN} ON {keys} (created_at) WHERE ended_at IS NULL; END",
+            self.settings.table
+        ));
+        format!(
+            "SET LOCAL lock_timeout = '100ms'; SET LOCAL statement_timeout = 0; SET LOCAL client_min_messages = warning;\n\
+             SET LOCAL citus.shard_replication_factor = 1;\n\
+             LOCK TABLE {all};\n\
+             DO {index};\n{}",
+            steps.concat()
+        )
+    }
+}
+
+/// Quotes a text, whatever `standard_conforming_strings` is.
+fn literal(text: &str) -> String {
+    let prefix = if text.contains('\\') { "E" } else { "" };
+    format!("{prefix}'{}'", text.replace('\\', "\\\\").replace('\'', "''"))
+}

@@ -1,0 +1,139 @@
+//! Distributing tables, and what `check` says about them.
+
+use std::time::Duration;
+
+use idem_core::{
+    KeyStore as _,
+    admin::{Admin as _, Decision},
+    error::StoreErrorKind,
+    store::ClaimOutcome,
+};
+use idem_postgres::{Distribution, PostgresStore};
+use idem_test_support::postgres;
+
+use crate::{
+    calls::{decided, pay},
+    rig::{HOUR, Rig, answer, asks, by, message, take},
+};
+
+async fn refuses(rig: &Rig, words: &[&str]) {
+    let error = rig.store.check().await.unwrap_err();
+    assert_eq!(error.kind(), StoreErrorKind::Invalid, "{error:?}");
+    assert!(words.iter().all(|word| error.to_string().contains(word)), "{words:?}: {error}");
+}
+
+#[tokio::test]
+async fn without_citus_nothing_is_created() {
+    let database = postgres().database().await;
+    let store = PostgresStore::new(database.pool(2).await).await.unwrap();
+    let error = store.distribute(by()).await.unwrap_err();
+    assert!(
+        error.kind() == StoreErrorKind::Invalid && error.to_string().contains("CREATE EXTENSION"),
+        "{error}"
+    );
+    assert!(store.needs_migration().await.unwrap());
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
+async fn filled_tables_keep_every_row_and_a_running_store_goes_on() {
+    let rig = Rig::empty().await;
+    rig.store.migrate().await.unwrap();
+    assert_eq!(rig.store.check().await.unwrap().distribution, None);
+    pay(&rig, 60).await;
+    let requests: Vec<_> = (0..20).map(|n| asks(&format!("s{n}"), &format!("k{n}"))).collect();
+    for request in &requests {
+        rig.store.renew(&take(&rig.store, request).await, Duration::ZERO).await.unwrap();
+        let record = rig.store.find(&request.id).await.unwrap().unwrap();
+        rig.store.resolve(&record, &Decision::Complete(answer()), &decided(), HOUR).await.unwrap();
+    }
+    let open = take(&rig.store, &asks("a", "open")).await;
+    let mut tx = rig.direct.begin().await.unwrap();
+    rig.store.inbox().once(&mut tx, "c", "e").await.unwrap();
+    rig.store.outbox().add(&mut tx, message()).await.unwrap();
+    tx.commit().await.unwrap();
+    let rows = async || {
+        let mut all = Vec::new();
+        for suffix in ["", "_part", "_decision", "_inbox", "_outbox", "_migration"] {
+            let sql =
+                sqlx::AssertSqlSafe(format!("SELECT t::text FROM idempotency_key{suffix} t ORDER BY 1"));
+            all.push(sqlx::query_scalar::<_, String>(sql).fetch_all(&rig.direct).await.unwrap());
+        }
+        all
+    };
+    let before = rows().await;
+    assert!(before.iter().all(|rows| !rows.is_empty()));
+
+    let (one, two) = (rig.another(rig.settings.clone()).await, rig.another(rig.settings.clone()).await);
+    tokio::try_join!(one.distribute(by()), two.distribute(by())).unwrap();
+    assert_eq!(rows().await, before);
+    assert_eq!(rig.count("pg_relation_size('idempotency_key') s WHERE s = 0").await, 1, "no copy is left");
+    rig.store.complete(&open, &answer(), HOUR).await.unwrap();
+    for request in &requests {
+        assert!(matches!(rig.store.claim(request).await, Ok(ClaimOutcome::Completed(_))));
+    }
+    pay(&rig, 70).await;
+    assert_eq!(rig.store.check().await.unwrap().distribution, Some(by()));
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
+async fn the_printed_sql_does_the_same() {
+    let rig = Rig::empty().await;
+    rig.sql(&rig.store.distribution_sql(Distribution::Key).await.unwrap()).await;
+    assert_eq!(rig.store.check().await.unwrap().distribution, Some(Distribution::Key));
+    assert_eq!(rig.store.distribution_sql(Distribution::Key).await.unwrap(), "");
+    let error = rig.store.distribute(Distribution::Scope).await.unwrap_err().to_string();
+    assert!(error.contains("is distributed by key"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
+async fn a_table_that_citus_does_not_know_is_refused() {
+    let rig = Rig::new(by()).await;
+    rig.sql("CREATE TABLE parcels (id int)").await;
+    let name = format!("{}.parcels", rig.schema);
+    refuses(&rig, &[&name, "citus_add_local_table_to_metadata"]).await;
+    rig.another(rig.settings.clone().unrelated_table(&name)).await.check().await.unwrap();
+    rig.sql("SELECT citus_add_local_table_to_metadata('parcels')").await;
+    rig.store.check().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
+async fn each_wrong_layout_is_cured_by_its_remedy() {
+    let rig = Rig::new(Distribution::Scope).await;
+    for (suffix, wrong, said) in [
+        ("_outbox", "citus_add_local_table_to_metadata(t)", "is a local table"),
+        ("_inbox", "create_distributed_table(t, 'event')", "has to be a single shard"),
+        ("_part", "create_distributed_table(t, 'scope', colocate_with => 'none')", "colocated"),
+        ("_decision", "create_reference_table(t)", "is a reference table"),
+    ] {
+        let table = format!("idempotency_key{suffix}");
+        let undo = format!("SELECT undistribute_table('{table}')");
+        rig.sql(&undo).await;
+        refuses(&rig, &[&table, "--distribute scope"]).await;
+        rig.sql(&format!("SELECT {wrong} FROM to_regclass('{table}') t")).await;
+        refuses(&rig, &[&table, said, "undistribute_table"]).await;
+        rig.sql(&undo).await;
+        rig.store.distribute(Distribution::Scope).await.unwrap();
+        rig.store.check().await.unwrap();
+    }
+    rig.sql("DROP INDEX idempotency_key_open").await;
+    refuses(&rig, &["idempotency_key_open"]).await;
+    rig.store.distribute(Distribution::Scope).await.unwrap();
+    rig.store.check().await.unwrap();
+}
+
+#[tokio::test]
+#[ignore = "needs Citus"]
+async fn a_distributed_schema_is_refused() {
+    let rig = Rig::empty().await;
+    rig.sql(&format!("SELECT citus_schema_distribute('{}')", rig.schema)).await;
+    let error = rig.store.migrate().await.unwrap_err().to_string();
+    assert!(error.contains("citus_schema_undistribute"), "{error}");
+    rig.sql(&format!("SELECT citus_schema_undistribute('{}')", rig.schema)).await;
+    rig.store.migrate().await.unwrap();
+    rig.sql(&format!("SELECT citus_schema_distribute('{}')", rig.schema)).await;
+    refuses(&rig, &["citus_schema_undistribute"]).await;
+}

@@ -1,0 +1,162 @@
+//! A store in a schema of its own, since a new database would have no workers.
+
+use std::{env, thread, time::Duration};
+
+use idem_core::{
+    BoxError, Engine, Fingerprint, KeyId, KeyStore as _, Operation, Policy, Scope, StoredResponse,
+    engine::Ending,
+    fingerprint::Fingerprints,
+    store::{Claim, ClaimOutcome, ClaimRequest},
+};
+use idem_postgres::{Distribution, Message, PostgresStore, Settings};
+use idem_test_support::{Proxy, postgres};
+use sqlx::{
+    AssertSqlSafe, ConnectOptions as _, Executor as _, PgPool, Row as _,
+    postgres::{PgConnectOptions, PgPoolOptions},
+};
+use uuid::Uuid;
+
+pub(crate) const HOUR: Duration = Duration::from_hours(1);
+pub(crate) const ORDER: &str = "INSERT INTO orders (item) VALUES (gen_random_uuid())";
+
+pub(crate) fn cluster() -> Option<PgConnectOptions> {
+    env::var("IDEM_TEST_CITUS_URL").ok().map(|url| url.parse().unwrap())
+}
+
+pub(crate) fn by() -> Distribution {
+    if env::var("IDEM_TEST_CITUS_BY").is_ok_and(|by| by == "key") {
+        Distribution::Key
+    } else {
+        Distribution::Scope
+    }
+}
+
+pub(crate) struct Rig {
+    /// Connects through the proxy.
+    pub(crate) store: PostgresStore,
+    pub(crate) proxy: Proxy,
+    pub(crate) direct: PgPool,
+    pub(crate) settings: Settings,
+    pub(crate) schema: String,
+    owns_schema: bool,
+}
+
+impl Rig {
+    /// Without tables.
+    pub(crate) async fn empty() -> Self {
+        let rig = Self::on(format!("idem_test_{}", Uuid::new_v4().simple()), true).await;
+        rig.sql(&format!("CREATE SCHEMA {}", rig.schema)).await;
+        rig
+    }
+
+    /// Uses the tables of another rig.
+    pub(crate) async fn sharing(schema: &str) -> Self {
+        let rig = Self::on(schema.to_owned(), false).await;
+        if cluster().is_none() {
+            rig.store.as_if_distributed(by());
+        }
+        rig
+    }
+
+    async fn on(schema: String, owns_schema: bool) -> Self {
+        let options = cluster().unwrap_or_else(|| postgres().options());
+        let options = options.options([("search_path", &schema)]).application_name(&schema);
+        let proxy = Proxy::to(format!("{}:{}", options.get_host(), options.get_port())).await;
+        let settings = Settings::new().schema(&schema).unwrap().durable_without_fsync();
+        let store =
+            PostgresStore::with(pool(proxy.reroute(options.clone())), settings.clone()).await.unwrap();
+        Self { store, proxy, direct: pool(options), settings, schema, owns_schema }
+    }
+
+    pub(crate) async fn new(by: Distribution) -> Self {
+        let rig = Self::empty().await;
+        rig.sql("CREATE TABLE orders (item uuid)").await;
+        if cluster().is_some() {
+            rig.store.distribute(by).await.unwrap();
+            rig.sql("SELECT create_distributed_table('orders', 'item')").await;
+        } else {
+            rig.store.migrate().await.unwrap();
+            rig.store.as_if_distributed(by);
+        }
+        rig
+    }
+
+    /// Another process, which has to find out about the shards by itself.
+    pub(crate) async fn another(&self, settings: Settings) -> PostgresStore {
+        let store =
+            PostgresStore::with(pool((*self.direct.connect_options()).clone()), settings).await.unwrap();
+        if cluster().is_none() {
+            store.as_if_distributed(by());
+        }
+        store
+    }
+
+    pub(crate) async fn sql(&self, sql: &str) {
+        self.direct.execute(AssertSqlSafe(sql)).await.unwrap();
+    }
+
+    pub(crate) async fn count(&self, from: &str) -> i64 {
+        self.direct.fetch_one(AssertSqlSafe(format!("SELECT count(*) FROM {from}"))).await.unwrap().get(0)
+    }
+
+    /// Returns whether the work has ended without an error.
+    pub(crate) async fn run<F, R>(
+        &self,
+        key: &str,
+        work: impl FnOnce(Operation, PostgresStore) -> F + Send + 'static,
+    ) -> bool
+    where
+        F: Future<Output = Result<R, BoxError>> + Send + 'static,
+        R: Into<Ending> + Send + 'static,
+    {
+        let (store, ClaimRequest { id, fingerprints, .. }) = (self.store.clone(), asks("a", key));
+        Engine::new(store.clone())
+            .run(id, fingerprints, &Policy::default(), |op| work(op, store))
+            .await
+            .is_ok()
+    }
+}
+
+impl Drop for Rig {
+    fn drop(&mut self) {
+        if !self.owns_schema {
+            return;
+        }
+        // The test's runtime may be unable to send the rollback of a dropped transaction meanwhile.
+        let sql = format!(
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+             WHERE application_name = '{0}' AND pid <> pg_backend_pid(); DROP SCHEMA {0} CASCADE",
+            self.schema
+        );
+        let options = self.direct.connect_options();
+        let dropping = thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+            runtime.block_on(async { options.connect().await?.execute(AssertSqlSafe(sql)).await }).unwrap();
+        });
+        assert!(dropping.join().is_ok() || thread::panicking());
+    }
+}
+
+fn pool(options: PgConnectOptions) -> PgPool {
+    PgPoolOptions::new().max_connections(8).connect_lazy_with(options)
+}
+
+pub(crate) fn asks(scope: &str, key: &str) -> ClaimRequest {
+    let id = KeyId::new(Scope::new(scope).unwrap(), key.parse().unwrap());
+    ClaimRequest::new(id, Fingerprints::new(Fingerprint::from_bytes([1; 33])), HOUR, HOUR).unwrap()
+}
+
+pub(crate) async fn take(store: &PostgresStore, request: &ClaimRequest) -> Claim {
+    match store.claim(request).await {
+        Ok(ClaimOutcome::Claimed(claim)) => claim,
+        other => panic!("not claimed: {other:?}"),
+    }
+}
+
+pub(crate) fn answer() -> StoredResponse {
+    StoredResponse::new(201, &b"done"[..]).unwrap()
+}
+
+pub(crate) fn message() -> Message {
+    Message::new("row", "text/plain", "row").unwrap()
+}
