@@ -46,12 +46,15 @@
 //! | `redis-cache` | [`redis_cache`]: a Redis in front of any store, for many duplicates at once |
 //! | `http` | [`http`]: the tower layer |
 //! | `axum` | wrappers for the handlers of axum 0.8 |
+//! | `actix` | [`actix`]: wrappers for the handlers of actix-web 4 |
+//! | `tokio-postgres` | `postgres`, and the [adapter](postgres::driver) for transactions of that driver |
+//! | `trace` | [`trace`]: W3C trace context in messages and stored requests |
 //! | `client-sqlite`, `client` | [`client`]: keys on disk before they are sent, and the right retries |
 //! | `client-postgres` | the same with its journal in Postgres; links no `libsqlite3` |
 //! | `conformance` | [`conformance`]: the test suite for every store |
 //! | `testing` | [`testing`]: crash tests for your handlers |
 //! | `testcontainers` | harnesses that start Postgres or Redis in Docker |
-//! | `full` | all of them but `testcontainers` |
+//! | `full` | all of them but `actix`, `tokio-postgres` and `testcontainers` |
 //!
 //! `idem` does not promise exactly one call to another system, anything after the retention, or keys that the
 //! database has lost. `docs/reference/twice.md` lists every point at which a process can die, and what runs
@@ -61,6 +64,14 @@
 #[cfg(not(doctest))]
 pub mod guide;
 
+/// W3C trace context, which follows a request into its messages and into a run that the worker finishes.
+/// See `docs/guides/traces.md`.
+#[cfg(feature = "trace")]
+pub mod trace {
+    #[doc(inline)]
+    pub use idem_core::trace_context::{Propagator, TraceContext, set_propagator};
+}
+
 pub use idem_core::*;
 
 #[cfg(any(feature = "client-sqlite", feature = "client-postgres"))]
@@ -69,8 +80,10 @@ pub use idem_client as client;
 pub use idem_conformance as conformance;
 #[cfg(feature = "testing")]
 pub use idem_conformance::testing;
-#[cfg(feature = "axum")]
+#[cfg(any(feature = "actix", feature = "axum"))]
 pub use idem_http::Reply;
+#[cfg(feature = "actix")]
+pub use idem_http::actix;
 #[cfg(feature = "http")]
 pub use idem_http::{self as http, Idempotency, Problem};
 #[cfg(feature = "memory")]

@@ -47,7 +47,7 @@ pub use crate::{
     journal::{MAX_EFFECTS, MAX_RESULT},
     operation::Completed,
     provider_key::ProviderKey,
-    run::failure::report_failure,
+    run::failure::{CurrentRun, report_failure},
 };
 use admission::Admission;
 pub(crate) use admission::Place;

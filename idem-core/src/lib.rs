@@ -61,6 +61,9 @@ mod schedules;
 mod settle;
 mod shield;
 pub mod store;
+#[cfg(not(all(test, idem_schedules)))]
+#[doc(hidden)]
+pub mod trace_context;
 
 // No schedule has a worker, which only calls the engine and the store.
 #[cfg(not(all(test, idem_schedules)))]

@@ -50,7 +50,7 @@ pub(crate) fn headers(
     let scope = scope.as_str().to_ascii_lowercase();
     let mut stored = HeaderMap::new();
     for (name, value) in sent {
-        let is_own = name == FINGERPRINT || name.as_str().starts_with("idempotency-");
+        let is_own = ["idem-stored-", "idempotency-"].iter().any(|start| name.as_str().starts_with(start));
         if is_captured(name, &rule.headers) || (is_part_of(&scope, value) && !is_own && !is_secret(name)) {
             stored.append(name, value.clone());
         }
@@ -90,7 +90,8 @@ pub(crate) fn capture(
     headers: &HeaderMap,
 ) -> Result<Option<StoredRequest>, Invalid> {
     let fits = |data: &Bytes| data.len() <= StoredRequest::MAX_DATA;
-    let data = fits(body).then(|| encode(parts, body, headers)).filter(fits);
+    let encoded = |headers: &HeaderMap| fits(body).then(|| encode(parts, body, headers)).filter(fits);
+    let data = crate::trace::added(headers).as_ref().and_then(encoded).or_else(|| encoded(headers));
     let is_kept = data.is_some();
     let request = StoredRequest::new(route, data.unwrap_or_default())?;
     Ok(is_kept.then_some(request))

@@ -7,6 +7,7 @@ use http::{Request, Response};
 use http_body::Body;
 use idem_core::{BoxError, Operation, engine::Ending, worker::Handler};
 use tower::Service;
+use tracing::Instrument as _;
 
 use crate::{Idempotency, captured::decode, rebuilt::Rebuilt, refusal::overrule, run::Judge, slot::Slot};
 
@@ -37,7 +38,8 @@ impl Idempotency {
             if let Some(restore) = &idem.settings.restore {
                 restore(operation.id().scope(), request.extensions_mut());
             }
-            work(service.clone(), judge, operation, request)
+            let span = crate::trace::resumed(request.headers_mut());
+            work(service.clone(), judge, operation, request).instrument(span)
         };
         Handler::new(&self.engine, self.settings.policy.clone(), decode, work)
     }

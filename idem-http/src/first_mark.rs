@@ -38,10 +38,7 @@ impl FirstMark {
     }
 
     /// Runs the extractors of a request whose body is read already.
-    pub(crate) async fn watch<T, E>(
-        &self,
-        extractors: impl Future<Output = Result<T, E>> + Send,
-    ) -> Result<T, E> {
+    pub(crate) async fn watch<T, E>(&self, extractors: impl Future<Output = Result<T, E>>) -> Result<T, E> {
         let Self::Handler(seen) = self else { return extractors.await };
         let mut extractors = pin!(extractors);
         let watched = poll_fn(|context| {

@@ -15,10 +15,8 @@ use idem_core::{Effect, Operation, engine::Ending, worker};
 use crate::{
     Idempotency, Rejection, ResponseBody,
     first_mark::FirstMark,
-    refusal::overrule,
-    rejection::Style,
+    refusal::refused,
     run::{Failed, IsFinal},
-    slot::Proof,
 };
 
 /// The answer of a handler that has not started yet.
@@ -48,7 +46,8 @@ pub trait PlainHandler<T, S>: Clone + Send + Sync + Sized + 'static {
     label = "expected an `async` function of the `Operation` and then extractors",
     note = "if the handler has no `Operation`, write `idem.at_most_once(handler)`, or make `op: Operation` its first argument",
     note = "if the handler has a layer, put the layer around the wrapped handler: `post(idem.resumable(handler)).layer(layer)`",
-    note = "else check the rules of axum: the argument that reads the body is the last, the answer implements `IntoResponse`, and the future is `Send`"
+    note = "else check the rules of axum: the argument that reads the body is the last, the answer implements `IntoResponse`, and the future is `Send`",
+    note = "`#[axum::debug_handler]` names the mistake if the first argument is an `idem::http::OperationSlot`"
 )]
 pub trait OperationHandler<T, S>: Clone + Send + Sync + Sized + 'static {
     /// Extracts the arguments.
@@ -365,16 +364,6 @@ where
         };
         Box::pin(async move { answer(idem.respond(request, call).await) })
     }
-}
-
-/// Returns the answer to a request that an extractor has refused.
-async fn refused(operation: Option<Operation>, refusal: Response, ending: Ending) -> Response {
-    if let Some(operation) = operation
-        && let Some(rejection) = overrule(operation, refusal.status()).await
-    {
-        return rejection.unlogged(&Style::default());
-    }
-    Proof::of(ending).carried_by(refusal)
 }
 
 fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> Response {

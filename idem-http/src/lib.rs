@@ -1,4 +1,4 @@
-//! Idempotency for HTTP requests: wrappers for axum handlers, and a tower layer.
+//! Idempotency for HTTP requests: wrappers for handlers of axum and actix-web, and a tower layer.
 //!
 //! [`Idempotency`] reads the key of a request, runs the handler once for this key, and stores the answer. Every retry gets the
 //! same status, the same kept headers and the same bytes.
@@ -7,6 +7,7 @@
 //! |---|---|
 //! | an axum handler | `post(idem.at_most_once(refund))` |
 //! | an axum handler that records what it does, and goes on after a crash | `post(idem.resumable(charge))` |
+//! | a handler of actix-web | the same, with [`actix::Idempotency`] |
 //! | any other tower service | [`idem.layer()`](Idempotency::layer) |
 //!
 //! # What an answer means
@@ -90,11 +91,15 @@
 //!
 //! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the application.
 
+#[cfg(feature = "actix")]
+pub mod actix;
 mod body;
 mod budget;
 mod buffer;
 mod captured;
 mod complete;
+#[cfg(feature = "axum")]
+mod extract;
 mod fingerprint_rule;
 mod first_mark;
 #[cfg(test)]
@@ -106,18 +111,23 @@ mod header;
 mod idempotency;
 mod keep;
 mod layer;
+mod openapi;
 mod problem;
 mod rebuilt;
 mod refusal;
 mod rejection;
 mod replay;
-#[cfg(feature = "axum")]
+#[cfg(any(feature = "actix", feature = "axum"))]
 mod reply;
+mod route;
 mod run;
 mod slot;
+mod trace;
 mod upload;
 
 pub use body::ResponseBody;
+#[cfg(feature = "axum")]
+pub use extract::OperationSlot;
 #[cfg(feature = "axum")]
 pub use handler::{AtMostOnce, OperationHandler, PlainHandler, Resumable};
 pub use header::IDEMPOTENCY_KEY;
@@ -126,6 +136,8 @@ pub use layer::{IdempotencyLayer, IdempotencyService};
 pub use problem::{MAX_RETRY_AFTER, Problem};
 pub use rejection::Rejection;
 pub use replay::{EXPOSED_HEADERS, IDEMPOTENT_REPLAYED};
+#[cfg(any(feature = "actix", feature = "axum"))]
+pub use reply::Reply;
 #[cfg(feature = "axum")]
-pub use reply::{Reply, stored};
+pub use reply::stored;
 pub use slot::take_operation;

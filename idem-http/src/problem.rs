@@ -193,7 +193,7 @@ impl From<Problem> for BoxError {
 /// A problem cannot be an `Error` itself, because every `Error` converts into one.
 #[derive(Debug, thiserror::Error)]
 #[error("the problem {} with status {}", .0.kind, .0.status.as_u16())]
-struct Boxed(Problem);
+pub(crate) struct Boxed(pub(crate) Problem);
 
 #[cfg(feature = "axum")]
 impl axum::response::IntoResponse for Problem {

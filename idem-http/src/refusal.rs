@@ -2,6 +2,13 @@
 
 use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
+#[cfg(any(feature = "actix", feature = "axum"))]
+use {
+    crate::{rejection::Style, slot::Proof},
+    bytes::Bytes,
+    http::Response,
+    idem_core::engine::Ending,
+};
 
 use crate::Rejection;
 
@@ -23,4 +30,19 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
 pub(crate) async fn block(operation: Operation, cause: String) -> Rejection {
     operation.block(&cause).await;
     Rejection::Misconfigured(cause.into())
+}
+
+/// Returns the answer to a request that an extractor has refused.
+#[cfg(any(feature = "actix", feature = "axum"))]
+pub(crate) async fn refused<B: From<Bytes> + Send>(
+    operation: Option<Operation>,
+    refusal: Response<B>,
+    ending: Ending,
+) -> Response<B> {
+    if let Some(operation) = operation
+        && let Some(rejection) = overrule(operation, refusal.status()).await
+    {
+        return rejection.unlogged(&Style::default());
+    }
+    Proof::of(ending).carried_by(refusal)
 }

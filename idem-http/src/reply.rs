@@ -1,13 +1,19 @@
 //! The answer of a handler that ends its operation.
 
-use axum::response::{IntoResponse, Response};
-use futures_util::FutureExt as _;
-use http::StatusCode;
-use http_body::Body as _;
-use http_body_util::BodyExt as _;
-use idem_core::{Error, StoredResponse, engine::Completed, error::Invalid};
+use http::Response;
+use idem_core::engine::Completed;
+#[cfg(feature = "axum")]
+use {
+    crate::run,
+    axum::response::IntoResponse,
+    futures_util::FutureExt as _,
+    http::StatusCode,
+    http_body::Body as _,
+    http_body_util::BodyExt as _,
+    idem_core::{Error, StoredResponse, error::Invalid},
+};
 
-use crate::{run, slot::Proof};
+use crate::slot::Proof;
 
 /// The answer of a handler that has completed its operation.
 ///
@@ -28,17 +34,24 @@ use crate::{run, slot::Proof};
 /// in the reply, it is not sent, and the log names it.
 #[derive(Debug)]
 #[must_use = "return the reply, because it is the answer"]
-pub struct Reply(Response);
+pub struct Reply(Proof);
 
-impl From<Completed> for Reply {
-    fn from(completed: Completed) -> Self {
-        Self(Proof::of(completed).carried_by(Response::default()))
+impl Reply {
+    pub(crate) fn response<B: Default>(self) -> Response<B> {
+        self.0.carried_by(Response::default())
     }
 }
 
+impl From<Completed> for Reply {
+    fn from(completed: Completed) -> Self {
+        Self(Proof::of(completed))
+    }
+}
+
+#[cfg(feature = "axum")]
 impl IntoResponse for Reply {
-    fn into_response(self) -> Response {
-        self.0
+    fn into_response(self) -> axum::response::Response {
+        self.response()
     }
 }
 
@@ -49,6 +62,7 @@ impl IntoResponse for Reply {
 /// # Errors
 /// `Invalid` if the body is a stream, or if the status is 500. Axum answers 500 if a value cannot be serialised, and a stored 500
 /// would be the answer to every retry. To end with a 500 on purpose, create it with [`StoredResponse::new`].
+#[cfg(feature = "axum")]
 pub fn stored(answer: impl IntoResponse) -> Result<StoredResponse, Error> {
     let (parts, body) = answer.into_response().into_parts();
     if parts.status == StatusCode::INTERNAL_SERVER_ERROR {

@@ -22,6 +22,7 @@ use crate::{
     idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
     keep::{explains_status, is_stored},
     refusal, replay,
+    route::route,
     slot::{Proof, Slot},
     upload,
 };
@@ -386,16 +387,4 @@ fn is_retry(headers: &HeaderMap) -> bool {
 fn media_type(headers: &HeaderMap) -> &str {
     let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     content_type.and_then(|full| full.split(';').next()).unwrap_or_default().trim()
-}
-
-/// The method and the pattern of the path, which has no ids of customers. Only axum knows it.
-#[cfg(feature = "axum")]
-fn route(parts: &request::Parts) -> Option<String> {
-    let path = parts.extensions.get::<axum::extract::MatchedPath>()?;
-    Some(format!("{} {}", parts.method, path.as_str()))
-}
-
-#[cfg(not(feature = "axum"))]
-fn route(_: &request::Parts) -> Option<String> {
-    None
 }

@@ -11,6 +11,7 @@ use crate::{
     Fingerprint, KeyId, StoredResponse,
     error::Invalid,
     store::{Claim, OperationId},
+    trace_context::TraceContext,
 };
 
 /// The largest size of a message in bytes: its payload, header names and header values together.
@@ -37,6 +38,7 @@ pub struct Message {
     /// The header lines and the payload. The status is not used.
     content: StoredResponse,
     has_stable_id: bool,
+    is_trace_fixed: bool,
 }
 
 impl Message {
@@ -56,7 +58,14 @@ impl Message {
         }
         let content_type = named("content type", content_type.into())?;
         let content = bounded(StoredResponse::new(200, payload)?)?;
-        Ok(Self { topic, content_type, order_key: None, content, has_stable_id: false })
+        Ok(Self {
+            topic,
+            content_type,
+            order_key: None,
+            content,
+            has_stable_id: false,
+            is_trace_fixed: false,
+        })
     }
 
     /// Creates a message with `value` as its JSON payload. The value is serialised here, once.
@@ -113,8 +122,29 @@ impl Message {
     }
 
     /// Returns the headers as [`ClaimedMessage::new`](super::ClaimedMessage::new) reads them. For stores.
+    ///
+    /// If trace context is turned on, this adds that of the current span. So call it in the task that emits.
     pub fn encode_headers(&self) -> Bytes {
-        self.content.encode_headers()
+        self.traced().as_ref().unwrap_or(&self.content).encode_headers()
+    }
+
+    /// Takes the trace context now, for a store that encodes the message in another task. Not a stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_current_trace(self) -> Self {
+        Self { content: self.traced().unwrap_or(self.content), is_trace_fixed: true, ..self }
+    }
+
+    /// A message's own context stays, and none is added to a message that has no room for it.
+    fn traced(&self) -> Option<StoredResponse> {
+        let context = TraceContext::current()?;
+        if self.is_trace_fixed
+            || self.headers().any(|(name, _)| name == "traceparent" || name == "tracestate")
+        {
+            return None;
+        }
+        let add = |content: StoredResponse, (name, value): (_, &str)| content.header(name, value.to_owned());
+        bounded(context.headers().fold(self.content.clone(), add)).ok()
     }
 
     /// The topic under which the message is published.

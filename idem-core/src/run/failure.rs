@@ -115,3 +115,22 @@ pub fn report_failure(error: &(dyn StdError + 'static)) {
         run.note_failure(Failure { is_logged: true, ..failure });
     }
 }
+
+/// The run of a task, for an adapter that does the work in another task. Not a stable interface.
+#[doc(hidden)]
+#[expect(missing_debug_implementations, reason = "it is only handed over")]
+pub struct CurrentRun(Option<Arc<Run>>);
+
+impl CurrentRun {
+    pub fn get() -> Self {
+        Self(CURRENT.try_with(Arc::clone).ok())
+    }
+
+    /// Runs `work` so that [`report_failure`] finds the run.
+    pub async fn scope<F: Future>(self, work: F) -> F::Output {
+        match self.0 {
+            Some(run) => CURRENT.scope(run, work).await,
+            None => work.await,
+        }
+    }
+}

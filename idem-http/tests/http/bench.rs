@@ -65,7 +65,17 @@ impl Bench {
 
     /// Returns the default settings.
     pub(crate) fn idem(&self) -> Idempotency {
-        Idempotency::new(self.engine.clone(), |parts| Scope::new(parts.extensions.get::<Caller>()?.0).ok())
+        Idempotency::new(self.engine.clone(), |parts| match parts.extensions.get::<Caller>() {
+            Some(caller) => Scope::new(caller.0).ok(),
+            None => parts.extensions.get().cloned(), // from actix-web
+        })
+    }
+
+    /// Returns the default settings for actix-web.
+    pub(crate) fn actix(&self) -> idem_http::actix::Idempotency {
+        idem_http::actix::Idempotency::new(self.engine.clone(), |request| {
+            Scope::new(if request.headers().contains_key("neighbour") { "neighbour" } else { "acme" }).ok()
+        })
     }
 
     /// Returns how often a handler of this bench has run.

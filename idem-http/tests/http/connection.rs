@@ -42,6 +42,16 @@ impl Server {
         Self { address, version, _task: task }
     }
 
+    /// Serves `/charges` with actix-web, which drops the request of a client that hangs up.
+    pub(crate) fn actix(route: impl Fn() -> actix_web::Route + Clone + Send + 'static) -> Self {
+        let server = actix_web::HttpServer::new(move || actix_web::App::new().route("/charges", route()));
+        let server = server.workers(2).disable_signals().h1_allow_half_closed(false);
+        let server = server.bind("127.0.0.1:0").expect("a port");
+        let (address, server, mut task) = (server.addrs()[0], server.run(), JoinSet::new());
+        task.spawn(async move { server.await.expect("serving") });
+        Self { address, version: Version::HTTP_11, _task: task }
+    }
+
     pub(crate) async fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).await.expect("the server listens");
         stream.set_nodelay(true).expect("open");
@@ -66,7 +76,7 @@ impl Server {
 }
 
 pub(crate) fn unkeyed() -> Builder {
-    Request::post("http://localhost/charges")
+    Request::post("http://localhost/charges").header("host", "localhost")
 }
 
 pub(crate) fn with_key(key: &str) -> Builder {

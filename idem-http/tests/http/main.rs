@@ -7,6 +7,7 @@
     reason = "a test fails by a panic, and each test runs on one thread"
 )]
 
+mod actix;
 mod answers;
 mod attempts;
 mod bench;
@@ -17,10 +18,12 @@ mod connection;
 mod cut;
 mod deploys;
 mod effects;
+mod frameworks;
 mod hangup;
 mod keys;
 mod meaning;
 mod neighbours;
+mod openapi;
 mod others;
 mod protocols;
 mod readiness;
@@ -28,5 +31,6 @@ mod rebuilt;
 mod same;
 mod stored;
 mod telemetry;
+mod traces;
 mod waiting;
 mod wire;

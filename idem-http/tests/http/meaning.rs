@@ -1,5 +1,7 @@
 //! Tests each row of the table "What an answer means" in the documentation of the crate, for each way to wrap a handler.
 
+mod in_actix;
+
 use std::time::Duration;
 
 use axum::{
@@ -121,11 +123,20 @@ fn request(act: Act, body: &'static str) -> Request<Body> {
     request.body(body.into()).expect("a request")
 }
 
-/// Sends these requests, and asserts the status of the last one. Then sends another request, and asserts what happens to it.
+/// Judges a row of the table in each framework that has this way.
 async fn assert_next(idem: impl Fn(&Bench) -> Idempotency, way: Way, acts: &[Act], code: u16, next: Next) {
+    assert_app(|| way.wrap(&idem(&Bench::new())), way, acts, code, next).await;
+    if !matches!(way, Layer | ResumableLayer) {
+        let judging = assert_app(|| in_actix::wrap(way, idem(&Bench::new())), way, acts, code, next);
+        tokio::task::LocalSet::new().run_until(judging).await;
+    }
+}
+
+/// Sends these requests, and asserts the status of the last one. Then sends another request, and asserts what happens to it.
+async fn assert_app(app: impl Fn() -> Router, way: Way, acts: &[Act], code: u16, next: Next) {
     let mut met = Vec::new();
     for body in ["{}", "another body"] {
-        let app = way.wrap(&idem(&Bench::new()));
+        let app = app();
         let mut last = None;
         for act in acts {
             last = Some(send(&app, request(*act, "{}")).await);

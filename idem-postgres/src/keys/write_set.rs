@@ -99,7 +99,7 @@ impl WriteSet {
 
     /// Adds a message to the outbox, with the id that [`OperationTx::emit`](crate::OperationTx::emit) would give it.
     pub fn emit(mut self, message: Message) -> Self {
-        self.messages.push(message);
+        self.messages.push(message.in_current_trace());
         self
     }
 

@@ -1,0 +1,81 @@
+//! Wrappers for the handlers of actix-web 4. [The rules](crate#what-an-answer-means) are those for axum.
+//!
+//! ```
+//! use actix_web::{App, HttpMessage as _, web};
+//! use idem_core::{Engine, Operation, Scope, StoredResponse};
+//! use idem_http::{Problem, Reply, actix::Idempotency};
+//!
+//! struct Account(u64); // authentication puts it into the extensions
+//!
+//! async fn note(op: Operation, text: String) -> Result<Reply, Problem> {
+//!     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
+//! }
+//!
+//! # fn routes(engine: Engine) {
+//! let idem = Idempotency::new(engine, |request| Scope::new(request.extensions().get::<Account>()?.0).ok());
+//! let app = App::new()
+//!     .route("/notes", web::post().to(idem.resumable(note)))
+//!     .route("/refunds", web::post().to(idem.at_most_once(|| async { "refunded" })));
+//! # }
+//! ```
+
+#![expect(clippy::future_not_send, reason = "a request of actix-web stays on its thread")]
+
+mod convert;
+mod handler;
+mod local;
+mod pipe;
+
+use std::{fmt, sync::Arc};
+
+use actix_web::HttpRequest;
+use idem_core::{Engine, Scope};
+
+pub use handler::{AtMostOnce, OperationHandler, Resumable};
+
+type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
+
+/// Wraps handlers of actix-web, so that each request with a key is carried out once.
+///
+/// Create it outside the closure of `HttpServer::new`, so that all workers share its limits. Cloning is cheap.
+/// A handler runs in a task of its own on its worker's thread: it need not be `Send`, and it goes on if the
+/// client hangs up.
+#[derive(Clone)]
+pub struct Idempotency {
+    rules: crate::Idempotency,
+    scope: ScopeOf,
+}
+
+impl Idempotency {
+    /// Creates a wrapper with default settings. `scope` returns the owner of a request, by the rules of
+    /// [`crate::Idempotency::new`]. It is called for requests without a key too, and may return `None` there.
+    pub fn new(
+        engine: Engine,
+        scope: impl Fn(&HttpRequest) -> Option<Scope> + Send + Sync + 'static,
+    ) -> Self {
+        let rules = crate::Idempotency::new(engine, |parts| parts.extensions.get().cloned());
+        Self { rules, scope: Arc::new(scope) }
+    }
+
+    /// Changes [the settings](crate::Idempotency): `idem.settings(|it| it.required())`.
+    ///
+    /// They use the types of http 1. Their closures see the head of the request with the [`Scope`] as an
+    /// extension, and none of actix-web's extensions.
+    #[must_use]
+    pub fn settings(self, change: impl FnOnce(crate::Idempotency) -> crate::Idempotency) -> Self {
+        Self { rules: change(self.rules), ..self }
+    }
+}
+
+/// Gives [`finisher`](crate::Idempotency::finisher) and [`describe`](crate::Idempotency::describe).
+impl AsRef<crate::Idempotency> for Idempotency {
+    fn as_ref(&self) -> &crate::Idempotency {
+        &self.rules
+    }
+}
+
+impl fmt::Debug for Idempotency {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.rules.fmt(f)
+    }
+}

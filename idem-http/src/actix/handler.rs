@@ -1,0 +1,191 @@
+//! The two kinds of wrapped handlers.
+
+use std::{fmt, marker::PhantomData, sync::Arc};
+
+use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, web::Payload};
+use futures_util::future::LocalBoxFuture;
+use idem_core::{Effect, Operation, engine::Ending};
+
+use super::{
+    Idempotency, convert,
+    local::{Call, Called},
+};
+use crate::{Rejection, first_mark::FirstMark, rejection::Style};
+
+/// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
+#[diagnostic::on_unimplemented(
+    message = "`resumable` cannot wrap this handler",
+    label = "expected an `async` function of the `Operation` and then extractors, which returns a `Responder`",
+    note = "if the handler has no `Operation`, write `idem.at_most_once(handler)`, or make `op: Operation` its first argument",
+    note = "if it has an attribute such as `#[post(…)]`, remove that, and register it with `route`"
+)]
+pub trait OperationHandler<Args>: Clone + 'static {
+    /// Calls the function.
+    #[doc(hidden)]
+    fn run(self, operation: Operation, arguments: Args) -> impl Future<Output = impl Responder>;
+}
+
+macro_rules! handlers {
+    () => { handlers!(@); };
+    ($first:ident $($rest:ident)*) => {
+        handlers!(@ #[expect(non_snake_case, reason = "an argument is named as its type")] $first $($rest)*);
+        handlers!($($rest)*);
+    };
+    (@ $(#[$lint:meta])? $($part:ident)*) => {
+        $(#[$lint])?
+        impl<F, Fut, $($part,)*> OperationHandler<($($part,)*)> for F
+        where
+            F: FnOnce(Operation, $($part,)*) -> Fut + Clone + 'static,
+            Fut: Future<Output: Responder>,
+        {
+            fn run(self, op: Operation, ($($part,)*): ($($part,)*)) -> impl Future<Output = impl Responder> {
+                self(op, $($part,)*)
+            }
+        }
+    };
+}
+
+handlers!(T1 T2 T3 T4 T5 T6 T7 T8 T9 T10 T11 T12);
+
+impl Idempotency {
+    /// Wraps any handler, so that it never starts twice while its key is kept. After a crash, a panic or an
+    /// answer 408, 425, 429 or 5xx, the operation is in doubt. If an extractor refuses, the key stays free.
+    ///
+    /// A request without a key runs without protection, unless a key is
+    /// [`required`](crate::Idempotency::required).
+    pub fn at_most_once<H: Handler<Args, Output: Responder>, Args: FromRequest>(
+        &self,
+        handler: H,
+    ) -> AtMostOnce<H, Args> {
+        let idem = self.clone().first_mark(FirstMark::Handler(Arc::default()));
+        AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
+    }
+
+    /// Wraps a handler that takes the [`Operation`] as its first argument and records what it does.
+    ///
+    /// After a crash, a panic or an answer 408, 425, 429 or 5xx, the next request with the key runs the handler
+    /// again. Recorded effects and steps are not repeated. A request without a key gets 400.
+    pub fn resumable<H: OperationHandler<Args>, Args: FromRequest>(&self, handler: H) -> Resumable<H, Args> {
+        Resumable { idem: self.clone().settings(crate::Idempotency::required), handler, of: PhantomData }
+    }
+
+    fn first_mark(self, mark: FirstMark) -> Self {
+        self.settings(|rules| rules.set(|settings| settings.first_mark = mark))
+    }
+}
+
+/// A handler that runs at most once for each key. Create it with [`Idempotency::at_most_once`].
+pub struct AtMostOnce<H, Args> {
+    idem: Idempotency,
+    handler: H,
+    errors_are_final: bool,
+    of: PhantomData<fn(Args)>,
+}
+
+impl<H, Args> AtMostOnce<H, Args> {
+    /// Also stores and replays the answers 408, 425, 429 and 5xx. By default they leave the operation in doubt.
+    #[must_use]
+    pub fn errors_are_final(self) -> Self {
+        Self { errors_are_final: true, ..self }
+    }
+}
+
+/// A handler that records what it does. Create it with [`Idempotency::resumable`].
+pub struct Resumable<H, Args> {
+    idem: Idempotency,
+    handler: H,
+    of: PhantomData<fn(Args)>,
+}
+
+impl<H, Args> Resumable<H, Args> {
+    /// Names the effect with which the handler always begins, which saves a commit on Postgres. See
+    /// [`Prepared::first_effect`](idem_core::engine::Prepared::first_effect).
+    #[must_use]
+    pub fn first_effect(self, name: &'static str, effect: Effect) -> Self {
+        Self { idem: self.idem.first_mark(FirstMark::Effect(name, effect)), ..self }
+    }
+}
+
+impl<H, Args> Handler<(HttpRequest, Payload)> for AtMostOnce<H, Args>
+where
+    H: Handler<Args, Output: Responder>,
+    Args: FromRequest + 'static,
+{
+    type Output = HttpResponse;
+    type Future = LocalBoxFuture<'static, HttpResponse>;
+
+    fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
+        let Self { idem, handler, errors_are_final, .. } = self.clone();
+        let mark = idem.rules.settings.first_mark.clone();
+        let call: Call = Box::new(move |operation, request, mut payload| {
+            Box::pin(async move {
+                let mark = if operation.is_some() { mark } else { FirstMark::Unknown };
+                let arguments = match mark.watch(Args::from_request(&request, &mut payload)).await {
+                    Ok(arguments) => arguments,
+                    Err(error) => return Called::Refused(error.into(), operation, Ending::NotStarted),
+                };
+                if let Some(mut operation) = operation
+                    && let Err(error) = operation.at_most_once().await
+                {
+                    return Called::NotStarted(error);
+                }
+                let response = handler.call(arguments).await.respond_to(&request).map_into_boxed_body();
+                Called::Answered { response, is_final: errors_are_final }
+            })
+        });
+        Box::pin(idem.respond(request, payload.into_inner(), call))
+    }
+}
+
+impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpRequest, Payload)>
+    for Resumable<H, Args>
+{
+    type Output = HttpResponse;
+    type Future = LocalBoxFuture<'static, HttpResponse>;
+
+    fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
+        let Self { idem, handler, .. } = self.clone();
+        let call: Call = Box::new(move |operation, request, mut payload| {
+            Box::pin(async move {
+                // Only a request that is not covered gets here without an operation.
+                let Some(operation) = operation else {
+                    let response = convert::whole(Rejection::MissingKey.response(&Style::default()));
+                    return Called::Answered { response, is_final: false };
+                };
+                let answer = match Args::from_request(&request, &mut payload).await {
+                    Ok(arguments) => handler.run(operation, arguments).await,
+                    Err(error) => return Called::Refused(error.into(), Some(operation), Ending::NotDone),
+                };
+                Called::Answered {
+                    response: answer.respond_to(&request).map_into_boxed_body(),
+                    is_final: false,
+                }
+            })
+        });
+        Box::pin(idem.respond(request, payload.into_inner(), call))
+    }
+}
+
+impl<H: Clone, Args> Clone for AtMostOnce<H, Args> {
+    fn clone(&self) -> Self {
+        Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
+    }
+}
+
+impl<H: Clone, Args> Clone for Resumable<H, Args> {
+    fn clone(&self) -> Self {
+        Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
+    }
+}
+
+impl<H, Args> fmt::Debug for AtMostOnce<H, Args> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AtMostOnce").field("idem", &self.idem).finish_non_exhaustive()
+    }
+}
+
+impl<H, Args> fmt::Debug for Resumable<H, Args> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resumable").field("idem", &self.idem).finish_non_exhaustive()
+    }
+}

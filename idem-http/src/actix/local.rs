@@ -1,0 +1,107 @@
+//! Lets the engine's task run a handler that is not `Send`.
+
+use std::{
+    cell::Cell,
+    convert::Infallible,
+    panic::{AssertUnwindSafe, resume_unwind},
+    rc::Rc,
+    thread,
+};
+
+use actix_web::{HttpRequest, HttpResponse, dev::Payload};
+use futures_util::{FutureExt as _, future::LocalBoxFuture};
+use http::{Request, Response, StatusCode};
+use idem_core::{
+    Operation,
+    engine::{CurrentRun, Ending},
+};
+use tokio::sync::oneshot;
+use tracing::{Instrument as _, Span};
+
+use super::{Idempotency, convert, pipe::Pipe};
+use crate::{
+    Problem,
+    refusal::refused,
+    run::{Failed, IsFinal},
+};
+
+/// How a call of a handler has ended.
+pub(super) enum Called {
+    Answered {
+        response: HttpResponse,
+        is_final: bool,
+    },
+    /// By an extractor.
+    Refused(actix_web::Error, Option<Operation>, Ending),
+    NotStarted(idem_core::Error),
+}
+
+pub(super) type Call =
+    Box<dyn FnOnce(Option<Operation>, HttpRequest, Payload) -> LocalBoxFuture<'static, Called>>;
+type Answer = Result<Response<Pipe>, Failed<Infallible>>;
+type Head = Rc<Cell<Option<HttpResponse<()>>>>;
+
+struct Job {
+    operation: Option<Operation>,
+    body: Pipe,
+    run: CurrentRun,
+    span: Span,
+    answer: oneshot::Sender<thread::Result<Answer>>,
+}
+
+impl Idempotency {
+    pub(super) async fn respond(self, theirs: HttpRequest, payload: Payload, call: Call) -> HttpResponse {
+        let Ok(mut request) = convert::request(&theirs, payload) else {
+            return Problem::new(StatusCode::BAD_REQUEST, "The method or the address is malformed").into();
+        };
+        if let Some(scope) = (self.scope)(&theirs) {
+            request.extensions_mut().insert(scope);
+        }
+        let (head, (start, job)) = (Head::default(), oneshot::channel());
+        // Only this task can spawn a local one, and it may be gone by the time that the key is claimed.
+        actix_web::rt::spawn(serve(job, theirs, call, Rc::clone(&head)));
+        let remote = async move |operation, request: Request<Pipe>| {
+            let (answer, answered) = oneshot::channel();
+            let (run, span) = (CurrentRun::get(), Span::current());
+            drop(start.send(Job { operation, body: request.into_body(), run, span, answer }));
+            // A worker thread that stops in the middle counts like a panic.
+            answered
+                .await
+                .unwrap_or_else(|stopped| Err(Box::new(stopped)))
+                .unwrap_or_else(|it| resume_unwind(it))
+        };
+        let Ok(response) = self.rules.respond(request, remote).await;
+        convert::to_actix(response, head.take())
+    }
+}
+
+/// Ends at once if the handler is not called, as for a replay. Drops the handler if the engine drops its work.
+async fn serve(job: oneshot::Receiver<Job>, request: HttpRequest, call: Call, head: Head) {
+    let Ok(Job { operation, body, run, span, mut answer }) = job.await else { return };
+    let converted = |theirs| {
+        let (theirs, ours) = convert::from_actix(theirs);
+        head.set(Some(theirs));
+        ours
+    };
+    let work = async {
+        match call(operation, request, convert::payload(body)).await {
+            Called::Answered { response, is_final } => {
+                let mut response = converted(response);
+                if is_final {
+                    response.extensions_mut().insert(IsFinal);
+                }
+                Ok(response)
+            }
+            Called::Refused(error, operation, ending) => {
+                Ok(refused(operation, converted(HttpResponse::from_error(error)), ending).await)
+            }
+            Called::NotStarted(error) => Err(Failed::NotStarted(error)),
+        }
+    };
+    let ended = tokio::select! {
+        biased;
+        () = answer.closed() => return,
+        ended = AssertUnwindSafe(run.scope(work.instrument(span))).catch_unwind() => ended,
+    };
+    drop(answer.send(ended));
+}

@@ -1,0 +1,60 @@
+//! The extractor for handlers under a resumable layer.
+
+use std::fmt;
+
+use axum::extract::FromRequestParts;
+use http::request::Parts;
+use idem_core::Operation;
+
+use crate::{
+    Rejection,
+    slot::{NOT_LAYERED, Slot},
+};
+
+/// An axum extractor that holds the [`Operation`] under a [resumable layer](crate::IdempotencyLayer::resumable).
+///
+/// A handler with it is an ordinary one, so `#[axum::debug_handler]` and `utoipa_axum::routes!` accept it.
+///
+/// ```
+/// use axum::{Router, routing::post};
+/// use idem_core::StoredResponse;
+/// use idem_http::{Idempotency, OperationSlot, Problem, Reply};
+///
+/// async fn note(op: OperationSlot, text: String) -> Result<Reply, Problem> {
+///     let op = op.take()?;
+///     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
+/// }
+///
+/// fn routes(idem: &Idempotency) -> Router {
+///     Router::new().route("/notes", post(note).layer(idem.layer().resumable()))
+/// }
+/// ```
+pub struct OperationSlot(Slot);
+
+impl OperationSlot {
+    /// Takes the operation. Call it first in the handler.
+    ///
+    /// This tells the layer that the handler has started. Until then an answer counts as an extractor's, which
+    /// cannot end an operation that has begun effects.
+    ///
+    /// # Errors
+    /// [`Rejection::MissingKey`] if the request has no key. [`Rejection::Misconfigured`] if the layer is not
+    /// resumable, or the operation is taken already.
+    pub fn take(self) -> Result<Operation, Rejection> {
+        self.0.take()?.ok_or(Rejection::MissingKey)
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for OperationSlot {
+    type Rejection = Rejection;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Rejection> {
+        parts.extensions.get().cloned().map(Self).ok_or(Rejection::Misconfigured(NOT_LAYERED.into()))
+    }
+}
+
+impl fmt::Debug for OperationSlot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("OperationSlot").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,149 @@
+//! Describes the key and the library's answers in an OpenAPI document.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
+
+use idem_core::{error::Invalid, store::Key};
+use serde_json::{Value, json};
+
+use crate::{Idempotency, Rejection};
+
+impl Idempotency {
+    /// Adds the header of the key and the library's answers to one operation of an OpenAPI 3.0 or 3.1 document.
+    /// The document is JSON, so it may come from any generator or from a file.
+    ///
+    /// They refer to components, which are added too: the parameter `IdempotencyKey` (`OptionalIdempotencyKey`
+    /// unless the header is [`required`](Self::required)), the schema `IdempotencyProblem`, the headers
+    /// `IdempotentReplayed` and `IdempotencyRetryAfter`, and responses such as `Idempotency409`. What the
+    /// document says already stays. For a resumable handler, call it on `idem.required()`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the document has no such operation. It is then unchanged.
+    pub fn describe(&self, document: &mut Value, method: &str, path: &str) -> Result<(), Invalid> {
+        let operation = document
+            .get_mut("paths")
+            .and_then(|paths| paths.get_mut(path)?.get_mut(method.to_ascii_lowercase()))
+            .filter(|operation| operation.is_object())
+            .ok_or(Invalid::new("the method and the path", "those of an operation in the document"))?;
+        let settings = &self.settings;
+        let required = settings.required && settings.key.member.is_none();
+        let parameter = if required { "IdempotencyKey" } else { "OptionalIdempotencyKey" };
+        fill(operation, json!({ "parameters": [], "responses": {} }));
+        if let Some(Value::Array(parameters)) = operation.get_mut("parameters") {
+            let ours = reference("parameters", parameter);
+            let is_key = |name: &str| name.eq_ignore_ascii_case("idempotency-key");
+            if !parameters.iter().any(|it| *it == ours || it["name"].as_str().is_some_and(is_key)) {
+                parameters.push(ours);
+            }
+        }
+        let (usual, mut named) = (responses(None), BTreeMap::new());
+        if let Some(Value::Object(answers)) = operation.get_mut("responses") {
+            let marker = json!({ "Idempotent-Replayed": reference("headers", "IdempotentReplayed") });
+            for answer in answers.iter_mut().filter(|(name, _)| !name.starts_with("x-")).map(|(_, it)| it) {
+                fill(answer, json!({ "headers": marker }));
+            }
+            for (status, response) in responses(settings.style.mismatch.map(|it| it.as_u16())) {
+                let suffix = if usual.get(&status) == Some(&response) { "" } else { "Mismatch" };
+                let name = format!("Idempotency{status}{suffix}");
+                fill(
+                    answers.entry(status.to_string()).or_insert(reference("responses", &name)),
+                    response.clone(),
+                );
+                named.insert(name, response);
+            }
+        }
+        let key = json!({
+            "name": "Idempotency-Key", "in": "header", "required": required,
+            "description": "A new key, such as a UUID, for each operation, and the same key for its retries.",
+            "schema": { "type": "string", "minLength": 1, "maxLength": Key::MAX },
+        });
+        fill(document, json!({ "components": { "parameters": { parameter: key }, "responses": named } }));
+        fill(document, json!({ "components": shared() }));
+        Ok(())
+    }
+}
+
+/// Adds the members that are missing. A reference may have no others.
+fn fill(target: &mut Value, more: Value) {
+    let (Value::Object(target), Value::Object(more)) = (target, more) else { return };
+    if target.contains_key("$ref") || more.contains_key("$ref") {
+        return;
+    }
+    for (name, value) in more {
+        match target.get_mut(&name) {
+            Some(there) => fill(there, value),
+            None => drop(target.insert(name, value)),
+        }
+    }
+}
+
+fn reference(kind: &str, name: &str) -> Value {
+    json!({ "$ref": format!("#/components/{kind}/{name}") })
+}
+
+fn shared() -> Value {
+    let text = json!({ "type": "string" });
+    json!({
+        "schemas": { "IdempotencyProblem": {
+            "type": "object", "description": "A problem document (RFC 9457).",
+            "required": ["type", "title", "status"],
+            "properties": {
+                "type": text, "title": text, "status": { "type": "integer" }, "detail": text,
+                "original_status": { "type": "integer" },
+                "error": { "type": "object", "properties": { "type": text, "code": text, "message": text } },
+            },
+        } },
+        "headers": {
+            "IdempotentReplayed": {
+                "description": "false on the first answer, true on a replay. An answer without it is not final.",
+                "schema": { "type": "boolean" },
+            },
+            "IdempotencyRetryAfter": {
+                "description": "The seconds to wait before a retry with the same key.",
+                "schema": { "type": "integer", "minimum": 1 },
+            },
+        },
+    })
+}
+
+fn responses(mismatch: Option<u16>) -> BTreeMap<u16, Value> {
+    let rejections = [
+        Rejection::MissingKey,
+        Rejection::MalformedKey(Invalid::new("key", "valid")),
+        Rejection::IncompleteBody,
+        Rejection::BodyTooLarge { limit: None },
+        Rejection::EarlyData,
+        Rejection::InProgress { retry_after: Duration::ZERO },
+        Rejection::InDoubt { since: SystemTime::UNIX_EPOCH },
+        Rejection::Mismatch,
+        Rejection::StoreUnavailable,
+        Rejection::NotDone,
+        Rejection::EffectNotDone,
+        Rejection::RolledBack,
+        Rejection::OutcomeUnknown,
+        Rejection::HandlerPanicked,
+        Rejection::Corrupt,
+        Rejection::Misconfigured("".into()),
+    ];
+    let status =
+        |it: &Rejection| mismatch.filter(|_| *it == Rejection::Mismatch).unwrap_or(it.status().as_u16());
+    let mut types = BTreeMap::<u16, Vec<String>>::new();
+    let others = [(409, "response-not-kept"), (500, "internal-error")];
+    for (status, name) in rejections.iter().map(|it| (status(it), it.name())).chain(others) {
+        types.entry(status).or_default().push(format!("`urn:idem:problem:{name}`"));
+    }
+    let response = |(status, types): (u16, Vec<String>)| {
+        let mut response = json!({
+            "description": format!("A problem of the type {}.", types.join(" or ")),
+            "content": { "application/problem+json": { "schema": reference("schemas", "IdempotencyProblem") } },
+        });
+        if matches!(status, 409 | 503) {
+            let wait = reference("headers", "IdempotencyRetryAfter");
+            fill(&mut response, json!({ "headers": { "Retry-After": wait } }));
+        }
+        (status, response)
+    };
+    types.into_iter().map(response).collect()
+}

@@ -1,0 +1,15 @@
+//! The name of a request's route, for operators.
+
+use http::request::Parts;
+
+/// The extension with the pattern of the path, from a router other than axum's.
+#[derive(Clone)]
+pub(crate) struct Pattern(pub(crate) String);
+
+/// The method and the pattern of the path, which has no ids of customers. Only a router knows it.
+pub(crate) fn route(parts: &Parts) -> Option<String> {
+    let path = parts.extensions.get::<Pattern>().map(|pattern| pattern.0.as_str());
+    #[cfg(feature = "axum")]
+    let path = path.or_else(|| parts.extensions.get().map(axum::extract::MatchedPath::as_str));
+    Some(format!("{} {}", parts.method, path?))
+}
