@@ -39,4 +39,14 @@ mod snippets {
     struct Webhooks;
     #[doc = include_str!("../docs/upgrading.md")]
     struct Upgrading;
+    #[doc = include_str!("../docs/guides/actix.md")]
+    struct Actix;
+    #[doc = include_str!("../docs/guides/drivers.md")]
+    struct Drivers;
+    #[doc = include_str!("../docs/guides/grpc.md")]
+    struct Grpc;
+    #[doc = include_str!("../docs/guides/openapi.md")]
+    struct OpenApi;
+    #[doc = include_str!("../docs/guides/traces.md")]
+    struct Traces;
 }

@@ -32,6 +32,10 @@ fn every_handler_of_a_page_is_tested_as_it_stands_there() {
 
 /// Returns the handlers of a code block, and their types. The tests replace its other functions with fakes.
 fn copied(block: &str) -> Vec<String> {
+    // Such a fragment needs crates that only examples/stacks has.
+    if block.starts_with(",ignore") {
+        return Vec::new();
+    }
     let (mut items, mut item) = (Vec::new(), String::new());
     let lines = block.lines().skip(1).take_while(|line| !line.starts_with("```"));
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with("//")) {

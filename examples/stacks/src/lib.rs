@@ -1,0 +1,9 @@
+//! Adapters to copy into your service. Each file stands alone.
+
+pub mod drivers {
+    pub mod diesel;
+    pub mod sea_orm;
+    pub mod sqlx08;
+}
+pub mod grpc;
+pub mod otel;

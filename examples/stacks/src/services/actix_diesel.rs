@@ -1,0 +1,62 @@
+//! actix-web and diesel-async.
+
+use std::time::Duration;
+
+use actix_web::{
+    App, HttpServer,
+    web::{self, Data, Json},
+};
+use diesel::ExpressionMethods as _;
+use diesel_async::{
+    AsyncPgConnection, RunQueryDsl as _,
+    pooled_connection::{AsyncDieselConnectionManager, deadpool},
+};
+use idem::{
+    BoxError, Operation, Problem, Reply, Scope, StoredResponse, actix::Idempotency, outbox::Message,
+    worker::Worker,
+};
+use stacks::drivers::diesel::Diesel;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+};
+
+use crate::shop::{ACCOUNT, KEYED, Shop};
+
+type Pool = deadpool::Pool<AsyncPgConnection>;
+
+diesel::table! {
+    orders { id -> BigInt, item -> Text, charge -> Text }
+}
+
+async fn charge(
+    mut op: Operation,
+    shop: Data<Shop>,
+    pool: Data<Pool>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let charge = shop.charge_card(&mut op).await?;
+    let mut tx = shop.store.begin_with(Diesel::begin(&pool), op).await?;
+    let order = (orders::item.eq(&item), orders::charge.eq(&charge));
+    diesel::insert_into(orders::table).values(order).execute(&mut tx.0).await?;
+    tx.emit(Message::json("order.charged", &charge)?).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
+    let pool = Data::new(Pool::builder(AsyncDieselConnectionManager::new(url)).build()?);
+    let (engine, shop) = (shop.engine.clone(), Data::new(shop));
+    let idem = Idempotency::new(engine.clone(), |_request| Scope::new(ACCOUNT).ok());
+    Worker::new(&shop.store).spawn();
+    let server = HttpServer::new(move || {
+        let app = App::new().app_data(shop.clone()).app_data(pool.clone());
+        app.route("/charges", web::post().to(idem.resumable(charge).first_effect("charge", KEYED)))
+    });
+    // Runs live on the threads of actix-web, so the engine drains before those stop.
+    let mut terminate = signal(SignalKind::terminate())?;
+    let drained = async move {
+        terminate.recv().await;
+        engine.drain(Duration::from_secs(20)).await;
+    };
+    Ok(server.shutdown_signal(drained).listen(listener.into_std()?)?.run().await?)
+}

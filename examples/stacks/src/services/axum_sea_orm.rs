@@ -1,0 +1,65 @@
+//! axum and SeaORM, with an OpenAPI document from utoipa-axum.
+
+use axum::{Json, extract::State, routing::get};
+use idem::{
+    BoxError, Idempotency, Problem, Reply, Scope, StoredResponse, http::OperationSlot, outbox::Message,
+    worker::Worker,
+};
+use sea_orm::{ActiveModelTrait as _, Database, DatabaseConnection, NotSet, Set};
+use stacks::drivers::sea_orm::SeaOrm;
+use tokio::net::TcpListener;
+use utoipa_axum::{
+    router::{OpenApiRouter, UtoipaMethodRouterExt as _},
+    routes,
+};
+
+use crate::shop::{ACCOUNT, Shop};
+
+mod order {
+    use sea_orm::entity::prelude::*;
+
+    #[derive(Clone, Debug, DeriveEntityModel)]
+    #[sea_orm(table_name = "orders")]
+    pub struct Model {
+        #[sea_orm(primary_key)]
+        pub id: i64,
+        pub item: String,
+        pub charge: String,
+    }
+
+    #[derive(Debug, EnumIter, DeriveRelation)]
+    pub enum Relation {}
+
+    impl ActiveModelBehavior for ActiveModel {}
+}
+
+#[utoipa::path(
+    post,
+    path = "/charges",
+    request_body(content = String, content_type = "application/json"),
+    responses((status = 201, description = "The charge", body = String, content_type = "application/json")),
+)]
+#[axum::debug_handler]
+async fn charge(
+    op: OperationSlot,
+    State((shop, db)): State<(Shop, DatabaseConnection)>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let mut op = op.take()?;
+    let charge = shop.charge_card(&mut op).await?;
+    let mut tx = shop.store.begin_with(SeaOrm::begin(&db), op).await?;
+    order::ActiveModel { id: NotSet, item: Set(item), charge: Set(charge.clone()) }.insert(&tx.0).await?;
+    tx.emit(Message::json("order.charged", &charge)?).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
+    let idem = Idempotency::new(shop.engine.clone(), |_request| Scope::new(ACCOUNT).ok()).required();
+    Worker::new(&shop.store).spawn();
+    let charges = routes!(charge).layer(idem.layer().resumable());
+    let (app, api) = OpenApiRouter::new().routes(charges).split_for_parts();
+    let mut api = serde_json::to_value(api)?;
+    idem.describe(&mut api, "post", "/charges")?;
+    let app = app.route("/openapi.json", get(Json(api))).with_state((shop, Database::connect(url).await?));
+    Ok(axum::serve(listener, app).await?)
+}

@@ -1,0 +1,53 @@
+//! axum and sqlx 0.8, with traces that reach the messages and the worker.
+
+use axum::{
+    Json, Router,
+    extract::{Request, State},
+    middleware::{self, Next},
+    response::Response,
+    routing::post,
+};
+use idem::{
+    BoxError, Idempotency, Operation, Problem, Reply, Scope, StoredResponse, outbox::Message,
+    trace::TraceContext, worker::Worker,
+};
+use sqlx::PgPool;
+use stacks::drivers::sqlx08::Sqlx08;
+use tokio::net::TcpListener;
+use tracing::Instrument as _;
+
+use crate::shop::{ACCOUNT, Shop};
+
+#[tracing::instrument(skip_all)]
+async fn charge(
+    mut op: Operation,
+    State((shop, pool)): State<(Shop, PgPool)>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let charge = shop.charge_card(&mut op).await?;
+    let mut tx = shop.store.begin_with(Sqlx08::begin(&pool), op).await?;
+    let insert = sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)");
+    insert.bind(&item).bind(&charge).execute(&mut *tx.0).await?;
+    tx.emit(Message::json("order.charged", &charge)?).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+/// Continues the client's trace. A traced service has such a middleware already.
+async fn traced(request: Request, next: Next) -> Response {
+    let span = tracing::info_span!("request");
+    let [parent, state] = ["traceparent", "tracestate"]
+        .map(|name| request.headers().get(name).and_then(|it| it.to_str().ok()).unwrap_or_default());
+    if let Some(context) = TraceContext::parse(parent, state) {
+        context.adopt(&span);
+    }
+    next.run(request).instrument(span).await
+}
+
+pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
+    let idem = Idempotency::new(shop.engine.clone(), |_request| Scope::new(ACCOUNT).ok());
+    let charge = idem.completable("charges").resumable(charge);
+    let state = (shop.clone(), PgPool::connect(url).await?);
+    Worker::new(&shop.store).finish("charges", charge.finisher("/charges", state.clone())).spawn();
+    let app = Router::new().route("/charges", post(charge)).layer(middleware::from_fn(traced));
+    Ok(axum::serve(listener, app.with_state(state)).await?)
+}
