@@ -112,6 +112,29 @@ mod accepted {
     }
 }
 
+mod commits {
+    use super::*;
+
+    include!("copies/commits.rs");
+
+    #[tokio::test]
+    async fn a_book_is_paid_and_announced_once() {
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE orders (item text, charge text)").await;
+            let bank = install(trial.provider("bank"));
+            let route = post(idem(trial).resumable(charge).first_effect("charge", KEYED));
+            let app: Router = Router::new().route("/", route).with_state(store.clone());
+            assert_eq!(trial.send(&app, &request(r#""a book""#)).await.status(), 201);
+            assert_eq!(bank.ledger(), ["a book"]);
+            for count in ["SELECT count(*) FROM orders", MESSAGES] {
+                assert_eq!(number(&store, count).await, 1, "{count}");
+            }
+            Ok(())
+        })
+        .await;
+    }
+}
+
 mod errors {
     use super::*;
 
