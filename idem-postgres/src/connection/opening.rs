@@ -22,6 +22,11 @@ use crate::{
     settings::Settings,
 };
 
+/// The connections that may be opened at once, each before the one that it replaces is closed.
+const OPENING: u32 = 2;
+/// Those, and the one that asks the server about a long wait.
+pub(crate) const BESIDE_POOL: u32 = OPENING + 1;
+
 /// The settings of a direct connection.
 ///
 /// A group's plan is made once, perhaps while the table is empty. These settings make it use the primary key, also when the table
@@ -64,7 +69,7 @@ pub(super) struct Opener {
 impl Opener {
     pub(super) fn new(application: &PgPool, settings: &Settings) -> Self {
         // One for a store that has no place in the pool, and one for a migration.
-        let options = application.options().clone().min_connections(0).max_connections(2);
+        let options = application.options().clone().min_connections(0).max_connections(OPENING);
         let own = options
             .acquire_timeout(settings.call_timeout)
             .idle_timeout(None)
@@ -111,8 +116,9 @@ impl Opener {
         let started = self.server.started();
         let place = if let Some(mut place) = place {
             place.close_on_drop();
-            let old = mem::replace(&mut *place, new.detach());
-            drop(timeout(Duration::from_secs(1), old.close()).await);
+            // The old connection counts as one that is being opened, until it is closed.
+            mem::swap(&mut *place, &mut *new);
+            drop(timeout(Duration::from_secs(1), new.close()).await);
             place
         } else {
             new.close_on_drop();
