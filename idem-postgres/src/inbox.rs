@@ -173,7 +173,7 @@ impl PostgresStore {
     /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works in your own
     /// transactions, from any pool that connects to this database.
     pub fn inbox(&self) -> Inbox {
-        self.inbox.clone()
+        Inbox::clone(&self.inbox)
     }
 }
 

@@ -133,7 +133,7 @@ impl Outbox {
 impl PostgresStore {
     /// The outbox of this store. Its table has the name of the keys' table with the suffix `_outbox`.
     pub fn outbox(&self) -> Outbox {
-        self.outbox.clone()
+        Outbox::clone(&self.outbox)
     }
 }
 

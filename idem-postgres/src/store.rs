@@ -40,15 +40,15 @@ const CONNECTIONS: u32 = 32;
 #[derive(Clone)]
 pub struct PostgresStore {
     pub(crate) pool: PgPool,
-    pub(crate) settings: Settings,
+    pub(crate) settings: Arc<Settings>,
     pub(crate) sessions: Sessions,
     pub(crate) groups: Groups,
     pub(crate) scopes: Arc<Scopes>,
     pub(crate) sql: Arc<Sql>,
     pub(crate) parts: Arc<Parts>,
     pub(crate) write_sets: Arc<Shared>,
-    pub(crate) inbox: Inbox,
-    pub(crate) outbox: Outbox,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) outbox: Arc<Outbox>,
     /// Counts the sweeps; selects the table that the next one begins with.
     pub(crate) next_table: Arc<AtomicUsize>,
 }
@@ -82,14 +82,14 @@ impl PostgresStore {
         let write_sets = Arc::new(Shared::of(&settings));
         Ok(Self {
             pool,
-            settings,
+            settings: Arc::new(settings),
             sessions,
             groups,
             sql,
             parts,
             write_sets,
-            inbox,
-            outbox,
+            inbox: Arc::new(inbox),
+            outbox: Arc::new(outbox),
             scopes: Arc::default(),
             next_table: Arc::default(),
         }

@@ -142,21 +142,23 @@ impl<R: Row> Group<R> {
     ///
     /// # Cancel safety
     /// A claim that is dropped before its group is sent does nothing. An end and a mark are sent all the same.
-    pub(crate) async fn send(
+    pub(crate) async fn send<F: Future<Output = Result<R::Answer, StoreError>> + Send>(
         &self,
         operation: &'static str,
         row: impl FnOnce() -> R + Send,
-        alone: impl Future<Output = Result<R::Answer, StoreError>> + Send,
+        alone: impl FnOnce() -> F + Send,
     ) -> Result<R::Answer, StoreError> {
+        // Its future is large, and a call that a group answers should not have to copy it.
+        let alone = || Box::pin(alone());
         if self.0.lane.is_none() && !self.0.sessions.prefer_groups() {
-            return alone.await;
+            return alone().await;
         }
         match self.join(row()).await {
             Reply::Done(answer) => Ok(answer),
-            Reply::Alone => alone.await,
+            Reply::Alone => alone().await,
             Reply::Unsent(failure) => Err(failure.into_error(operation)),
             // The single statement finds out. If it cannot be sent, the outcome stays unknown.
-            Reply::Lost => alone.await.map_err(|error| {
+            Reply::Lost => alone().await.map_err(|error| {
                 if error.kind() == StoreErrorKind::Unavailable {
                     StoreError::new(StoreErrorKind::Unknown, operation).with_source(error)
                 } else {

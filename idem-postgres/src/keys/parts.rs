@@ -126,7 +126,7 @@ impl PostgresStore {
         {
             return Ok(false);
         }
-        let has_parts = self.has_parts(call).await?;
+        let has_parts = Box::pin(self.has_parts(call)).await?;
         if !self.parts.is_missed.swap(!has_parts, Relaxed) && !has_parts {
             warn!(
                 table = self.parts.table,

@@ -120,7 +120,7 @@ impl KeyStore for PostgresStore {
             return Ok(outcome);
         }
         let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
-        let alone = async { claim::claim(self, request, turn, since).await.map(Some) };
+        let alone = || async { claim::claim(self, request, turn, since).await.map(Some) };
         let row = || Seek::new(request, true).with(claim::FirstMark::of(self, request));
         let outcome = self.groups_of(&request.id).claims.send("claim", row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
@@ -130,7 +130,7 @@ impl KeyStore for PostgresStore {
         check_claim(request)?;
         self.groups_of(&request.id)
             .looks
-            .send("look", || Seek::new(request, false), claim::look(self, request))
+            .send("look", || Seek::new(request, false), || claim::look(self, request))
             .await
     }
 
@@ -154,17 +154,19 @@ impl KeyStore for PostgresStore {
             for start in Split::starts(point) {
                 let split = Split::of(point, claim, start);
                 let bind = |query| split.bind(fenced(query, claim, &wait), point, repeat);
-                if self.try_write("checkpoint", &self.parts.sql.checkpoint, bind).await? {
+                if Box::pin(self.try_write("checkpoint", &self.parts.sql.checkpoint, bind)).await? {
                     return Ok(());
                 }
             }
         }
-        let alone = self.write("checkpoint", &self.sql.checkpoint, |query| {
-            checkpointed(fenced(query, claim, &wait), point, point.data(), repeat)
-        });
+        let alone = || {
+            self.write("checkpoint", &self.sql.checkpoint, |query| {
+                checkpointed(fenced(query, claim, &wait), point, point.data(), repeat)
+            })
+        };
         // The time of a repeated mark is judged on the locked row.
         if repeat == Repeat::Again {
-            return alone.await;
+            return Box::pin(alone()).await;
         }
         self.groups_of(claim.id()).marks.send("checkpoint", || Mark::new(claim, point, repeat), alone).await
     }
@@ -177,9 +179,11 @@ impl KeyStore for PostgresStore {
     ) -> Result<(), StoreError> {
         check_span("complete", "retention", retention)?;
         let wait = self.settings.lock_timeout_for(None);
-        let alone = self.write("complete", &self.sql.complete, |query| {
-            completed(fenced(query, claim, &wait), response, retention)
-        });
+        let alone = || {
+            self.write("complete", &self.sql.complete, |query| {
+                completed(fenced(query, claim, &wait), response, retention)
+            })
+        };
         self.groups_of(claim.id()).ends.send("complete", || End::new(claim, response, retention), alone).await
     }
 

@@ -124,7 +124,7 @@ impl Harness for OwnTable {
         );
         sqlx::raw_sql(AssertSqlSafe(create)).execute(store.pool()).await.expect("a table");
         // All stores share the connections, and the inbox and the outbox, which stay empty.
-        store.settings = store.settings.table(&table).expect("a name");
+        store.settings = Arc::new(Settings::clone(&store.settings).table(&table).expect("a name"));
         let names = ["late", "decision"].map(|name| store.settings.beside(name));
         store.sql = Arc::new(Sql::of(&store.settings.qualified(), &names[0], &names[1]));
         store.groups = Groups::new(&store.sessions, &store.settings);
