@@ -45,6 +45,8 @@ async fn charge(
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
     let pool = Data::new(Pool::builder(AsyncDieselConnectionManager::new(url)).build()?);
+    // Refuses a pool of another database before a request has charged.
+    drop(shop.store.transaction_with(Diesel::begin(&pool)).await?);
     let (engine, shop) = (shop.engine.clone(), Data::new(shop));
     let idem = Idempotency::new(engine.clone(), |_request| Scope::new(ACCOUNT).ok());
     Worker::new(&shop.store).spawn();
