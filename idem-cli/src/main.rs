@@ -81,7 +81,7 @@ fn main() -> ExitCode {
                 causes = cause.source();
             }
             // There is no other place to report to.
-            let _ = writeln!(io::stderr(), "idem: {}", printable(&text));
+            let _ = writeln!(io::stderr(), "idem: {}", printable(&tables::with_remedy(&text)));
             match error.downcast_ref() {
                 Some(Refused::Decision(_)) => 3,
                 Some(Refused::NotFound(_)) => 4,

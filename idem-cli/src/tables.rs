@@ -1,6 +1,6 @@
 //! The commands about the tables themselves.
 
-use idem_core::{BoxError, admin::Admin};
+use idem_core::admin::Admin;
 use idem_postgres::{Distribution, PostgresStore, Replication, Warning};
 
 use crate::{Output, arguments::Database, connect};
@@ -9,13 +9,7 @@ use crate::{Output, arguments::Database, connect};
 const SWEPT: u32 = 1000;
 
 pub(crate) async fn check(store: &PostgresStore) -> Output {
-    let checked = store.check().await.map_err(|error| -> BoxError {
-        if error.to_string().ends_with("Settings::unrelated_table") {
-            format!("{error}, and here with --unrelated-table").into()
-        } else {
-            error.into()
-        }
-    })?;
+    let checked = store.check().await?;
     let shards = shards(checked.distribution);
     if checked.warnings.contains(&Warning::StandbyAbsent) {
         return Err(advice(Warning::StandbyAbsent).into());
@@ -23,7 +17,8 @@ pub(crate) async fn check(store: &PostgresStore) -> Output {
     let standby = match checked.replication {
         Replication::Synchronous => "Commits wait for a synchronous standby.\n",
         Replication::Asynchronous => "The standbys are asynchronous: a failover can lose the last keys.\n",
-        Replication::None | _ => "",
+        Replication::None => "This role sees no standby.\n",
+        _ => "",
     };
     let warnings =
         checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
@@ -32,6 +27,14 @@ pub(crate) async fn check(store: &PostgresStore) -> Output {
         format!("{warnings}{standby}{shards}Postgres {} is fit for keys.\n", checked.server_version / 10_000),
         0,
     ))
+}
+
+/// Adds the command's own word to an error that ends with a remedy of the library.
+pub(crate) fn with_remedy(error: &str) -> String {
+    let ours =
+        [("call migrate", "`idem migrate`"), ("Settings::unrelated_table", "`idem check --unrelated-table`")];
+    let ours = ours.into_iter().find(|(theirs, _)| error.trim_end_matches(')').ends_with(theirs));
+    ours.map_or_else(|| error.to_owned(), |(_, ours)| format!("{error}; with this command: {ours}"))
 }
 
 fn shards(distribution: Option<Distribution>) -> String {
@@ -100,7 +103,14 @@ pub(crate) async fn migrate(
                 .into(),
         );
     }
-    Ok((format!("The tables are up to date.\n{}", shards(distribute)), 0))
+    let mut text = format!("The tables are up to date.\n{}", shards(distribute));
+    // Running processes go on without a new `check`. It is no error, since their role may write fewer tables.
+    if distribute.is_some()
+        && let Err(error) = store.check().await
+    {
+        text = format!("{text}warning: check fails for this role: {}\n", with_remedy(&error.to_string()));
+    }
+    Ok((text, 0))
 }
 
 pub(crate) fn printed(sql: &str, no_transaction: bool) -> String {

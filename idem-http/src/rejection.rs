@@ -239,7 +239,7 @@ impl Rejection {
             Self::Mismatch => {
                 "This key belongs to an earlier request that does not match this one and may have been carried out. If this is a retry, keep the key: send the original request, or ask the operator of this service for its outcome."
             }
-            Self::StoreUnavailable => "Nothing was done. Try again with the same key.",
+            Self::StoreUnavailable => "Nothing was done by this attempt. Try again with the same key.",
             Self::NotDone => "The request cannot be carried out now. Try again later with the same key.",
             Self::EffectNotDone => {
                 "Another service that this request needs did not accept it. Try again with the same key."

@@ -29,6 +29,7 @@ async fn the_commands_work_on_distributed_tables() {
     for (command, code, words) in [
         ("migrate --distribute key --print", 0, "create_distributed_table"),
         ("migrate --distribute scope", 0, "by scope"),
+        ("migrate --distribute scope", 0, "warning: check fails"),
         ("migrate --distribute key", 1, "undistribute_table"),
         ("migrate", 0, "up to date"),
         ("check", 1, "--unrelated-table"),

@@ -19,3 +19,14 @@ async fn check_finds_the_primary_and_tells_of_its_standby() {
     assert!(said.code == 1 && said.error.contains("every commit waits"), "{said:?}");
     assert_eq!(idem(&url, &["doubts"]).await.code, 0, "reads need no standby");
 }
+
+#[tokio::test]
+async fn check_names_the_command_that_creates_the_tables_and_tells_of_a_missing_standby() {
+    let server = Postgres::builder().setting("fsync", "on").start().await;
+    let url = format!("postgres://postgres@{}/postgres", server.addr());
+    let said = idem(&url, &["check"]).await;
+    assert!(said.code == 1 && said.error.contains("`idem migrate`"), "{said:?}");
+    assert_eq!(idem(&url, &["migrate"]).await.code, 0);
+    let said = idem(&url, &["check"]).await;
+    assert!(said.code == 0 && said.text.contains("no standby"), "{said:?}");
+}
