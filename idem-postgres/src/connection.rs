@@ -20,7 +20,6 @@ pub(crate) use columns::{Columns, bigint, micros, since_1970};
 pub(crate) use error::{Failure, after_sending, answered, connecting, in_time};
 pub(crate) use foreign::Foreign;
 pub use hosts::Hosts;
-pub(crate) use opening::BESIDE_POOL;
 pub(crate) use server::{BACKEND, Backend};
 pub(crate) use sessions::{Session, Sessions, Turn};
 pub(crate) use standby::{MAY_CONFIRM, NEEDED, STANDBYS};

@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::{
     citus::Scopes,
-    connection::{BACKEND, BESIDE_POOL, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
+    connection::{BACKEND, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
     inbox::Inbox,
     keys::{group::Groups, parts::Parts, sql::Sql, write_set::Shared},
     outbox::Outbox,
@@ -29,8 +29,6 @@ use crate::{
 /// How long the default pool waits for a connection, and for a rollback.
 const POOL_TIMEOUT: Duration = Duration::from_secs(5);
 const TESTED_FOR: Duration = Duration::from_millis(20);
-/// The most connections of a store that connects by itself.
-const CONNECTIONS: u32 = 32;
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
@@ -96,7 +94,8 @@ impl PostgresStore {
         .with_forms())
     }
 
-    /// Connects a store that has its own pool, and at most 32 connections in all.
+    /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
+    /// three short-lived ones.
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
@@ -128,8 +127,7 @@ impl PostgresStore {
         Ok(store)
     }
 
-    /// The options of the pool that [`connect`](Self::connect) makes: 29 connections, and 5 s to get one.
-    /// Beside any pool, the store has up to three short-lived connections.
+    /// The options of the pool that [`connect`](Self::connect) makes: 32 connections, and 5 s to get one.
     ///
     /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no answer
     /// within 5 s. Otherwise a silent server would keep that place of the pool for ever.
@@ -145,18 +143,16 @@ impl PostgresStore {
                 Ok(true)
             })
         });
-        options.max_connections(CONNECTIONS - BESIDE_POOL).acquire_timeout(POOL_TIMEOUT).after_release(
-            |connection, _| {
-                Box::pin(async move {
-                    if connection.should_flush() {
-                        timeout(POOL_TIMEOUT, connection.ping())
-                            .await
-                            .map_err(|_| sqlx::Error::PoolTimedOut)??;
-                    }
-                    Ok(true)
-                })
-            },
-        )
+        options.max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
+            Box::pin(async move {
+                if connection.should_flush() {
+                    timeout(POOL_TIMEOUT, connection.ping())
+                        .await
+                        .map_err(|_| sqlx::Error::PoolTimedOut)??;
+                }
+                Ok(true)
+            })
+        })
     }
 
     /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`].

@@ -24,8 +24,6 @@ use crate::{
 
 /// The connections that may be opened at once, each before the one that it replaces is closed.
 const OPENING: u32 = 2;
-/// Those, and the one that asks the server about a long wait.
-pub(crate) const BESIDE_POOL: u32 = OPENING + 1;
 
 /// The settings of a direct connection.
 ///

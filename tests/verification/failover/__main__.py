@@ -63,7 +63,7 @@ def report(name: str, trials: list[Trial]) -> None:
     for finding in *NEVER, *LOSSES, "in doubt":
         print(f"  {finding:28}{sum(len(trial.audit.found[finding]) for trial in trials):6}")
     seen, lasting = (max(trial.backends[kind] for trial in trials) for kind in ("seen", "lasting"))
-    print(f"  most backends of {trials[0].service.pool} allowed: {seen}, and {lasting} for a second")
+    print(f"  most backends from a pool of {trials[0].service.pool}: {seen}, and {lasting} for a second")
     times: dict[str, list[float]] = defaultdict(list)
     for trial in trials:
         for fault, seconds in trial.recoveries:

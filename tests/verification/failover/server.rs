@@ -23,8 +23,6 @@ use idem::{
 use tokio::{net::TcpListener, sync::watch, time::timeout};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
-/// The limit that `PostgresStore::connect` promises.
-const CONNECTIONS: u32 = 32;
 
 static IS_HOLDING: LazyLock<watch::Sender<bool>> = LazyLock::new(|| watch::Sender::new(false));
 
@@ -148,7 +146,7 @@ async fn main() -> Result<(), BoxError> {
         idem = idem.doubt_unseen();
     }
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("{} {CONNECTIONS}", listener.local_addr()?.port());
+    println!("{} {}", listener.local_addr()?.port(), PostgresStore::pool_options().get_max_connections());
     let app = Router::new()
         .route("/charges", post(idem.resumable(charge)))
         .route("/once", post(idem.at_most_once(once)))

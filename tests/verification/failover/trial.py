@@ -34,7 +34,7 @@ class Trial:
     def violations(self) -> list[str]:
         found = self.errors + self.audit.violations()
         if self.backends["lasting"] > self.service.pool:
-            found.append(f"{self.backends['lasting']} backends, with a limit of {self.service.pool}")
+            found.append(f"{self.backends['lasting']} backends from a pool of {self.service.pool}")
         return found
 
     async def run(self, program: Path) -> None:

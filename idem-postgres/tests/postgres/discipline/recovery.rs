@@ -149,24 +149,6 @@ async fn the_default_pool_closes_a_connection_whose_rollback_gets_no_answer() {
 }
 
 #[tokio::test]
-async fn a_connected_store_stays_within_32_connections_while_it_asks_about_a_long_wait() {
-    let (rig, proxy) = (shop(postgres()).await, Proxy::to(postgres().addr()).await);
-    let store = PostgresStore::connect(&proxy.url(&rig.database)).await.unwrap();
-    let (order, waiting) = (proxy.next(contains("public.orders"), Fault::Hold), store.clone());
-    let went = tokio::spawn(async move { Path::Begin.go(&waiting, "long").await });
-    order.struck().await;
-    let (pool, mut taken) = (store.pool(), Vec::new());
-    while pool.size() < pool.options().get_max_connections() || pool.num_idle() > 0 {
-        taken.extend(pool.acquire().await);
-    }
-    let question = proxy.next(contains("pg_stat_activity"), Fault::Hold);
-    question.struck().await;
-    assert!(proxy.connections() <= 32, "{} connections", proxy.connections());
-    tokio::join!(question.release(), order.release());
-    went.await.unwrap().unwrap();
-}
-
-#[tokio::test]
 async fn the_inbox_says_why_it_could_not_mark_an_event() {
     let (rig, other) = (shop(postgres()).await, postgres().database().await);
     let (inbox, mut first) = (rig.store.inbox(), rig.begin().await);
