@@ -44,6 +44,8 @@ struct Rig {
     log: Arc<Mutex<Vec<&'static str>>>,
     start: Instant,
     renews: bool,
+    /// The further turns that the first renewal takes on its way to the store.
+    detour: usize,
     policy: Policy,
 }
 
@@ -51,7 +53,14 @@ impl Rig {
     fn new() -> Self {
         // The time limit is long, so that no statement is given up in these tests.
         let policy = Policy::default().lease(LEASE).settle_within(LONG);
-        Self { records: Arc::default(), log: Arc::default(), start: Instant::now(), renews: true, policy }
+        Self {
+            records: Arc::default(),
+            log: Arc::default(),
+            start: Instant::now(),
+            renews: true,
+            detour: 0,
+            policy,
+        }
     }
 
     /// The same store over a connection that loses every renewal.
@@ -101,8 +110,12 @@ impl Rig {
     ) -> Result<A, StoreError> {
         self.log.lock().unwrap().push(name);
         let (rig, id) = (self.clone(), id.clone());
+        let detour =
+            if self.detour > 0 && name == "renew" && self.count(name) == 1 { self.detour } else { 0 };
         let landing = spawn(async move {
-            yield_now().await;
+            for _ in 0..=detour {
+                yield_now().await;
+            }
             let answer = rig.step(id, decide);
             yield_now().await;
             answer

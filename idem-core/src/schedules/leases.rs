@@ -29,7 +29,8 @@ fn successes(ran: &[Ran]) -> Vec<&StoredResponse> {
 #[test]
 fn no_renewal_lands_after_the_lease_is_released() {
     check(&["an end beside a renewal"], async || {
-        let rig = Rig::new();
+        // A random schedule alone seldom holds one task back for the whole end of a run.
+        let rig = Rig { detour: thread_rng().gen_range(0..40), ..Rig::new() };
         // The first renewal may become due at any time during the drain.
         let_pass(LEASE / 3);
         let engine = rig.engine();
