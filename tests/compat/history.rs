@@ -5,21 +5,22 @@ use std::{env, fs, future::pending, path::PathBuf, process::Command, sync::Arc, 
 use async_trait::async_trait;
 use idem::{
     BoxError, Policy, StoredResponse,
-    admin::{Admin as _, Decided, Decision, Doubt},
+    admin::{Decided, Decision, Doubt},
     client::{PostgresJournal, SqliteJournal},
     error::Invalid,
     postgres::{Message, Outgoing, Publisher, Relay},
 };
-use idem_test_support::{Database, elapse, postgres};
+use idem_test_support::{Database, postgres};
 use tokio::sync::Notify;
 
 use crate::{
+    backend::Backend,
     client,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
 };
 
-const REQUESTS: [(&str, Trouble); 17] = [
+const REQUESTS: [(&str, Trouble); 22] = [
     ("order-completed", Trouble::None),
     ("order-failed", Trouble::Refusal("start")),
     ("order-claimed", Trouble::Crash("start")),
@@ -36,6 +37,11 @@ const REQUESTS: [(&str, Trouble); 17] = [
     ("refund-in-doubt", Trouble::Crash("refund")),
     ("refund-answered", Trouble::Crash("refund")),
     ("refund-not-done", Trouble::Crash("refund")),
+    ("payout-completed", Trouble::None),
+    ("payout-in-the-list", Trouble::Crash("bob")),
+    ("payout-timed-out", Trouble::Timeout("cay")),
+    ("payout-in-doubt", Trouble::Crash("mail")),
+    ("payout-long", Trouble::Crash("bob")),
     ("order-running", Trouble::Crash("charge")),
 ];
 
@@ -50,8 +56,8 @@ async fn the_same_requests_write_the_same_bytes() {
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
         ('status', status),
         ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
-        ('journal', regexp_replace(convert_from(recovery_data, 'UTF8'),
-            ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '')),
+        ('journal', CASE WHEN key <> 'payout-long' THEN regexp_replace(convert_from(recovery_data, 'UTF8'),
+            ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('request', request_route || ' ' || encode(request_data, 'hex')),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
         UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox"#;
@@ -67,19 +73,38 @@ async fn the_same_requests_write_the_same_bytes() {
     }
 }
 
-async fn write(shop: &Shop) -> Snapshot {
+#[tokio::test]
+async fn the_same_requests_write_the_same_bytes_to_a_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let shop = Shop::open(folder.path()).await;
+    let mut seen = write(&shop).await;
+    let columns = "SELECT key, concat_ws(' ', scope, name, hex(fingerprint), status, sign(repeat_until),
+            recovery_offset > 0, request_route, hex(request_data), response_code, hex(response_headers))
+        FROM idempotency_key UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox";
+    let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
+    for (name, value) in rows {
+        seen.add(name, value);
+    }
+    for release in Release::all().into_iter().filter(Release::has_file) {
+        release.compare("sqlite-written.txt", &seen);
+        if release.is_new && !release.folder.join("shop.db").exists() {
+            shop.save(folder.path(), &release).await;
+        }
+    }
+}
+
+async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     let (store, mut seen) = (&shop.store, Snapshot::default());
     messages(shop).await;
     shop.ask("order-window-over", Trouble::Crash("charge")).await;
     seen.add("order-window-over calls", shop.calls());
-    elapse(store.pool(), "idempotency_key", Duration::from_hours(25)).await;
+    store.elapse(Duration::from_hours(25)).await;
     for (key, trouble) in REQUESTS {
-        elapse(store.pool(), "idempotency_key", Duration::from_mins(20)).await;
+        store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
         seen.add(format!("{key} calls"), shop.calls());
     }
-    // However slow a test is, this one is still running.
-    shop.texts("UPDATE idempotency_key SET lease_until = now() + '1 hour' WHERE key = 'order-running'").await;
+    store.texts(S::KEEP_RUNNING).await;
     let decided = Decided::new("operator", "compared with the provider's list").unwrap();
     for key in ["order-settled", "order-settled-not-done", "refund-answered", "refund-not-done"] {
         let record = store.find(&id(key)).await.unwrap().unwrap();
@@ -115,13 +140,10 @@ impl Publisher for Broker {
     }
 }
 
-async fn messages(Shop { store, .. }: &Shop) {
+async fn messages(Shop { store, .. }: &Shop<impl Backend>) {
     for topic in ["published", "dead", "failed", "claimed"] {
-        let mut tx = store.pool().begin().await.unwrap();
-        assert!(store.inbox().once(&mut tx, "shipping", topic).await.unwrap());
         let message = Message::new(topic, "application/octet-stream", &b"\x00\xff"[..]).unwrap();
-        store.outbox().add(&mut tx, message.header("trace", "t-0").unwrap()).await.unwrap();
-        tx.commit().await.unwrap();
+        assert!(store.consume(topic, Some(message.header("trace", "t-0").unwrap())).await);
         let crashed = Arc::new(Notify::new());
         let relay = Relay::new(store.clone(), Broker(Arc::clone(&crashed)));
         tokio::select! {

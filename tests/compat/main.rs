@@ -11,7 +11,9 @@
 #[rustfmt::skip]
 #[path = "releases/api.rs"]
 mod api;
+mod backend;
 mod client;
+mod file;
 mod history;
 #[path = "7dc7878/mod.rs"]
 mod legacy;

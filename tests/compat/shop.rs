@@ -2,6 +2,7 @@
 //! add new ones, and leave these as they are.
 
 use std::{
+    cell::Cell,
     future::pending,
     io, mem,
     sync::{Arc, Mutex},
@@ -14,14 +15,37 @@ use axum::{
     extract::State,
     routing::post,
 };
-use http::{HeaderMap, Request, StatusCode};
+use http::{HeaderMap, HeaderName, Request, StatusCode};
 use idem::{
     Effect, Engine, Fault, Idempotency, KeyId, Operation, PostgresStore, Problem, Reply, Scope,
-    StoredResponse, engine::ProviderKey, postgres::Message, worker::Worker,
+    StoredResponse,
+    engine::{EffectName, ProviderKey},
+    postgres::Message,
+    trace::{Propagator, TraceContext, set_propagator},
+    worker::Worker,
 };
 use idem_test_support::Database;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
+use tracing::Span;
+
+use crate::backend::Backend;
+
+thread_local! {
+    /// A process has one propagator, but only some requests are in a trace. Each test has one thread.
+    static IS_TRACED: Cell<bool> = const { Cell::new(false) };
+}
+
+struct Tracer;
+
+impl Propagator for Tracer {
+    fn context(&self, _: &Span) -> Option<TraceContext> {
+        let parent = "00-0123456789abcdef0123456789abcdef-0123456789abcdef-01";
+        TraceContext::parse(parent, "shop=1").filter(|_| IS_TRACED.get())
+    }
+
+    fn set_parent(&self, _: &Span, _: &TraceContext) {}
+}
 
 /// What goes wrong in a request, and at which call or place of the handler.
 #[derive(Clone, Copy, PartialEq)]
@@ -34,8 +58,8 @@ pub(crate) enum Trouble {
 }
 
 #[derive(Clone)]
-pub(crate) struct Shop {
-    pub(crate) store: PostgresStore,
+pub(crate) struct Shop<S> {
+    pub(crate) store: S,
     trouble: Trouble,
     crashed: Arc<Notify>,
     calls: Arc<Mutex<Vec<String>>>,
@@ -45,10 +69,17 @@ pub(crate) fn id(key: &str) -> KeyId {
     KeyId::new(Scope::new(42).unwrap(), key.parse().unwrap())
 }
 
-impl Shop {
+impl Shop<PostgresStore> {
     pub(crate) async fn start(database: &Database) -> Self {
         let store = PostgresStore::new(database.pool(4).await).await.unwrap();
         store.migrate().await.unwrap();
+        Self::of(store)
+    }
+}
+
+impl<S: Backend> Shop<S> {
+    pub(crate) fn of(store: S) -> Self {
+        drop(set_propagator(Tracer));
         Self { store, trouble: Trouble::None, crashed: Arc::default(), calls: Arc::default() }
     }
 
@@ -60,7 +91,9 @@ impl Shop {
     pub(crate) async fn send(&self, key: &str, body: &'static str, trouble: Trouble) -> String {
         let request = Request::post(format!("/{}?b=2&a=1", key.split('-').next().unwrap()))
             .header("idempotency-key", key)
+            .header("account", "one")
             .header("content-type", "application/json");
+        IS_TRACED.set(key.starts_with("payout"));
         let router = Self { trouble, ..self.clone() }.router();
         let (head, body) = tokio::select! {
             answer = router.oneshot(request.body(Body::from(body)).unwrap()) => answer.unwrap().into_parts(),
@@ -82,12 +115,9 @@ impl Shop {
         format!("{:?}", mem::take(&mut *self.calls.lock().unwrap()))
     }
 
-    pub(crate) async fn texts(&self, query: &'static str) -> Vec<String> {
-        sqlx::query_scalar(query).fetch_all(self.store.pool()).await.unwrap()
-    }
-
     pub(crate) fn worker(&self) -> Worker {
-        Worker::new(&self.store).finish("order", self.idem().finisher::<Body, _>(self.router()))
+        let finisher = || self.idem().finisher::<Body, _>(self.router());
+        Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher())
     }
 
     fn idem(&self) -> Idempotency {
@@ -95,9 +125,12 @@ impl Shop {
     }
 
     fn router(&self) -> Router {
+        let revised =
+            self.idem().revised_fingerprints().fingerprint_header(HeaderName::from_static("account"));
         Router::new()
-            .route("/order", post(self.idem().completable("order").resumable(order)))
-            .route("/refund", post(self.idem().at_most_once(refund)))
+            .route("/order", post(self.idem().completable("order").resumable(order::<S>)))
+            .route("/payout", post(revised.completable("payout").resumable(payout::<S>)))
+            .route("/refund", post(self.idem().at_most_once(refund::<S>)))
             .with_state(self.clone())
     }
 
@@ -121,34 +154,44 @@ impl Shop {
     }
 }
 
-async fn order(
+async fn order<S: Backend>(
     mut op: Operation,
-    State(shop): State<Shop>,
+    State(shop): State<Shop<S>>,
     headers: HeaderMap,
     body: String,
 ) -> Result<Reply, Problem> {
     shop.reach("start").await.map_err(|_| io::Error::other("out of order"))?;
     let key = op.id().key().as_str().to_owned();
-    let reserved = Message::json("reserved", &key)?;
-    let step = shop.store.step(&mut op, "reserve", async |tx| {
-        tx.emit(reserved).await?;
-        Ok(7)
-    });
-    let shelf: i64 = step.await?;
+    let shelf = shop.store.reserve(&mut op, Message::json("reserved", &key)?).await?;
     op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop)).await?;
     let a_day = Effect::keyed(Duration::from_hours(24));
     let charge: String = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
     let mail: String = op.effect("mail", Effect::at_most_once(), |key| shop.call("mail", key)).await?;
     shop.reach("end").await.map_err(|_| io::Error::other("out of order"))?;
-    let mut tx = shop.store.begin(op).await?;
     let placed = Message::new("placed", headers["content-type"].to_str()?, body)?;
-    tx.emit(placed.header("trace", "t-1")?.ordered_by(&key)?).await?;
-    tx.emit(Message::json("placed", &charge)?.ordered_by(&key)?).await?;
+    let messages = [
+        placed.header("trace", "t-1")?.ordered_by(&key)?,
+        Message::json("placed", &charge)?.ordered_by(&key)?,
+    ];
     let answer = StoredResponse::json(201, &(shelf, charge, mail))?.header("location", "/order/7");
-    Ok(tx.complete(answer).await?.into())
+    Ok(shop.store.end(op, messages, answer).await?.into())
 }
 
-async fn refund(State(shop): State<Shop>) -> (StatusCode, &'static [u8]) {
+/// Needs version 2 of the journal. With a key that ends in `long`, the journal is stored in parts.
+async fn payout<S: Backend>(mut op: Operation, State(shop): State<Shop<S>>) -> Result<Reply, Problem> {
+    let key = op.id().key().as_str().to_owned();
+    let list = op.record("list", "a payee, ".repeat(if key.ends_with("long") { 2000 } else { 1 })).await?;
+    let named = |payee| EffectName::new(payee).input(&(payee, 1250)).reference("1250 cents");
+    let payees = ["ann", "bob", "cay"].map(|payee| (named(payee), payee));
+    let a_day = Effect::keyed(Duration::from_hours(24));
+    let paid: Vec<String> = op.effects(payees, a_day, 1, |payee, key| shop.call(payee, key)).await?;
+    let mail: String = op.effect(named("mail"), Effect::at_most_once(), |key| shop.call("mail", key)).await?;
+    let message = Message::json("paid", &paid)?.ordered_by(&key)?;
+    let answer = StoredResponse::json(201, &(list.len(), paid, mail))?;
+    Ok(shop.store.end(op, [message.clone(), message.stable_id()], answer).await?.into())
+}
+
+async fn refund<S: Backend>(State(shop): State<Shop<S>>) -> (StatusCode, &'static [u8]) {
     shop.calls.lock().unwrap().push("refund".to_owned());
     match shop.reach("refund").await {
         Ok(()) => (StatusCode::OK, b"\x00\xffno text"),

@@ -46,10 +46,12 @@ async fn hashes_encodings_and_released_migrations_are_unchanged() {
     fingerprints(&mut seen).await;
     client_entry(&mut seen);
     hint(&mut seen).await;
-    for file in fs::read_dir(repository().join("idem-postgres/migrations")).unwrap().map(Result::unwrap) {
-        if file.path().is_file() {
-            let digest = Sha256::digest(fs::read(file.path()).unwrap());
-            seen.add(format!("migration {}", file.file_name().display()), hex(&digest));
+    for (name, folder) in [("migration", "idem-postgres"), ("sqlite migration", "idem-sqlite")] {
+        for file in fs::read_dir(repository().join(folder).join("migrations")).unwrap().map(Result::unwrap) {
+            if file.path().is_file() {
+                let digest = Sha256::digest(fs::read(file.path()).unwrap());
+                seen.add(format!("{name} {}", file.file_name().display()), hex(&digest));
+            }
         }
     }
     for release in Release::all() {
@@ -73,8 +75,9 @@ fn keys(seen: &mut Snapshot) {
 
 async fn fingerprints(seen: &mut Snapshot) {
     type Rule = fn(Idempotency) -> Idempotency;
-    let rules: [(&str, Rule); 4] = [
+    let rules: [(&str, Rule); 5] = [
         ("default", |idem| idem),
+        ("revised", Idempotency::revised_fingerprints),
         ("pepper", |idem| idem.pepper("0123456789abcdef0123456789abcdef")),
         ("ignored query", |idem| idem.ignore_query(["trace"])),
         ("header", |idem| idem.fingerprint_header(HeaderName::from_static("account"))),

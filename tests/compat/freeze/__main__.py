@@ -78,7 +78,7 @@ def call(syntax: Syntax, path: str, function: Json, outer: Json = NO_GENERICS) -
     return f"{prefix}fn f{angled(lifetimes + types)}({parameters}){output}{where(predicates)} {{ {body} }}"
 
 
-def implementations(syntax: Syntax, numbers: list[int]) -> Iterator[str]:
+def implementations(syntax: Syntax, numbers: list[int], own: Json = NO_GENERICS) -> Iterator[str]:
     """Calls the methods of a type, and requires its traits."""
     traits = defaultdict(list)
     for block in (it["inner"]["impl"] for it in items(syntax.crate, numbers)):
@@ -100,7 +100,10 @@ def implementations(syntax: Syntax, numbers: list[int]) -> Iterator[str]:
                 (it["name"], it["inner"]["assoc_type"]) for it in members if "assoc_type" in it["inner"]
             ]
             bound = inner.path(trait, (f"{name} = {inner.type(it['type'])}" for name, it in associated))
-            traits[this, *map(tuple, inner.generics(block["generics"]))].append(bound)
+            lifetimes, types, predicates = inner.generics(block["generics"])
+            if block["is_synthetic"]:  # rustdoc leaves out the bounds of the type itself
+                predicates += inner.generics(own)[2]
+            traits[this, tuple(lifetimes), tuple(types), tuple(predicates)].append(bound)
             continue
         for member in (it for it in members if not has(it, "doc(hidden)")):
             path, (kind, it) = f"<{this}>::{member['name']}", tagged(member["inner"])
@@ -148,7 +151,7 @@ def data(syntax: Syntax, path: str, item: Json) -> Iterator[str]:
         arms = [arm(syntax, path, item)]
     head = f"fn f{parameters}(mut it: {path}{parameters}){where(predicates)}"
     yield f"{head} {{ match it {{ {' '.join(arms)} }} }}"
-    yield from implementations(syntax, it["impls"])
+    yield from implementations(syntax, it["impls"], it["generics"])
 
 
 def trait(syntax: Syntax, path: str, it: Json) -> Iterator[str]:
@@ -179,6 +182,8 @@ def trait(syntax: Syntax, path: str, it: Json) -> Iterator[str]:
             )
             output = syntax.returns(inner["sig"])
             body = "async { loop {} }" if output.startswith(" -> impl ") else "loop {}"
+            if output.endswith("= impl actix_web::Responder>"):
+                body = 'async { "" }'  # an opaque type needs a real one
             head = f"{'async ' * inner['header']['is_async']}fn {label}{angled(own_lifetimes + own_types)}"
             members.append((not inner["has_body"], f"{head}({inputs}){output}{where(own)} {{ {body} }}"))
     parameters = angled(["X", *types])
@@ -217,6 +222,8 @@ def main() -> None:
         modules[module][name] = None
         if path.split("::")[0] == definition.split("::")[0]:
             public.setdefault(definition, path)
+    for path, (definition, _) in paths:
+        public.setdefault(definition, path)  # an item that only another crate shows
     blocks = [f"use {module}::{{{', '.join(names)}}};" for module, names in modules.items()]
     for key in sorted({key for _, key in paths if key[1] not in ("module", "macro")} & defined.keys()):
         crate, item = defined[key]

@@ -13,13 +13,16 @@ FOREIGN = [
     (r"(core|alloc|std)::(\w+)::(.*::)?(\w+)", r"std::\2::\4"),
     (r"serde(_core)?::(.*)", r"serde::\2"),
     (r"sqlx_postgres::(.*::)?(\w+)", r"sqlx::postgres::\2"),
+    (r"sqlx_sqlite::(.*::)?(\w+)", r"sqlx::sqlite::\2"),
+    (r"actix_http::body::(.*::)?(\w+)", r"actix_web::body::\2"),
+    (r"actix_web::types::(.*::)?(\w+)", r"actix_web::web::\2"),
     (r"sqlx_core::(.*::)?(\w+)", r"sqlx::\2"),
     (r"axum_core::(\w+)::(.*::)?(\w+)", r"axum::\1::\3"),
     (r"futures_core::(.*)", r"futures_util::\1"),
     (r"tower_\w+::(\w+)", r"tower::\1"),
     (r"http::request::Parts", r"\g<0>"),
     (r"tokio::sync::mpsc::bounded::(\w+)", r"tokio::sync::mpsc::\1"),
-    (r"(bytes|http|http_body|http_body_util|reqwest)::(.*::)?(\w+)", r"\1::\3"),
+    (r"(actix_web|bytes|http|http_body|http_body_util|reqwest|tokio_postgres)::(.*::)?(\w+)", r"\1::\3"),
 ]
 
 

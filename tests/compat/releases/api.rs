@@ -2,3 +2,6 @@
 
 #[path = "deb9a35/api.rs"]
 mod release_deb9a35;
+
+#[path = "66552c6/api.rs"]
+mod release_66552c6;
