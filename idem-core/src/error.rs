@@ -131,6 +131,10 @@ impl StoreError {
     pub const fn operation(&self) -> &'static str {
         self.operation
     }
+
+    pub(crate) fn reason(&self) -> Option<&str> {
+        self.reason.as_deref()
+    }
 }
 
 impl fmt::Display for StoreError {

@@ -30,7 +30,7 @@ where
         match timeout_at(reissue.deadline, catch_panic(name, call())).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => reissue.after(error).await?,
-            Err(_) => reissue.after(StoreError::new(StoreErrorKind::Unknown, name)).await?,
+            Err(_) => reissue.after(reissue.unanswered(name)).await?,
         }
     }
 }
@@ -58,7 +58,7 @@ pub(crate) async fn settle_claim(
                 return Err(error);
             }
             Ok(Err(error)) => reissue.after(error).await?,
-            Err(_) => reissue.after(StoreError::new(StoreErrorKind::Unknown, "claim")).await?,
+            Err(_) => reissue.after(reissue.unanswered("claim")).await?,
         }
     }
 }
@@ -77,11 +77,22 @@ struct Reissue {
     deadline: Instant,
     pause: Duration,
     unknown: bool,
+    /// Why the last attempt failed.
+    reason: Option<String>,
 }
 
 impl Reissue {
     fn within(within: Duration) -> Self {
-        Self { deadline: Instant::now() + within, pause: FIRST_PAUSE, unknown: false }
+        Self { deadline: Instant::now() + within, pause: FIRST_PAUSE, unknown: false, reason: None }
+    }
+
+    /// The deadline has cut an attempt short, which most likely waited for the same thing as the one before.
+    fn unanswered(&self, name: &'static str) -> StoreError {
+        let error = StoreError::new(StoreErrorKind::Unknown, name);
+        match &self.reason {
+            Some(reason) => error.because(format!("no answer in time; before that, {reason}")),
+            None => error,
+        }
     }
 
     /// Waits before the next attempt, or returns the final error.
@@ -104,8 +115,31 @@ impl Reissue {
             }
             return Err(error);
         }
+        self.reason = error.reason().map(str::to_owned);
         tokio::time::sleep(self.pause).await;
         self.pause = (self.pause * 2).min(LONGEST_PAUSE);
         Ok(())
+    }
+}
+
+#[cfg(all(test, not(idem_schedules)))]
+mod tests {
+    use std::{future::pending, sync::Once};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_that_the_deadline_cuts_short_names_the_failure_before_it() {
+        let first = Once::new();
+        let call = || async {
+            if first.is_completed() {
+                return pending().await;
+            }
+            first.call_once(|| {});
+            Err(StoreError::new(StoreErrorKind::Unavailable, "complete").because("the write lock is held"))
+        };
+        let error = settle(Duration::from_secs(10), "complete", call).await.unwrap_err();
+        assert_eq!(error.kind(), StoreErrorKind::Unknown);
+        assert!(error.to_string().contains("the write lock is held"), "{error}");
     }
 }
