@@ -1,19 +1,26 @@
 //! The ways to the file. Every read of the store goes through [`Database::read`], every write through a
 //! [`Write`](write::Write).
 
+mod checkpoints;
 pub(crate) mod clock;
 pub(crate) mod error;
 pub(crate) mod files;
 pub(crate) mod meta;
+pub(crate) mod pools;
+mod turns;
+mod version;
 pub(crate) mod write;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use sqlx::{
     ConnectOptions as _, Sqlite, SqliteConnection, SqlitePool, Transaction,
     query::Query,
     sqlite::{
-        SqliteArguments, SqliteConnectOptions, SqliteLockingMode, SqlitePoolOptions, SqliteSynchronous,
+        SqliteArguments, SqliteConnectOptions, SqliteJournalMode, SqliteLockingMode, SqliteSynchronous,
     },
 };
 use tokio::{
@@ -22,9 +29,11 @@ use tokio::{
 };
 
 use crate::Settings;
+use checkpoints::Checkpoints;
 use error::Failure;
 use files::Files;
 use meta::{Meta, Witness};
+use pools::Pools;
 use write::Writer;
 
 /// A statement with its values.
@@ -32,15 +41,15 @@ pub(crate) type Bound = Query<'static, Sqlite, SqliteArguments>;
 
 pub(crate) struct Database {
     pub(crate) settings: Settings,
-    pub(crate) files: Files,
-    /// The application's connections.
-    pub(crate) pool: SqlitePool,
+    pub(crate) files: Arc<Files>,
+    pub(crate) pools: Arc<Pools>,
     readers: SqlitePool,
     options: SqliteConnectOptions,
     writer: Arc<Mutex<Writer>>,
+    /// One line in the log is enough for all that wait for the same transaction.
+    has_told_of_wait: AtomicBool,
     witness: Witness,
-    /// SQLite deletes its log when the last connection closes, which would look like a deleted file.
-    _anchor: Mutex<SqliteConnection>,
+    _checkpoints: Checkpoints,
 }
 
 impl Database {
@@ -54,11 +63,14 @@ impl Database {
             .synchronous(SqliteSynchronous::Full)
             // On macOS an ordinary sync does not reach the disk.
             .pragma("fullfsync", "ON")
+            .pragma("secure_delete", "ON")
             .pragma("wal_autocheckpoint", "4000")
             .pragma("journal_size_limit", "67108864")
-            .busy_timeout(settings.lock_timeout);
-        let mut anchor = options.connect().await?;
-        use_wal(&mut anchor, Instant::now() + settings.lock_timeout).await?;
+            .busy_timeout(settings.lock_timeout)
+            // Each new connection sets it, so the caller's mode must not stay.
+            .journal_mode(SqliteJournalMode::Wal);
+        let mut anchor = connect_in_wal(&options, Instant::now() + settings.lock_timeout).await?;
+        version::warn_of_bugs(&mut anchor).await?;
         let witness = Witness::default();
         if let Some(meta) = Meta::read(&mut anchor).await? {
             meta.check_version()?;
@@ -66,22 +78,33 @@ impl Database {
         }
         // A killed process may have left a commit that can be read and is not synced. This syncs the log.
         sqlx::raw_sql("PRAGMA wal_checkpoint(PASSIVE)").execute(&mut anchor).await?;
-        let pool = SqlitePoolOptions::new().test_before_acquire(false);
+        let (files, pools) = (Arc::new(Files::watch(path)?), Arc::new(Pools::new(&options)));
+        let writer = Arc::default();
+        let checkpointer = checkpoints::Checkpointer {
+            anchor,
+            options: options.clone(),
+            files: Arc::clone(&files),
+            pools: Arc::clone(&pools),
+            writer: Arc::clone(&writer),
+            patience: (settings.lock_timeout / 4).min(Duration::from_secs(1)),
+        };
         Ok(Self {
-            files: Files::watch(path)?,
-            pool: pool.clone().connect_lazy_with(options.clone()),
-            readers: pool.max_connections(4).connect_lazy_with(options.clone()),
-            writer: Arc::default(),
-            _anchor: Mutex::new(anchor),
+            _checkpoints: checkpointer.start()?,
+            readers: pools::lazy(&options, 4),
+            has_told_of_wait: AtomicBool::new(false),
+            files,
+            pools,
+            writer,
             options,
             settings,
             witness,
         })
     }
 
-    /// When a write that begins to wait now gives up.
+    /// When a write that begins to wait now gives up. A checkpoint of the application holds the write lock
+    /// while it waits for readers, for all of `lock_timeout`, and must not fail the writes behind it.
     pub(crate) fn deadline(&self) -> Instant {
-        Instant::now() + self.settings.lock_timeout
+        Instant::now() + self.settings.lock_timeout * 6 / 5
     }
 
     /// Opens a snapshot, whether or not the tables exist.
@@ -95,7 +118,8 @@ impl Database {
         // Before the snapshot, which may be older than what another task sees meanwhile.
         let known = self.witness.latest();
         let mut snapshot = self.snapshot().await?;
-        let meta = Meta::read(&mut snapshot).await?.ok_or_else(Failure::no_tables)?;
+        let meta = Meta::read(&mut snapshot).await?;
+        let meta = meta.ok_or_else(|| Failure::no_tables().after_tables(known.is_some()))?;
         meta.verify(known, &self.files)?;
         Ok(snapshot)
     }
@@ -109,19 +133,21 @@ impl Database {
     }
 }
 
-/// SQLite does not wait for other connections when it changes the journal mode.
-pub(crate) async fn use_wal(connection: &mut SqliteConnection, until: Instant) -> Result<(), Failure> {
-    loop {
-        let mode = sqlx::query_scalar::<_, String>("PRAGMA journal_mode = WAL").fetch_one(&mut *connection);
-        match mode.await.map_err(Failure::from) {
-            Ok(mode) if mode == "wal" => return Ok(()),
-            Ok(_) => {
-                return Err(Failure::invalid("the database must be a file on a local disk, for WAL mode"));
-            }
+/// Connects with options that ask for WAL mode. SQLite does not wait for others when it changes the mode.
+pub(crate) async fn connect_in_wal(
+    options: &SqliteConnectOptions,
+    until: Instant,
+) -> Result<SqliteConnection, Failure> {
+    let mut connection = loop {
+        match options.connect().await.map_err(Failure::from) {
             Err(failure) if failure.is_busy() && Instant::now() < until => pause(POLL).await,
-            Err(failure) => return Err(failure),
+            connected => break connected?,
         }
+    };
+    if sqlx::query_scalar::<_, String>("PRAGMA journal_mode").fetch_one(&mut connection).await? != "wal" {
+        return Err(Failure::invalid("the database must be a file on a local disk, for WAL mode"));
     }
+    Ok(connection)
 }
 
 /// The pause between two tries for a lock. Other processes cannot wake this one.

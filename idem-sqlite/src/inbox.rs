@@ -10,7 +10,7 @@ use crate::{
     SqliteStore,
     connection::{
         clock::{self, micros},
-        error::told,
+        error::{Failure, told},
     },
 };
 
@@ -83,7 +83,9 @@ impl Inbox {
             database.files.verify()?;
             let query = sqlx::query_scalar(MARK).bind(consumer).bind(json!(events).to_string());
             let query = query.bind(clock::now()).bind(micros(database.settings.inbox_retention));
-            Ok(query.fetch_all(&mut **tx).await?)
+            let new = query.fetch_all(&mut **tx).await.map_err(Failure::of_application)?;
+            database.pools.locked();
+            Ok(new)
         };
         let mut new: HashSet<String> = told("mark the event", marking).await?.into_iter().collect();
         Ok(events.iter().map(|event| new.remove(*event)).collect())

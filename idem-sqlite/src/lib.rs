@@ -13,7 +13,7 @@
 //! # Ok(()) }
 //! ```
 //!
-//! SQLite has one writer at a time. While a transaction is open, other writes wait for at most
+//! SQLite has one writer at a time. While a transaction is open, other writes wait for about
 //! [`Settings::lock_timeout`]. Replays are still answered, and other operations keep their leases.
 //! `docs/guides/sqlite.md` describes the files, backups and failures.
 

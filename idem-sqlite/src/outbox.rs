@@ -41,6 +41,7 @@ impl Outbox {
         let id = message.random_id()?;
         self.store.database.files.verify().map_err(|failure| failure.of(ADD))?;
         insert(tx, id, None, &message, clock::now()).await?;
+        self.store.database.pools.locked();
         Ok(id)
     }
 
@@ -84,5 +85,5 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8) ON CONFLICT (id) DO NOTHING";
         .bind(&message.encode_headers()[..])
         .bind(&message.payload()[..])
         .bind(now);
-    query.execute(tx).await.map(drop).map_err(|error| Failure::from(error).of(ADD))
+    query.execute(tx).await.map(drop).map_err(|error| Failure::of_application(error).of(ADD))
 }

@@ -36,10 +36,7 @@ impl SqliteStore {
             if is_new {
                 sqlx::raw_sql(TABLES).execute(&mut *write).await?;
             }
-            write.end(database, is_new).await?;
-            // From now on the file shows its identity without its log.
-            sqlx::raw_sql("PRAGMA wal_checkpoint(PASSIVE)").execute(&database.pool).await?;
-            Ok(())
+            write.end(database, is_new).await
         })
         .await
     }

@@ -18,7 +18,9 @@ impl Settings {
         Self { lock_timeout: Duration::from_secs(5), inbox_retention: INBOX_RETENTION, must_exist: false }
     }
 
-    /// Sets how long a write waits for another transaction before it is `Unavailable`. Default: 5 s.
+    /// Sets how long a write waits for another transaction before it fails. Default: 5 s.
+    ///
+    /// The store's own writes wait a fifth longer, to outlast a checkpoint that waits with the write lock.
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 ms to 1 hour.

@@ -20,6 +20,9 @@ use crate::{
 };
 
 /// A store in a SQLite file. Clones share its connections.
+///
+/// A thread of the store copies new commits from SQLite's log into the file once a second. Dropping the last
+/// clone does so too, and blocks until that is done.
 #[derive(Clone)]
 pub struct SqliteStore {
     pub(crate) database: Arc<Database>,
@@ -32,24 +35,37 @@ impl SqliteStore {
     /// A missing file is created, readable only by its owner, unless the URL ends in `?mode=rw`.
     ///
     /// # Errors
-    /// As for [`with`](Self::with). `Invalid` for another kind of URL.
+    /// As for [`with`](Self::with). `Invalid` for another kind of URL, or an unknown parameter.
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
-        let invalid = |reason| StoreError::new(StoreErrorKind::Invalid, "connect").because(reason);
+        let invalid =
+            |reason: &str| StoreError::new(StoreErrorKind::Invalid, "connect").because(reason.to_owned());
+        let no_url = || invalid("not a SQLite URL, such as sqlite://shop.db");
         // sqlx would take any other text for the name of a file.
-        let options = url.starts_with("sqlite:").then(|| url.parse().ok()).flatten();
-        let options = options.ok_or(invalid("not a SQLite URL, such as sqlite://shop.db"))?;
+        if !url.starts_with("sqlite:") {
+            return Err(no_url());
+        }
         let mut settings = Settings::new();
-        for parameter in url.split(['?', '&']).skip(1) {
+        for parameter in url.split_once('?').into_iter().flat_map(|(_, query)| query.split('&')) {
             match parameter {
                 "mode=rw" => settings = settings.must_exist(),
                 "mode=ro" | "mode=memory" => return Err(invalid("the mode must be rw or rwc")),
-                _ => {}
+                _ if format!("sqlite:?{parameter}").parse::<SqliteConnectOptions>().is_ok() => {}
+                // Without its value, which may be the key of an encrypted file.
+                _ => {
+                    let name = parameter.split('=').next().unwrap_or_default();
+                    return Err(invalid(&format!(
+                        "the parameter {name:?} or its value is unknown; use only mode=rw or mode=rwc, with \
+                         no space or line end after it"
+                    )));
+                }
             }
         }
+        let options = url.parse().map_err(|_| no_url())?;
         Self::with(options, settings).await
     }
 
-    /// Opens the file of `options`. Journal mode, syncs, locking and the busy timeout are the store's own.
+    /// Opens the file of `options`. The store overrides journal mode, syncs, locking, `secure_delete` and the
+    /// busy timeout. It logs a warning if the version of SQLite can lose commits.
     ///
     /// # Errors
     /// `Invalid` if the file is in memory, cannot be created, is no database, or is from a newer release.
@@ -64,10 +80,11 @@ impl SqliteStore {
 
     /// Returns a pool of 10 connections for your own statements. The store does not use it.
     ///
-    /// Do not write through it while you hold a transaction of the store: the write would wait for that
-    /// transaction, and fail.
+    /// A task that has the write lock gets a pool of its own from this call, so that its reads never queue
+    /// behind writers that wait for it. A clone that was made before is the shared pool. Do not write through
+    /// either while you hold a transaction: the write would wait for that transaction, and fail.
     pub fn pool(&self) -> &SqlitePool {
-        &self.database.pool
+        self.database.pools.of_task()
     }
 
     /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
@@ -81,6 +98,7 @@ impl SqliteStore {
     /// A dropped call may have committed.
     pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
         told("commit", async {
+            self.database.pools.unlocked(tokio::task::try_id());
             let depth = SqliteTransactionManager::get_transaction_depth(&tx);
             if depth != 1 {
                 // Dropping it ends only one level, and the pool would keep the write lock.

@@ -7,8 +7,11 @@ use idem_core::error::{
     StoreErrorKind::{self, Corrupt, Invalid, Unavailable, Unknown},
 };
 
+const NO_TABLES: &str = "the tables are missing; call migrate";
 const FULL: &str = "the disk is full";
-const BUSY: &str = "the database file is busy: another transaction was open for longer than lock_timeout";
+const BUSY: &str =
+    "the database file is busy: another transaction held the write lock for longer than lock_timeout";
+const CORRUPT: &str = "SQLite could not read a page; `idem check` or `PRAGMA integrity_check` shows whether the file is damaged";
 
 /// An error that all calls of a group can share.
 #[derive(Clone, Debug)]
@@ -32,11 +35,25 @@ impl Failure {
     }
 
     pub(crate) fn no_tables() -> Self {
-        Self::invalid("the tables are missing; call migrate")
+        Self::invalid(NO_TABLES)
+    }
+
+    /// `migrate` is the wrong advice for tables that this process has used: new ones would know no key.
+    pub(super) fn after_tables(self, were_there: bool) -> Self {
+        let gone = "the tables have gone: they were dropped, or the database file was deleted or replaced";
+        if were_there && self.reason == NO_TABLES { Self::invalid(gone) } else { self }
     }
 
     pub(crate) fn busy() -> Self {
         Self::new(Unavailable, BUSY)
+    }
+
+    /// In a transaction that has read, SQLite refuses the first write without a wait.
+    pub(crate) fn of_application(error: sqlx::Error) -> Self {
+        let failure = Self::from(error);
+        let reason = "the database file is busy: another transaction has the write lock, or has written since \
+            this one began to read; begin with BEGIN IMMEDIATE to wait for the lock";
+        if failure.is_busy() { Self { reason: reason.into(), ..failure } } else { failure }
     }
 
     pub(crate) fn is_busy(&self) -> bool {
@@ -71,7 +88,7 @@ impl From<sqlx::Error> for Failure {
                 (Unavailable, "the database file and its folder must be readable and writable")
             }
             Some(10) => (Unavailable, "the disk has failed, or is full"),
-            Some(11) => (Corrupt, "the database file is damaged; restore a backup"),
+            Some(11) => (Corrupt, CORRUPT),
             Some(13) => (Unavailable, FULL),
             Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
             Some(19) => (Invalid, "a constraint is violated"),

@@ -54,6 +54,16 @@ impl Files {
         Ok(())
     }
 
+    /// Like [`verify`](Self::verify), but stops nothing: a folder may be deleted before its store is dropped.
+    pub(super) fn are_in_place(&self) -> bool {
+        let is_same = |(path, known): &(PathBuf, Inode)| inode(path).is_ok_and(|found| found == *known);
+        !self.is_replaced.load(Ordering::Relaxed) && self.known.iter().all(is_same)
+    }
+
+    pub(super) fn has_log(&self) -> bool {
+        fs::metadata(&self.known[1].0).is_ok_and(|log| log.len() > 0)
+    }
+
     /// Stops the store for good.
     pub(super) fn replaced(&self) -> Failure {
         if !self.is_replaced.swap(true, Ordering::Relaxed) {
@@ -90,8 +100,14 @@ pub(super) fn prepare(path: &Path, must_exist: bool) -> Result<PathBuf, Failure>
     let is_empty = |path: &Path| !fs::metadata(path).is_ok_and(|file| file.len() > 0);
     if !is_empty(&beside(path, "-wal")) && is_empty(path) {
         return Err(Failure::invalid(format!(
-            "{name} is missing or empty, but its log is there; restore a backup, or delete {name}-wal and \
+            "{name} is missing or empty, but its log is there; put the file back, or delete {name}-wal and \
              {name}-shm to start without keys"
+        )));
+    }
+    // One that exists may have keys, so it opens.
+    if (name.contains(char::is_control) || name.trim() != name) && !path.exists() {
+        return Err(Failure::invalid(format!(
+            "the name {name:?} has a control character, or a space at one end; remove it from the URL"
         )));
     }
     if !must_exist && create(path, None)? {

@@ -1,20 +1,16 @@
 //! The row that says which database this is. It shows a file whose content was replaced in place.
 
-use std::{
-    fs,
-    sync::{Mutex, PoisonError},
-    time::SystemTime,
-};
+use std::sync::{Mutex, PoisonError};
 
-use sqlx::{
-    ConnectOptions as _, Row as _, SqliteConnection,
-    sqlite::{SqliteConnectOptions, SqliteRow},
-};
+use sqlx::{Row as _, SqliteConnection, sqlite::SqliteRow};
 
 use super::{error::Failure, files::Files};
 
 /// The version of the schema that this code writes.
 pub(crate) const VERSION: i64 = 1;
+
+const LOST_ROW: &str = "idempotency_key_meta has lost its row; if no keys were deleted with it, run `INSERT INTO \
+    idempotency_key_meta VALUES (1, 1, 1, random(), 0, 0, unixepoch() * 1000000)`, and start again";
 
 #[derive(Clone, Copy)]
 pub(crate) struct Meta {
@@ -36,7 +32,7 @@ impl Meta {
     }
 
     pub(super) fn of(row: Option<&SqliteRow>) -> Result<Self, Failure> {
-        let row = row.ok_or(Failure::invalid("idempotency_key_meta has lost its row; restore a backup"))?;
+        let row = row.ok_or(Failure::invalid(LOST_ROW))?;
         Ok(Self {
             version: row.try_get("version")?,
             oldest_code: row.try_get("oldest_code")?,
@@ -80,34 +76,5 @@ impl Witness {
 
     pub(super) fn saw(&self, meta: Meta) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(meta);
-    }
-}
-
-/// The database file without its log. After `cp backup.db shop.db` the log still has the newest [`Meta`],
-/// while older records are gone. So the file is read alone whenever it has changed.
-#[derive(Default)]
-pub(super) struct MainFile {
-    stamp: Option<(SystemTime, u64)>,
-    meta: Option<Meta>,
-}
-
-impl MainFile {
-    /// The caller has the write lock. Another process may be in a checkpoint, so an error can pass.
-    pub(super) async fn verify(&mut self, files: &Files, live: &mut SqliteConnection) -> Result<(), Failure> {
-        let stamp = fs::metadata(files.path()).and_then(|file| Ok((file.modified()?, file.len()))).ok();
-        if stamp == self.stamp {
-            return Ok(());
-        }
-        let alone = SqliteConnectOptions::new().filename(files.path()).read_only(true).immutable(true);
-        let mut alone = alone.connect().await?;
-        let meta = Meta::read(&mut alone).await?;
-        let is_older = self.meta.is_some_and(|known| !meta.is_some_and(|meta| meta.follows(known)));
-        // A copy by VACUUM INTO has its pages elsewhere, and a higher number here.
-        let layout = || sqlx::query_scalar::<_, i64>("PRAGMA schema_version");
-        if is_older || layout().fetch_one(&mut alone).await? > layout().fetch_one(live).await? {
-            return Err(files.replaced());
-        }
-        *self = Self { stamp, meta };
-        Ok(())
     }
 }

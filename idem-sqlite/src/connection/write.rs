@@ -2,6 +2,7 @@
 
 use std::{
     ops::{Deref, DerefMut},
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -13,20 +14,23 @@ use sqlx::{ConnectOptions as _, SqlStr, SqliteConnection, sqlite::SqliteTransact
 use sqlx_core::transaction::TransactionManager as _;
 use tokio::{
     sync::OwnedMutexGuard,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
+use tracing::warn;
 
 use super::{
     Database, POLL,
-    clock::Reading,
+    clock::{self, Reading},
     error::Failure,
-    meta::{MainFile, Meta},
+    meta::Meta,
     pause,
+    turns::Turns,
 };
 
 /// SQLite's own waiters only poll for the lock. While the application has a connection, a busy store lets go
 /// of the lock after this time.
 const TIME_SLICE: Duration = Duration::from_millis(10);
+const LONG_WAIT: Duration = Duration::from_secs(2);
 
 const COUNT: &str = "UPDATE idempotency_key_meta SET commits = commits + 1, written_at = $1 RETURNING *";
 
@@ -34,9 +38,10 @@ pub(crate) struct Writer {
     /// Missing after a transaction that did not end well. Closing its connection has rolled it back.
     idle: Option<Connection>,
     pub(super) reading: Reading,
-    main_file: MainFile,
     busy_since: Instant,
     ended_at: Instant,
+    turns: Turns,
+    began_at: Instant,
 }
 
 impl Default for Writer {
@@ -45,9 +50,10 @@ impl Default for Writer {
         Self {
             idle: None,
             reading: Reading::take(),
-            main_file: MainFile::default(),
             busy_since: now,
             ended_at: now,
+            turns: Turns::default(),
+            began_at: now,
         }
     }
 }
@@ -73,14 +79,24 @@ impl Database {
         self.verified(write).await
     }
 
-    /// Takes the write lock.
+    /// Takes the write lock. A long wait is logged, since its caller may give up before the error comes.
     pub(crate) async fn lock(&self, until: Instant) -> Result<Write, Failure> {
+        let mut locking = pin!(self.take_lock(until));
+        if let Ok(locked) = timeout(LONG_WAIT, &mut locking).await {
+            return locked;
+        }
+        if !self.has_told_of_wait.swap(true, Ordering::Relaxed) {
+            warn!(waited = ?LONG_WAIT, "a write waits for the write lock of the database file, which another transaction holds");
+        }
+        locking.await
+    }
+
+    async fn take_lock(&self, until: Instant) -> Result<Write, Failure> {
         let writer = timeout_at(until, Arc::clone(&self.writer).lock_owned()).await;
         let mut writer = writer.map_err(|_| Failure::busy())?;
         if writer.ended_at.elapsed() > POLL {
             writer.busy_since = Instant::now();
-        } else if writer.busy_since.elapsed() > TIME_SLICE && self.pool.size() as usize > self.pool.num_idle()
-        {
+        } else if writer.busy_since.elapsed() > TIME_SLICE && self.pools.is_in_use() {
             pause(2 * POLL).await;
             writer.busy_since = Instant::now();
         }
@@ -90,28 +106,32 @@ impl Database {
             None => self.connection().await?,
         };
         loop {
+            let rest = writer.turns.rest(clock::now());
+            if !rest.is_zero() && Instant::now() + 2 * rest < until {
+                pause(rest).await;
+            }
+            writer.began_at = Instant::now();
             let begun = Manager::begin(&mut connection.sqlite, Some(SqlStr::from_static("BEGIN IMMEDIATE")));
             match begun.await.map_err(Failure::from) {
-                Ok(()) => return Ok(Write { connection, writer, next: None, has_corrected: false }),
-                Err(failure) if failure.is_busy() && Instant::now() < until => pause(POLL).await,
+                Ok(()) => {
+                    self.has_told_of_wait.store(false, Ordering::Relaxed);
+                    return Ok(Write { connection, writer, next: None, has_corrected: false });
+                }
+                Err(failure) if failure.is_busy() && Instant::now() < until => {
+                    pause(POLL).await;
+                    let waited = writer.began_at.elapsed();
+                    writer.turns.used(waited);
+                    writer.turns.met_another();
+                }
                 Err(failure) => return Err(failure),
             }
         }
     }
 
     pub(crate) async fn verified(&self, mut write: Write) -> Result<Write, Failure> {
-        let until = self.deadline();
-        while let Err(failure) =
-            write.writer.main_file.verify(&self.files, &mut write.connection.sqlite).await
-        {
-            self.files.verify()?;
-            if Instant::now() >= until {
-                return Err(failure);
-            }
-            pause(POLL).await;
-        }
         let (reading, known) = (Reading::take(), self.witness.latest());
-        let mut next = Meta::of(sqlx::query(COUNT).bind(reading.now).fetch_all(&mut *write).await?.first())?;
+        let rows = sqlx::query(COUNT).bind(reading.now).fetch_all(&mut *write).await;
+        let mut next = Meta::of(rows.map_err(|it| Failure::from(it).after_tables(known.is_some()))?.first())?;
         let mut found = next;
         found.commits -= 1;
         found.verify(known, &self.files)?;
@@ -181,6 +201,8 @@ impl Write {
     fn release(mut self) {
         self.writer.idle = Some(self.connection);
         self.writer.ended_at = Instant::now();
+        let held = self.writer.began_at.elapsed();
+        self.writer.turns.used(held);
     }
 }
 

@@ -15,7 +15,7 @@ use idem_core::{
 };
 use sqlx::{
     SqlitePool,
-    sqlite::{SqliteConnectOptions, SqlitePoolOptions, SqliteSynchronous},
+    sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteSynchronous},
 };
 use tokio::sync::OnceCell;
 use tracing::warn;
@@ -24,8 +24,9 @@ use super::records::Records;
 use crate::connection::{
     Database,
     clock::{self, micros, span, stored, time},
+    connect_in_wal,
     error::Failure,
-    files, pause, use_wal,
+    files, pause,
 };
 
 /// A write that waits keeps at least this much of its lease.
@@ -147,8 +148,9 @@ impl Leases {
                 // No owner outlives a power failure, so an extension needs no sync.
                 let options =
                     SqliteConnectOptions::new().filename(&self.path).synchronous(SqliteSynchronous::Normal);
+                let in_wal = options.clone().journal_mode(SqliteJournalMode::Wal);
+                let _first = connect_in_wal(&in_wal, self.database.deadline()).await?;
                 let pool = SqlitePoolOptions::new().max_connections(1).connect_with(options).await?;
-                use_wal(&mut *pool.acquire().await?, self.database.deadline()).await?;
                 sqlx::raw_sql(TABLE).execute(&pool).await?;
                 Ok(pool)
             })

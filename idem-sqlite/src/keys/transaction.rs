@@ -18,6 +18,7 @@ use crate::{
     SqliteStore,
     connection::{
         error::{Failure, told},
+        pools::Holding,
         write::Write,
     },
     outbox,
@@ -31,6 +32,7 @@ pub(super) struct Open {
     messages: MessageCounter,
     /// Keeps the lease, so that a duplicate is told "in progress" and does not wait for the lock.
     _lease: JoinSet<()>,
+    _holding: Holding,
 }
 
 impl Open {
@@ -54,6 +56,7 @@ impl Open {
                 records,
                 messages: MessageCounter::new(claim, step),
                 _lease: lease,
+                _holding: database.pools.hold(),
             })
         };
         told("begin", Box::pin(beginning)).await

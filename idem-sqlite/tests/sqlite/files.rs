@@ -6,7 +6,10 @@ use idem_core::{KeyStore as _, StoredResponse, admin::Admin as _, error::StoreEr
 use idem_sqlite::{Settings, SqliteStore};
 use sqlx::sqlite::SqliteConnectOptions;
 
-use crate::rig::{HOUR, Rig, answer, claim, complete, id, is_replayed, request};
+use crate::{
+    checkpoints::until_the_log_is_empty,
+    rig::{HOUR, Rig, answer, claim, complete, id, is_replayed, request},
+};
 
 #[track_caller]
 fn says(result: Result<impl Debug, StoreError>, cause: &str) {
@@ -49,6 +52,10 @@ async fn a_wrong_file_is_refused_by_name_and_stays_as_it_is() {
         (url("nowhere/keys.db"), "cannot create"),
         (url("keys.db?mode=rw"), "cannot open"),
         (url("keys.db?mode=memory"), "mode must be"),
+        (url("keys.db?journal_mode=WAL"), "parameter \"journal_mode\""),
+        (url("keys.db?mode=rw\r"), "line end"),
+        (url("keys.db\r"), "keys.db\\r\" has a control character"),
+        (url("keys.db "), "a space at one end"),
         (url("."), "is a folder"),
         ("sqlite::memory:".to_owned(), "must be a file"),
         ("postgres://localhost/shop".to_owned(), "not a SQLite URL"),
@@ -60,6 +67,26 @@ async fn a_wrong_file_is_refused_by_name_and_stays_as_it_is() {
     let store = SqliteStore::connect(&url("keys.db")).await.unwrap();
     says(store.check().await, "call migrate");
     says(store.claim(&request("k")).await, "call migrate");
+}
+
+#[tokio::test]
+async fn a_file_that_exists_under_a_name_with_a_line_end_opens() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "done").await;
+    rig.sql(&format!("VACUUM INTO '{}'", rig.file("\r").display())).await;
+    assert!(
+        is_replayed(&SqliteStore::connect(&format!("{}\r", rig.harness.url())).await.unwrap(), "done").await
+    );
+}
+
+#[tokio::test]
+async fn a_lost_row_of_the_meta_table_is_mended_as_the_error_says() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "done").await;
+    rig.sql("DELETE FROM idempotency_key_meta").await;
+    let error = rig.store.check().await.unwrap_err().to_string();
+    rig.sql(error.split('`').nth(1).unwrap()).await;
+    assert!(is_replayed(&rig.another(HOUR).await, "done").await);
 }
 
 #[tokio::test]
@@ -105,7 +132,11 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
         "cp keys.db-copy keys.db",
         ": >keys.db",
     ];
-    for (change, has_checkpoint) in changes.into_iter().flat_map(|change| [(change, true), (change, false)]) {
+    for (change, is_idle) in changes.into_iter().flat_map(|change| [(change, true), (change, false)]) {
+        // The log hides what is written over the file itself. See docs/guides/sqlite.md.
+        if !is_idle && !change.starts_with(['r', 'm']) {
+            continue;
+        }
         let rig = Rig::new().await;
         // In another process, since closing the file here would end SQLite's locks.
         let shell = |line| {
@@ -121,16 +152,12 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
         rig.sql(&format!("VACUUM INTO '{}'", rig.file("-old").display())).await;
         shell("cp keys.db keys.db-copy");
         complete(&rig.store, "done").await;
-        if has_checkpoint {
-            rig.sql("PRAGMA wal_checkpoint(RESTART)").await;
-        }
         complete(&rig.store, "later").await;
-        shell(change);
-        if change.contains("-copy") && !has_checkpoint {
-            assert!(is_replayed(&rig.store, "done").await, "the same bytes");
-            continue;
+        if is_idle {
+            until_the_log_is_empty(&rig).await;
         }
-        println!("{change} {has_checkpoint}");
+        shell(change);
+        println!("{change} {is_idle}");
         says(rig.store.claim(&request("done")).await, "deleted or replaced");
         says(rig.store.find(&id("done")).await, "deleted or replaced");
     }

@@ -7,10 +7,12 @@
     reason = "a test's helpers fail like the test itself, and a race needs tasks"
 )]
 
+mod checkpoints;
 mod files;
 mod journals;
 mod kills;
 mod locks;
+mod neighbours;
 mod remote;
 mod rig;
 mod stored;

@@ -1,0 +1,207 @@
+//! Copies the log into the file, and empties it. No call of the store depends on a checkpoint.
+//!
+//! By itself SQLite copies only after 16 MB, and starts its log again only at a moment without readers. The
+//! work is on a thread, so that it outlives any runtime and can finish while the store is dropped.
+
+use std::{
+    io,
+    sync::Arc,
+    thread::{self, JoinHandle},
+    time::Duration,
+};
+
+use idem_core::error::StoreErrorKind;
+use sqlx::{
+    AssertSqlSafe, ConnectOptions as _, Connection as _, SqliteConnection, sqlite::SqliteConnectOptions,
+};
+use tokio::{
+    runtime,
+    sync::{Mutex, oneshot},
+    time::Instant,
+};
+use tracing::warn;
+
+use super::{POLL, error::Failure, files::Files, pause, pools::Pools, write::Writer};
+
+const EVERY: Duration = Duration::from_secs(1);
+/// The log keeps old copies of deleted answers, so that of a busy service is emptied too.
+const EMPTY_EVERY: Duration = Duration::from_mins(1);
+/// From so many pages on, writers pause until the readers have left the log. Twice SQLite's own limit.
+const LONG: i64 = 8000;
+/// A reader is named in a warning when it keeps so many pages in the log, and again at each doubling.
+const TOO_LONG: i64 = 16 * LONG;
+/// The wait for readers when the store is dropped. Its own end their transactions on other threads.
+const LAST_WAIT: Duration = Duration::from_millis(100);
+
+/// Dropping it makes the last checkpoint.
+pub(super) struct Checkpoints(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+pub(super) struct Checkpointer {
+    /// SQLite deletes its log when the last connection closes, which would look like a deleted file.
+    pub(super) anchor: SqliteConnection,
+    pub(super) options: SqliteConnectOptions,
+    pub(super) files: Arc<Files>,
+    pub(super) pools: Arc<Pools>,
+    pub(super) writer: Arc<Mutex<Writer>>,
+    /// The longest pause of the writers.
+    pub(super) patience: Duration,
+}
+
+/// The pages in the log, and how many of them are in the file.
+#[derive(Clone, Copy, Default)]
+struct Log {
+    pages: i64,
+    copied: i64,
+}
+
+/// What earlier rounds have seen.
+struct History {
+    log: Log,
+    /// Changes with each commit.
+    data_version: i64,
+    emptied_at: Instant,
+    may_pause_at: Instant,
+    warn_at: i64,
+}
+
+impl Checkpointer {
+    pub(super) fn start(self) -> Result<Checkpoints, Failure> {
+        let starting = || -> io::Result<Checkpoints> {
+            let (stop, stopped) = oneshot::channel();
+            let thread = thread::Builder::new().name("idem-checkpoints".to_owned()).spawn(move || {
+                match runtime::Builder::new_current_thread().enable_time().build() {
+                    Ok(runtime) => runtime.block_on(self.run(stopped)),
+                    Err(error) => {
+                        warn!(%error, "the store makes no checkpoints of its own");
+                        // The anchor has to stay open.
+                        let _ = stopped.blocking_recv();
+                    }
+                }
+            })?;
+            Ok(Checkpoints(Some((stop, thread))))
+        };
+        starting().map_err(|error| {
+            Failure::new(StoreErrorKind::Unavailable, format!("cannot start a thread: {error}"))
+        })
+    }
+
+    async fn run(mut self, mut stopped: oneshot::Receiver<()>) {
+        let (now, mut has_failed) = (Instant::now(), false);
+        let mut history = History {
+            log: Log::default(),
+            data_version: 0,
+            emptied_at: now,
+            may_pause_at: now,
+            warn_at: TOO_LONG,
+        };
+        let writer = Arc::clone(&self.writer);
+        loop {
+            let turn = async {
+                pause(EVERY).await;
+                // Beside a commit the copy would never be complete, and so the log would not start again.
+                writer.lock().await
+            };
+            let _turn = tokio::select! { turn = turn => turn, _ = &mut stopped => break };
+            let failure = self.round(&mut history).await.err().filter(|failure| !failure.is_busy());
+            let had_failed = std::mem::replace(&mut has_failed, failure.is_some());
+            if let Some(failure) = failure.filter(|_| !had_failed) {
+                warn!(error = %failure.of("checkpoint"), "the log could not be copied into the database file; no commit is lost");
+            }
+        }
+        // What is not copied stays in the log, where the next process finds it.
+        if self.has_work() && matches!(self.copy_within(LAST_WAIT).await, Ok(true)) {
+            drop(self.empty(Duration::ZERO).await);
+        }
+    }
+
+    fn has_work(&self) -> bool {
+        self.files.has_log() && self.files.are_in_place()
+    }
+
+    async fn round(&mut self, history: &mut History) -> Result<(), Failure> {
+        if !self.has_work() {
+            return Ok(());
+        }
+        let Some(log) = self.copy().await? else { return Ok(()) };
+        let data_version = sqlx::query_scalar("PRAGMA data_version").fetch_one(&mut self.anchor).await?;
+        let (now, is_copied) = (Instant::now(), log.copied == log.pages);
+        // Emptying the log fails a transaction that has read and then writes, as a commit does.
+        let is_idle = data_version == history.data_version && !self.pools.is_in_use();
+        // A reader that was there in the last round would outlast the pause too.
+        let has_moved = is_copied || log.copied != history.log.copied;
+        (history.log, history.data_version) = (log, data_version);
+        let mut is_emptied = false;
+        if log.pages >= LONG && has_moved && now >= history.may_pause_at {
+            is_emptied = self.empty_in_a_pause().await?;
+            // Pauses that achieve nothing take a tenth of the time at most.
+            history.may_pause_at = if is_emptied { now } else { now + 10 * now.elapsed() };
+        } else if is_copied && (is_idle || now >= history.emptied_at + EMPTY_EVERY) {
+            is_emptied = self.empty(Duration::ZERO).await?;
+        }
+        if is_emptied {
+            (history.log, history.emptied_at, history.warn_at) = (Log::default(), now, TOO_LONG);
+        } else if !is_copied && log.pages >= history.warn_at {
+            warn!(pages = log.pages, "the log of the database file grows, because a long read is open");
+            history.warn_at = 2 * log.pages;
+        }
+        Ok(())
+    }
+
+    /// Holds the write lock until the readers of older commits have ended. Later ones read only the file.
+    ///
+    /// SQLite's own wait is not enough: it waits for a slot of readers, which the next reader takes at once.
+    async fn empty_in_a_pause(&mut self) -> Result<bool, Failure> {
+        let mut lock = self.options.clone().busy_timeout(Duration::ZERO).connect().await?;
+        let until = Instant::now() + self.patience;
+        let rest = || until.saturating_duration_since(Instant::now());
+        while let Err(failure) =
+            sqlx::raw_sql("BEGIN IMMEDIATE").execute(&mut lock).await.map_err(Failure::from)
+        {
+            if !failure.is_busy() || rest().is_zero() {
+                return Ok(false);
+            }
+            pause(POLL).await;
+        }
+        let is_copied = self.copy_within(rest()).await?;
+        lock.close().await?;
+        Ok(is_copied && self.empty(rest()).await?)
+    }
+
+    /// Returns whether the whole log is in the file.
+    async fn copy_within(&mut self, wait: Duration) -> Result<bool, Failure> {
+        let until = Instant::now() + wait;
+        while self.copy().await?.is_none_or(|log| log.copied < log.pages) {
+            if Instant::now() >= until {
+                return Ok(false);
+            }
+            pause(2 * POLL).await;
+        }
+        Ok(true)
+    }
+
+    /// Copies what no reader needs, and waits for nobody. `None` during a checkpoint of another connection.
+    async fn copy(&mut self) -> Result<Option<Log>, Failure> {
+        let copy = sqlx::query_as("PRAGMA wal_checkpoint(PASSIVE)").fetch_one(&mut self.anchor);
+        let (is_busy, pages, copied): (bool, i64, i64) = copy.await?;
+        Ok((!is_busy).then_some(Log { pages, copied }))
+    }
+
+    /// Returns whether the log was cut to nothing.
+    async fn empty(&mut self, wait: Duration) -> Result<bool, Failure> {
+        let wait = AssertSqlSafe(format!("PRAGMA busy_timeout = {}", wait.as_millis()));
+        sqlx::raw_sql(wait).execute(&mut self.anchor).await?;
+        let is_busy: bool =
+            sqlx::query_scalar("PRAGMA wal_checkpoint(TRUNCATE)").fetch_one(&mut self.anchor).await?;
+        Ok(!is_busy)
+    }
+}
+
+impl Drop for Checkpoints {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            // A panic of the thread has been printed.
+            drop(thread.join());
+        }
+    }
+}
