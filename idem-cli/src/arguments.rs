@@ -137,6 +137,11 @@ pub(crate) enum Command {
         #[arg(long, value_name = "SCHEMA.TABLE")]
         unrelated_table: Vec<String>,
     },
+    /// Copy a SQLite database into a new file, also while the service runs
+    Backup {
+        /// The new file
+        file: PathBuf,
+    },
     /// Create or update the tables
     Migrate {
         /// Only print the SQL, for a person who applies it

@@ -152,6 +152,7 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Migrate { print, no_transaction, .. }) if is_sqlite => {
             sqlite::migrate(&database, print, no_transaction).await
         }
+        Some(Command::Backup { file }) => sqlite::backup(&database, &file).await,
         Some(Command::Sweep) if is_sqlite => tables::sweep(&sqlite::store(&database).await?).await,
         Some(Command::Console { listen, decide }) => serve::console(desk().await?, listen, decide).await,
         Some(Command::Check { unrelated_table }) => {

@@ -44,3 +44,44 @@ async fn a_doubt_in_a_file_is_found_and_answered() {
     assert!(matches!(send().await, Ok(Answer::Replayed(it)) if it.body() == "7"));
     assert!(idem(&url, &["log"]).await.text.contains("in the ledger"));
 }
+
+#[tokio::test]
+async fn printing_a_migration_changes_no_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, url) =
+        (folder.path().join("shop.db"), format!("sqlite://{}/shop.db", folder.path().display()));
+    assert!(idem(&url, &["migrate", "--print"]).await.text.contains("CREATE TABLE idempotency_key"));
+    assert_eq!(idem(&format!("{url}?mode=rw"), &["migrate", "--print"]).await.code, 1);
+    assert_eq!(std::fs::read_dir(&folder).unwrap().count(), 0);
+    std::fs::write(&file, "").unwrap();
+    assert!(idem(&url, &["migrate", "--print"]).await.text.contains("CREATE TABLE idempotency_key"));
+    assert_eq!(file.metadata().unwrap().len(), 0);
+    idem(&url, &["migrate"]).await;
+    assert!(!idem(&url, &["migrate", "--print"]).await.text.contains("CREATE TABLE"));
+}
+
+#[tokio::test]
+async fn a_backup_is_whole_and_private_and_only_damage_advises_a_restore() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = |name| format!("sqlite://{}/{name}", folder.path().display());
+    let store = SqliteStore::connect(&url("shop.db")).await.unwrap();
+    store.migrate().await.unwrap();
+    let orders = "CREATE TABLE orders (item); INSERT INTO orders VALUES ('a book')";
+    sqlx::raw_sql(orders).execute(store.pool()).await.unwrap();
+    let copy = folder.path().join("it's a copy.db");
+    let backup = async || idem(&url("shop.db"), &["backup", copy.to_str().unwrap()]).await;
+    let said = backup().await;
+    assert_eq!(said.code, 0, "{said:?}");
+    assert!(backup().await.error.contains("it exists"));
+    #[cfg(unix)]
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&copy.metadata().unwrap()) & 0o777, 0o600);
+    let mut bytes = std::fs::read(&copy).unwrap();
+    assert!(String::from_utf8_lossy(&bytes).contains("a book"));
+    assert!(idem(&url("it's a copy.db"), &["check"]).await.text.contains("fit for keys"));
+
+    bytes[4096..8192].fill(0xff);
+    std::fs::write(folder.path().join("damaged.db"), bytes).unwrap();
+    assert!(idem(&url("damaged.db"), &["check"]).await.error.contains("restore a backup"));
+    let error = SqliteStore::connect(&url("damaged.db")).await.unwrap_err().to_string();
+    assert!(error.contains("idem check") && !error.contains("restore"), "{error}");
+}
