@@ -1,0 +1,46 @@
+//! The processes of `tests/verification/run soak`. Each prints its port first.
+//!
+//! Without arguments it is the provider. A server takes the URL of its database, the provider's port and the
+//! retention in seconds, and prints each message that it publishes.
+
+#![expect(clippy::print_stdout, reason = "the driver reads it")]
+#![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
+
+mod provider;
+
+#[path = "."]
+mod postgres {
+    type Store = idem::PostgresStore;
+    pub(crate) mod shop;
+}
+
+#[path = "."]
+mod sqlite {
+    type Store = idem::SqliteStore;
+    pub(crate) mod shop;
+}
+
+use std::time::Duration;
+
+use idem::BoxError;
+use provider::Provider;
+use tokio::net::TcpListener;
+
+async fn listen() -> Result<TcpListener, BoxError> {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    println!("{}", listener.local_addr()?.port());
+    Ok(listener)
+}
+
+#[tokio::main(worker_threads = 2)]
+async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
+    let arguments: Vec<String> = std::env::args().collect();
+    let [_, url, provider, retention] = arguments.as_slice() else { return provider::serve().await };
+    let (provider, retention) = (Provider::at(provider.parse()?), Duration::from_secs(retention.parse()?));
+    if url.starts_with("sqlite:") {
+        sqlite::shop::serve(url, provider, retention).await
+    } else {
+        postgres::shop::serve(url, provider, retention).await
+    }
+}

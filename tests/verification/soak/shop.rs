@@ -1,0 +1,144 @@
+//! The service: the README's handler with a message, an at-most-once route, a worker and a consumer.
+
+use std::time::Duration;
+
+use axum::{Json, Router, extract::State, http::StatusCode, routing::post};
+use idem::{
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse,
+    engine::EffectName,
+    outbox::{Message, Outgoing, Publisher, Relay},
+    worker::{Finding, Worker},
+};
+use sqlx::{AssertSqlSafe, Row as _};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::Store;
+use crate::provider::{NO_KEY, Provider};
+
+const LEASE: Duration = Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(2);
+const CHARGE: EffectName<String> = EffectName::new("charge");
+
+#[derive(Clone)]
+struct Shop {
+    store: Store,
+    provider: Provider,
+    retention: Duration,
+}
+
+async fn charge(
+    mut op: Operation,
+    State(shop): State<Shop>,
+    Json(item): Json<String>,
+) -> Result<Reply, Problem> {
+    let Shop { store, provider, retention } = shop;
+    let call = async |key: idem::engine::ProviderKey| Ok(provider.charge(&item, &key.hex()).await?);
+    let charge = op.effect(CHARGE, Effect::keyed(retention), call).await?;
+    let mut tx = store.begin(op).await?;
+    sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)")
+        .bind(&item)
+        .bind(&charge)
+        .execute(&mut *tx)
+        .await?;
+    if item.ends_with("busy") {
+        sqlx::query("UPDATE account SET orders = orders + 1").execute(&mut *tx).await?;
+    } else if item.ends_with("priced") {
+        sqlx::query("SELECT orders FROM account").fetch_all(store.pool()).await?;
+    }
+    tx.emit(Message::json("order.placed", &item)?).await?;
+    // Only the stored answer has this word, so the driver can look for it after the sweep.
+    Ok(tx.complete(StoredResponse::json(201, &format!("confidential {charge}"))?).await?.into())
+}
+
+async fn pay_out(
+    State(shop): State<Shop>,
+    Json(item): Json<String>,
+) -> Result<(StatusCode, Json<String>), Problem> {
+    Ok((StatusCode::CREATED, Json(shop.provider.charge(&item, NO_KEY).await?)))
+}
+
+async fn consume(
+    State(Shop { store, .. }): State<Shop>,
+    Json((event, item)): Json<(String, String)>,
+) -> Result<StatusCode, Problem> {
+    let mut tx = store.pool().begin().await?;
+    if store.inbox().once(&mut tx, "shipping", event.as_str()).await? {
+        sqlx::query("INSERT INTO parcels (item) VALUES ($1)").bind(&item).execute(&mut *tx).await?;
+    }
+    store.commit(tx).await?;
+    Ok(StatusCode::CREATED)
+}
+
+/// Runs the application's own statements, and returns their first column. With `begin`, they are in a
+/// transaction that stays open for `millis`.
+#[expect(clippy::disallowed_methods, reason = "a slow transaction of the application")]
+async fn sql(
+    State(Shop { store, .. }): State<Shop>,
+    Json((begin, sql, millis)): Json<(Option<String>, String, u64)>,
+) -> Result<Json<Vec<String>>, (StatusCode, String)> {
+    let work = async {
+        let sql = sqlx::raw_sql(AssertSqlSafe(sql));
+        let Some(begin) = begin else { return sql.fetch_all(store.pool()).await };
+        let mut tx = store.pool().begin_with(AssertSqlSafe(begin)).await?;
+        let rows = sql.fetch_all(&mut *tx).await?;
+        tokio::time::sleep(Duration::from_millis(millis)).await;
+        tx.commit().await.map(|()| rows)
+    };
+    let texts = work.await.and_then(|rows| rows.iter().map(|row| row.try_get_unchecked(0)).collect());
+    texts.map(Json).map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
+}
+
+#[derive(Debug)]
+struct Broker;
+
+#[async_trait::async_trait]
+impl Publisher for Broker {
+    async fn publish(&self, message: &Outgoing) -> Result<(), BoxError> {
+        println!("{} {}", message.id(), serde_json::from_slice::<String>(message.payload())?);
+        Ok(())
+    }
+}
+
+/// Each key is the name of its item.
+fn worker(store: &Store, provider: Provider) -> Worker {
+    let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(200)).lease(LEASE).keep(GRACE);
+    Worker::new(store)
+        .every(Duration::from_secs(1))
+        .grace(GRACE)
+        .with(relay)
+        .look_up(CHARGE, move |case| async move {
+            Ok(provider.find(case.id.key().as_str()).await?.map_or(Finding::DidNotHappen, Finding::Happened))
+        })
+        .look_up_answer("payouts", move |record| async move {
+            Ok(match provider.find(record.id.key().as_str()).await? {
+                Some(charge) => Finding::Happened(StoredResponse::json(201, &charge)?),
+                None => Finding::DidNotHappen,
+            })
+        })
+}
+
+pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) -> Result<(), BoxError> {
+    let mut stop = signal(SignalKind::terminate())?;
+    let store = Store::connect(url).await?;
+    store.migrate().await?;
+    store.check().await?;
+    let policy =
+        Policy::default().lease(LEASE).retention(retention).call_within(LEASE).provider_max_delay(GRACE);
+    policy.check()?;
+    let engine = Engine::new(store.clone());
+    let idem = Idempotency::new(engine.clone(), |_| Scope::new(42).ok()).policy(policy);
+    let app = Router::new()
+        .route("/charges", post(idem.resumable(charge)))
+        .route("/payouts", post(idem.clone().completable("payouts").at_most_once(pay_out)))
+        .route("/consume", post(consume))
+        .route("/sql", post(sql))
+        .with_state(Shop { store: store.clone(), provider, retention });
+    let listener = crate::listen().await?;
+    let worker = worker(&store, provider).spawn();
+    let drained = async move {
+        stop.recv().await;
+        worker.stop(Duration::from_secs(5)).await;
+        engine.drain(Duration::from_secs(20)).await;
+    };
+    Ok(axum::serve(listener, app).with_graceful_shutdown(drained).await?)
+}

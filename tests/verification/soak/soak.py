@@ -1,0 +1,206 @@
+"""One seed on one store: clients, chores and faults, and the audit at the end."""
+
+import asyncio
+import json
+import signal
+import statistics
+from collections import Counter, defaultdict, deque
+from collections.abc import Coroutine
+from pathlib import Path
+from random import Random
+
+from client import Answer, request
+from servers import Server
+from stores import PAGE, TABLES, Chore, Postgres, Sqlite
+from system import HOST, PATIENCE, now, until
+
+CLIENTS, CONSUMERS, SAMPLES = 16, 2, 40
+RETENTION = 30  # seconds
+# What a resource may gain, beside a quarter, and still count as level: pools fill, and buffers have steps.
+SLACK = {"MB of memory": 8, "open files": 24, "connections": 16, "MB of log": 64}
+
+
+class Soak:
+    def __init__(self, store: Sqlite | Postgres, program: Path, seed: int, operations: int) -> None:
+        self.store, self.program, self.seed, self.operations = store, program, seed, operations
+        self.begun: int = 0
+        self.began_at: float = now()
+        self.servers: list[Server] = []
+        self.events: deque[str] = deque(maxlen=25)
+        self.counts: Counter[str] = Counter()
+        self.answers: dict[str, set[str]] = defaultdict(set)
+        self.outlived: set[str] = set()  # asked for after its retention, which promises nothing
+        self.interrupted: set[str] = set()
+        self.samples: dict[str, list[float]] = defaultdict(list)
+        self.messages: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
+
+    def note(self, event: str) -> None:
+        self.events.append(f"  {now() - self.began_at:7.1f} s, operation {self.begun:6}: {event}")
+
+    def story(self) -> str:
+        lines = list(self.events)
+        for server in self.servers:
+            said = [line for line in server.log.read_text().splitlines() if " INFO " not in line]
+            lines += [f"  {server.log.stem}: {line[:400]}" for line in said[-5:]]
+        return "\n".join(lines)
+
+    async def run(self) -> str:
+        await self.store.create()
+        provider = Server(self.store.folder / "provider.log", [self.program], self.published)
+        try:
+            await provider.start()
+            command = [self.program, self.store.url, provider.port, RETENTION]
+            for name in "steady", "restarted":
+                self.servers.append(Server(self.store.folder / f"{name}.log", command, self.published))
+                await self.servers[-1].start()
+            await self.servers[0].sql(TABLES)
+            async with asyncio.TaskGroup() as group:
+                consumers = [group.create_task(self.consume(number)) for number in range(CONSUMERS)]
+                await self.live()
+                seconds = now() - self.began_at
+                await self.audit(provider.port)
+                for consumer in consumers:
+                    consumer.cancel()
+        finally:
+            for server in *self.servers, provider:
+                await server.stop(signal.SIGKILL)
+        counts = ", ".join(f"{count} {name}" for name, count in sorted(self.counts.items()))
+        return f"{self.operations} operations in {seconds:.0f} s\n  {counts}\n  {self.levels()}"
+
+    async def live(self) -> None:
+        steady, restarted = self.servers
+        async with asyncio.TaskGroup() as group:
+            for _ in range(CLIENTS):
+                group.create_task(self.client(group))
+            group.create_task(self.poll(steady))
+            group.create_task(self.sample(steady))
+            for name, chore in self.store.chores(steady).items():
+                group.create_task(self.repeat({name: chore}))
+            faults: dict[str, Chore] = {"kill -9": lambda: restarted.restart(signal.SIGKILL)}
+            group.create_task(self.repeat(faults | {"SIGTERM": lambda: restarted.restart(signal.SIGTERM)}))
+        # The audit reads what is left when no process had the chance to finish anything.
+        self.note("kill -9 of both servers")
+        await asyncio.gather(*(server.restart(signal.SIGKILL) for server in self.servers))
+
+    async def reach(self, number: float) -> None:
+        while self.begun < number:
+            await asyncio.sleep(0.02)
+
+    async def repeat(self, chores: dict[str, Chore]) -> None:
+        """Runs each chore once in each round, at a moment that the seed chooses."""
+        random, span = Random(f"{self.seed} {list(chores)}"), min(self.operations // 2, 4000)
+        for start in range(0, self.operations - span + 1, span):
+            for number, name in sorted((start + random.randrange(span), name) for name in chores):
+                await self.reach(number)
+                self.note(f"{name} begins")
+                await chores[name]()
+                self.note(f"{name} has ended")
+                self.counts[name if name in ("kill -9", "SIGTERM") else "chores"] += 1
+
+    async def poll(self, server: Server) -> None:
+        while self.begun < self.operations:
+            await server.sql(PAGE, self.store.begin_read, 30)
+            self.counts["short reads"] += 1
+
+    async def sample(self, server: Server) -> None:
+        for number in range(SAMPLES):
+            await self.reach(self.operations * number // SAMPLES)
+            own = {"MB of memory": server.megabytes(), "open files": len(server.files())}
+            for name, value in (own | await self.store.resources(server)).items():
+                self.samples[name].append(value)
+
+    def levels(self) -> str:
+        """Steady growth would end at 1.75 times the peak of the first half."""
+        told = []
+        for name, values in self.samples.items():
+            peak, late = max(values[: SAMPLES // 2]), statistics.median(values[-SAMPLES // 4 :])
+            if late > 1.25 * peak + SLACK[name]:
+                raise RuntimeError(f"{name} do not level off: {[round(value) for value in values]}")
+            told.append(f"{name} {peak:.0f} then {late:.0f}")
+        return ", ".join(told)
+
+    async def client(self, group: asyncio.TaskGroup) -> None:
+        while self.begun < self.operations:
+            random = Random(f"{self.seed} {self.begun}")
+            [kind] = random.choices(["plain", "busy", "priced", "payout"], [70, 10, 5, 15])
+            item, self.begun = f"{self.begun}-{kind}", self.begun + 1
+            # A key that a killed process holds does not stop the client's next order.
+            await asyncio.wait([group.create_task(self.operate(item, random))], timeout=1)
+
+    async def operate(self, item: str, random: Random) -> None:
+        began, path = now(), "/payouts" if item.endswith("payout") else "/charges"
+
+        def ask() -> Coroutine[None, None, Answer]:
+            return self.ask(path, item, f"Idempotency-Key: {item}\r\n", random.randrange(2))
+
+        answers = await asyncio.gather(*(ask() for _ in range(3 if random.random() < 0.1 else 1)))
+        if random.random() < 0.2:
+            answers.append(await ask())
+        self.answers[item] |= {json.loads(answer.text) for answer in answers}
+        self.counts["replays"] += sum(answer.is_replay for answer in answers)
+        if now() - began >= RETENTION:
+            self.outlived.add(item)
+            self.counts["outlived their retention"] += 1
+
+    async def ask(self, path: str, body: object, headers: str, turn: int) -> Answer:
+        """Repeats a request until it succeeds. Only a server that was stopped meanwhile may fail it."""
+        limit = now() + PATIENCE
+        while now() < limit:
+            turn += 1
+            server, sent = self.servers[turn % 2], now()
+            if server.up_since > sent:
+                await asyncio.sleep(0.01)
+                continue
+            answer = await request(server.port, f"POST {path}", body, headers)
+            if answer.status == 201:
+                return answer
+            if server.up_since > sent:
+                self.counts["failures during a fault"] += 1
+                self.interrupted.add(str(body))
+            elif answer.text == "outcome-unknown" and str(body) in self.interrupted:
+                # One duplicate takes over from the stopped server, and the others are told to retry.
+                self.counts["failures during a fault"] += 1
+            elif answer.text not in ("in-progress", "in-doubt"):
+                raise RuntimeError(f"{path} {body}: {server.log.stem} had no fault, and gave {answer}")
+            await asyncio.sleep(0.2)
+        raise RuntimeError(f"{path} {body}: no success within {PATIENCE:.0f} s")
+
+    def published(self, event: str, item: str) -> None:
+        for _ in range(2 if Random(f"{self.seed} {item}").random() < 0.1 else 1):
+            self.messages.put_nowait((event, item))
+
+    async def consume(self, turn: int) -> None:
+        while True:
+            await self.ask("/consume", await self.messages.get(), "", turn)
+            self.messages.task_done()
+
+    async def audit(self, provider: int) -> None:
+        self.note("the audit begins")
+        server = self.servers[0]
+
+        async def is_empty(table: str) -> bool:
+            return not await server.sql(f"SELECT 1 FROM {table} LIMIT 1")
+
+        for table in "idempotency_key_outbox", "idempotency_key":
+            await until(f"the sweep of {table}", lambda table=table: is_empty(table), every=0.5)
+        await self.messages.join()
+        reader, writer = await asyncio.open_connection(HOST, provider)
+        writer.write(b"ledger\n")
+        ledger: dict[str, list[str]] = json.loads(await reader.read())
+        writer.close()
+        orders = Counter(await server.sql("SELECT item || ' ' || charge FROM orders"))
+        parcels = Counter(await server.sql("SELECT item FROM parcels"))
+        for item in self.answers.keys() - self.outlived:
+            keys = ledger.get(item, [])
+            charge, rows = f"ch_{''.join(keys)}", int(not item.endswith("payout"))
+            found = len(keys), orders[f"{item} {charge}"], parcels[item], self.answers[item]
+            if found != (1, rows, rows, {"confidential " * rows + charge}):
+                raise RuntimeError(f"{item} has these charges, orders, parcels and answers: {found}")
+        if not len(ledger) == len(self.answers) == self.operations or orders.total() != parcels.total():
+            raise RuntimeError(
+                f"{len(ledger)} items charged, {orders.total()} orders, {parcels.total()} parcels"
+            )
+        if len(self.outlived) > self.operations // 100:
+            raise RuntimeError(f"{len(self.outlived)} operations took longer than their retention")
+        self.counts["orders"] = orders.total()
+        await self.store.check_idle(orders.total())
