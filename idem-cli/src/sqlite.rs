@@ -30,6 +30,8 @@ async fn read_only(url: &str) -> Result<SqliteConnection, BoxError> {
     // A backup is a slow statement, and its SQL is of no use in the terminal.
     let options = options.disable_statement_logging();
     let name = options.get_filename().display().to_string();
+    // SQLite itself says only that it is unable.
+    options.get_filename().metadata().map_err(|error| format!("cannot open {name:?}: {error}"))?;
     Ok(options.connect().await.map_err(|error| format!("cannot open {name:?}: {error}"))?)
 }
 
@@ -102,7 +104,15 @@ pub(crate) async fn backup(database: &Database, to: &Path) -> Output {
         return Err(cannot(&"it exists, and a backup replaces nothing").into());
     }
     let to = path::absolute(to).map_err(|error| cannot(&error))?;
+    let source = url(database)?.parse::<SqliteConnectOptions>()?.get_filename().canonicalize()?;
     let folder = to.parent().unwrap_or(&to);
+    let named =
+        folder.canonicalize().map_err(|error| cannot(&error))?.join(to.file_name().unwrap_or_default());
+    let suffix = named.to_str().zip(source.to_str()).and_then(|(named, source)| named.strip_prefix(source));
+    if suffix.is_some_and(|it| ["-wal", "-shm", "-journal", "-leases"].iter().any(|own| it.starts_with(own)))
+    {
+        return Err(cannot(&"the database uses this name itself").into());
+    }
     let draft = tempfile::Builder::new().prefix("idem_backup_").tempfile_in(folder);
     let draft = draft.map_err(|error| cannot(&error))?;
     let copy =

@@ -73,6 +73,8 @@ async fn a_backup_is_whole_and_private_and_only_damage_advises_a_restore() {
     let said = backup().await;
     assert_eq!(said.code, 0, "{said:?}");
     assert!(backup().await.error.contains("it exists"));
+    let reserved = folder.path().join("shop.db-leases");
+    assert!(idem(&url("shop.db"), &["backup", reserved.to_str().unwrap()]).await.error.contains("itself"));
     #[cfg(unix)]
     assert_eq!(std::os::unix::fs::MetadataExt::mode(&copy.metadata().unwrap()) & 0o777, 0o600);
     let mut bytes = std::fs::read(&copy).unwrap();

@@ -64,12 +64,12 @@ async fn swept_answers_cannot_be_read_in_the_file() {
         let answer = StoredResponse::new(201, "a secret ".repeat(1 + key * key % 1000)).unwrap();
         rig.store.complete(&claim(&rig.store, &key.to_string()).await, &answer, HOUR).await.unwrap();
     }
-    rig.sql("PRAGMA wal_checkpoint(TRUNCATE)").await;
+    until_the_log_is_empty(&rig).await;
     let secrets = || String::from_utf8_lossy(&read(&rig.file(""))).matches("secret").count();
     assert!(secrets() > 300);
     rig.harness.elapse(2 * HOUR).await;
     assert_eq!(rig.store.sweep(1000).await.unwrap(), 300);
-    rig.sql("PRAGMA wal_checkpoint(TRUNCATE)").await;
+    until_the_log_is_empty(&rig).await;
     assert_eq!(secrets(), 0);
 }
 

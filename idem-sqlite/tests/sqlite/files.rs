@@ -150,7 +150,10 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
             );
         };
         rig.sql(&format!("VACUUM INTO '{}'", rig.file("-old").display())).await;
-        shell("cp keys.db keys.db-copy");
+        if change.contains("-copy") {
+            until_the_log_is_empty(&rig).await;
+            shell("cp keys.db keys.db-copy");
+        }
         complete(&rig.store, "done").await;
         complete(&rig.store, "later").await;
         if is_idle {
