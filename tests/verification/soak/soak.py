@@ -124,8 +124,10 @@ class Soak:
             random = Random(f"{self.seed} {self.begun}")
             [kind] = random.choices(["plain", "busy", "priced", "payout"], [70, 10, 5, 15])
             item, self.begun = f"{self.begun}-{kind}", self.begun + 1
+            operation = group.create_task(self.operate(item, random))
             # A key that a killed process holds does not stop the client's next order.
-            await asyncio.wait([group.create_task(self.operate(item, random))], timeout=1)
+            while not operation.done() and item not in self.interrupted:
+                await asyncio.wait([operation], timeout=0.5)
 
     async def operate(self, item: str, random: Random) -> None:
         began, path = now(), "/payouts" if item.endswith("payout") else "/charges"
