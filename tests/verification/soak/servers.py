@@ -3,6 +3,7 @@
 import asyncio
 import json
 import math
+import os
 import signal
 import subprocess
 from collections.abc import Callable
@@ -22,8 +23,10 @@ class Server:
         self.up_since: float = math.inf
 
     async def start(self) -> None:
+        # By default glibc keeps freed memory for each thread, and each SQLite connection is a thread.
+        environment = os.environ | {"MALLOC_ARENA_MAX": "1"}
         with self.log.open("a") as log:
-            self.process = await spawn(*self.command, stdout=subprocess.PIPE, stderr=log)
+            self.process = await spawn(*self.command, stdout=subprocess.PIPE, stderr=log, env=environment)
         assert self.process.stdout
         if not (line := await asyncio.wait_for(self.process.stdout.readline(), PATIENCE)):
             raise RuntimeError(f"{self.log.stem} did not start")
