@@ -32,7 +32,7 @@ impl Shop<SqliteStore> {
 
     pub(crate) async fn save(&self, folder: &Path, release: &Release) {
         self.store.texts("VACUUM").await;
-        let run = async |sql| drop(sqlx::raw_sql(sql).execute(self.store.pool()).await.unwrap());
+        let run = async |sql| sqlx::raw_sql(sql).execute(self.store.pool()).await.unwrap();
         run("PRAGMA wal_checkpoint(TRUNCATE)").await;
         self.ask("refund-before-the-read", Trouble::None).await;
         run("CREATE TABLE orders (item TEXT)").await;

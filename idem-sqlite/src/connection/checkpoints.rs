@@ -103,8 +103,8 @@ impl Checkpointer {
             };
             let _turn = tokio::select! { turn = turn => turn, _ = &mut stopped => break };
             let failure = self.round(&mut history).await.err().filter(|failure| !failure.is_busy());
-            let had_failed = std::mem::replace(&mut has_failed, failure.is_some());
-            if let Some(failure) = failure.filter(|_| !had_failed) {
+            let is_told = std::mem::replace(&mut has_failed, failure.is_some());
+            if let Some(failure) = failure.filter(|_| !is_told) {
                 warn!(error = %failure.of("checkpoint"), "the log could not be copied into the database file; no commit is lost");
             }
         }

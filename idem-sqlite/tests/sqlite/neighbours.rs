@@ -73,7 +73,7 @@ async fn the_holder_of_the_lock_reads_while_writers_fill_the_pool() {
         Ok(completed)
     });
     assert!(matches!(ran.await, Ok(Answer::Executed(_))));
-    let consumed = tokio::spawn(async move {
+    let task = tokio::spawn(async move {
         let mut tx = consumer.pool().begin().await?;
         assert!(consumer.inbox().once(&mut tx, "ledger", "event").await?);
         let writers = fill_with_writers(&consumer).await;
@@ -82,7 +82,7 @@ async fn the_holder_of_the_lock_reads_while_writers_fill_the_pool() {
         writers.join_all().await;
         Ok::<_, BoxError>(())
     });
-    consumed.await.unwrap().unwrap();
+    task.await.unwrap().unwrap();
     assert_eq!(rig.count("orders").await, 60);
 }
 
