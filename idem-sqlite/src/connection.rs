@@ -117,9 +117,10 @@ impl Database {
     pub(crate) async fn read(&self) -> Result<Transaction<'static, Sqlite>, Failure> {
         // Before the snapshot, which may be older than what another task sees meanwhile.
         let known = self.witness.latest();
-        let mut snapshot = self.snapshot().await?;
-        let meta = Meta::read(&mut snapshot).await?;
-        let meta = meta.ok_or_else(|| Failure::no_tables().after_tables(known.is_some()))?;
+        let gone = |failure: Failure| failure.after_tables(known.is_some());
+        let mut snapshot = self.snapshot().await.map_err(gone)?;
+        let meta = Meta::read(&mut snapshot).await.map_err(gone)?;
+        let meta = meta.ok_or_else(Failure::no_tables).map_err(gone)?;
         meta.verify(known, &self.files)?;
         Ok(snapshot)
     }

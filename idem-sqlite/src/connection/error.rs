@@ -8,6 +8,7 @@ use idem_core::error::{
 };
 
 const NO_TABLES: &str = "the tables are missing; call migrate";
+const NO_DATABASE: &str = "the file is no SQLite database";
 const FULL: &str = "the disk is full";
 const BUSY: &str =
     "the database file is busy: another transaction held the write lock for longer than lock_timeout";
@@ -41,7 +42,11 @@ impl Failure {
     /// `migrate` is the wrong advice for tables that this process has used: new ones would know no key.
     pub(super) fn after_tables(self, were_there: bool) -> Self {
         let gone = "the tables have gone: they were dropped, or the database file was deleted or replaced";
-        if were_there && self.reason == NO_TABLES { Self::invalid(gone) } else { self }
+        if were_there && [NO_TABLES, NO_DATABASE].contains(&&*self.reason) {
+            Self::invalid(gone)
+        } else {
+            self
+        }
     }
 
     pub(crate) fn busy() -> Self {
@@ -92,7 +97,7 @@ impl From<sqlx::Error> for Failure {
             Some(13) => (Unavailable, FULL),
             Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
             Some(19) => (Invalid, "a constraint is violated"),
-            Some(26) => (Invalid, "the file is no SQLite database"),
+            Some(26) => (Invalid, NO_DATABASE),
             Some(1) => (Invalid, "SQLite refused the statement"),
             _ if matches!(error, sqlx::Error::ColumnDecode { .. }) => (Corrupt, "a column does not decode"),
             _ => (Unavailable, "SQLite has failed"),

@@ -123,7 +123,7 @@ impl Database {
                     writer.turns.used(waited);
                     writer.turns.met_another();
                 }
-                Err(failure) => return Err(failure),
+                Err(failure) => return Err(failure.after_tables(self.witness.latest().is_some())),
             }
         }
     }
