@@ -6,6 +6,8 @@
 mod bench;
 #[path = "stories/citus.rs"]
 mod citus;
+#[path = "stories/conformance.rs"]
+mod conformance;
 #[path = "stories/input.rs"]
 mod input;
 #[path = "stories/mistakes.rs"]

@@ -5,7 +5,7 @@ use tokio::io::AsyncBufReadExt as _;
 
 use super::{BufReader, Command, Stdio, Value, World, fs};
 
-async fn trial_schemas(world: &World) -> i64 {
+pub(crate) async fn trial_schemas(world: &World) -> i64 {
     let count = sqlx::query_scalar("SELECT count(*) FROM pg_namespace WHERE nspname LIKE 'idem_trial%'");
     count.fetch_one(&world.pool).await.expect("a count")
 }

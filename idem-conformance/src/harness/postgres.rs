@@ -121,7 +121,8 @@ impl fmt::Debug for PostgresHarness {
 /// # Errors
 /// The error of the server.
 pub async fn elapse(pool: &PgPool, table: &str, by: Duration) -> Result<(), sqlx::Error> {
-    let by = format!("interval '{} microseconds'", by.as_micros());
+    // Postgres 14 reads the number in an interval's text into 32 bits, which is 35 minutes.
+    let by = format!("{} * interval '1 microsecond'", by.as_micros());
     // Citus subtracts only from times without a zone.
     let times = ["claimed_at", "lease_until", "repeat_until", "created_at", "ended_at", "expires_at"]
         .map(|time| format!("{time} = timezone('UTC', timezone('UTC', {time}) - {by})"))
