@@ -6,7 +6,7 @@ mod setup;
 mod slow;
 mod stale;
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use crate::rig::{faults, unused_claim};
 use idem_conformance::{Call, Faulty};
@@ -207,20 +207,22 @@ async fn a_cluster_loses_a_node_and_its_hints() {
     let nodes: Vec<_> = nodes.iter().map(String::as_str).collect();
     let (cache, store) = behind(Hints::cluster(&nodes).expect("URLs")).await;
     let mut claims = Vec::new();
-    for number in 0..KEYS {
-        claims.push(take(&cache, &format!("key {number}")).await);
-    }
-    let asked = async || {
+    let asked = async |numbers: Range<usize>| {
         let before = store.seen(Call::Claim);
-        for number in 0..KEYS {
+        for number in numbers {
             assert!(is_busy(&ask(&cache, &format!("key {number}")).await), "key {number}");
         }
         store.seen(Call::Claim) - before
     };
-    let all = asked().await;
+    let mut all = 0;
+    for number in 0..KEYS {
+        claims.push(take(&cache, &format!("key {number}")).await);
+        // At once, since the record has to confirm a hint that is a second old.
+        all += asked(number..number + 1).await;
+    }
     assert!(all <= KEYS / 4, "the store had to answer {all} of {KEYS}");
     cluster.nodes[0].kill().await;
-    let rest = asked().await;
+    let rest = asked(0..KEYS).await;
     assert!(
         rest >= KEYS / 8,
         "the store had to answer only {rest} of {KEYS}, but a third of the hints is gone"

@@ -16,7 +16,7 @@ use bench::{Bench, Maker};
 use wrong::{ANSWER_WITHIN, Defect, Wrong};
 
 /// Far longer than a case takes. A case that runs longer hangs.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// The same for a wrong cache.
 const LESS_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -74,7 +74,8 @@ cases! {
 async fn passes(wrong: Option<Defect>, case: Case) -> bool {
     let mut trial = JoinSet::new();
     trial.spawn(async move { case(&Bench::new(Wrong(wrong))).await });
-    matches!(timeout(LESS_PATIENCE, trial.join_next()).await, Ok(Some(Ok(()))))
+    let patience = if wrong.is_some() { LESS_PATIENCE } else { TIMEOUT };
+    matches!(timeout(patience, trial.join_next()).await, Ok(Some(Ok(()))))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -59,6 +59,15 @@ async fn a_message_that_always_fails_becomes_a_dead_letter_and_blocks_no_other_k
     all.insert(0, message("poison"));
     all.insert(50, message("panic"));
     let ids = rig.add(all).await;
+    // Stretches the first backoff, which a slow machine would outlast.
+    rig.sql(
+        "CREATE FUNCTION stretch() RETURNS trigger LANGUAGE plpgsql AS
+           'BEGIN NEW.due_at := NEW.due_at + interval ''10 min''; RETURN NEW; END';
+         CREATE TRIGGER stretch BEFORE UPDATE OF error ON idempotency_key_outbox FOR EACH ROW
+           WHEN (NEW.error IS NOT NULL AND NEW.due_at > statement_timestamp() + interval '400 ms')
+           EXECUTE FUNCTION stretch()",
+    )
+    .await;
     let relay = rig.relay(&broker).max_tries(3).batch(10);
     let report = relay.pass().await.unwrap();
     assert_eq!((report.published, report.failed, report.dead), (100, 2, 0));

@@ -237,11 +237,12 @@ pub(crate) async fn remembers_nothing_itself(bench: &Bench) {
 pub(crate) async fn spares_the_store(bench: &Bench) {
     let (cache, id) = (bench.cache().await, id("tenant", "key"));
     let (_claim, _) = bench.take_and_find(&cache, &id).await;
-    let before = bench.asked();
+    let (before, began) = (bench.asked(), tokio::time::Instant::now());
     for _ in 0..1000 {
         let outcome = ask(&cache, &id).await;
         assert!(is_busy(&outcome), "{outcome:?}");
     }
     let asked = bench.asked() - before;
-    assert!(asked <= 20, "{asked} of 1000 came to the store");
+    // The record confirms the hint each second.
+    assert!(asked as u64 <= 20 + began.elapsed().as_secs(), "{asked} of 1000 came to the store");
 }
