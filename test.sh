@@ -66,10 +66,17 @@ fi
 
 [ "${1:-}" != --servers ] || exit 0
 
-# One set of flags for everything that compiles, so that nothing compiles twice.
-[ $# -gt 0 ] || set -- --workspace --all-features --no-fail-fast
-cargo test --no-run "$@"
-# Builds with-postgres, which is in the package of this test. `cargo build` would choose other features.
-cargo test --quiet --no-run --workspace --all-features --test proxy
-# The tests share one Postgres; those that stop a server start their own.
-IDEM_TEST_HANGS_AFTER=$hangs_after "${CARGO_TARGET_DIR:-target}/debug/with-postgres" cargo test "$@"
+export IDEM_TEST_HANGS_AFTER=$hangs_after
+built=${CARGO_TARGET_DIR:-target}/debug
+# The tests share the Postgres of with-postgres; those that stop a server start their own.
+if [ $# -gt 0 ]; then
+    cargo test --no-run "$@"
+    # Builds with-postgres, which is in the package of this test. `cargo build` would choose other features.
+    cargo test --quiet --no-run --workspace --test proxy
+    exec "$built/with-postgres" cargo test "$@"
+fi
+all=(--workspace --features charges/postgres)
+export IDEM_ROUNDS=${IDEM_ROUNDS:-few}
+cargo test --no-run --tests "${all[@]}"
+echo "test.sh: built in $SECONDS s"
+exec "$built/with-postgres" "$built/side-by-side" "${all[@]}"

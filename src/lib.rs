@@ -47,7 +47,7 @@
 //! | `http` | [`http`]: the tower layer |
 //! | `axum` | wrappers for the handlers of axum 0.8 |
 //! | `actix` | [`actix`]: wrappers for the handlers of actix-web 4 |
-//! | `tokio-postgres` | `postgres`, and the [adapter](postgres::driver) for transactions of that driver |
+//! | `tokio-postgres` | `postgres`, and in `postgres::driver` the adapter for transactions of that driver |
 //! | `trace` | [`trace`]: W3C trace context in messages and stored requests |
 //! | `client-sqlite`, `client` | [`client`]: keys on disk before they are sent, and the right retries |
 //! | `client-postgres` | the same with its journal in Postgres; links no `libsqlite3` |
@@ -60,12 +60,31 @@
 //! database has lost. `docs/reference/twice.md` lists every point at which a process can die, and what runs
 //! again.
 
+// A link to an item that is off leads to the table of features.
+#![doc = ""]
+#![cfg_attr(not(feature = "memory"), doc = "[`memory`]: #features")]
+#![cfg_attr(not(feature = "postgres"), doc = "[`postgres`]: #features\n[`PostgresStore`]: #features")]
+#![cfg_attr(not(feature = "sqlite"), doc = "[`sqlite`]: #features\n[`SqliteStore`]: #features")]
+#![cfg_attr(not(feature = "nats"), doc = "[`nats`]: #features")]
+#![cfg_attr(not(feature = "redis-cache"), doc = "[`redis_cache`]: #features")]
+#![cfg_attr(
+    not(feature = "http"),
+    doc = "[`http`]: #features\n[`Idempotency`]: #features\n[`Problem`]: #features"
+)]
+#![cfg_attr(not(feature = "actix"), doc = "[`actix`]: #features")]
+#![cfg_attr(not(feature = "trace"), doc = "[`trace`]: #features")]
+#![cfg_attr(not(feature = "conformance"), doc = "[`conformance`]: #features")]
+#![cfg_attr(not(feature = "testing"), doc = "[`testing`]: #features")]
+#![cfg_attr(not(any(feature = "actix", feature = "axum")), doc = "[`Reply`]: #features")]
+#![cfg_attr(not(any(feature = "client-sqlite", feature = "client-postgres")), doc = "[`client`]: #features")]
+#![cfg_attr(docsrs, feature(doc_cfg), doc(auto_cfg(hide(idem_schedules))))]
+
 // The package `idem-tests` runs the examples, since they need sqlx.
 #[cfg(not(doctest))]
 pub mod guide;
 
 /// W3C trace context, which follows a request into its messages and into a run that the worker finishes.
-/// See `docs/guides/traces.md`.
+/// See `docs/guides/traces.md`. Needs the feature `trace`.
 #[cfg(feature = "trace")]
 pub mod trace {
     #[doc(inline)]
@@ -78,21 +97,36 @@ pub use idem_core::*;
 pub use idem_client as client;
 #[cfg(feature = "conformance")]
 pub use idem_conformance as conformance;
+/// (Feature `testing`)
 #[cfg(feature = "testing")]
 pub use idem_conformance::testing;
+#[cfg(feature = "http")]
+pub use idem_http as http;
+/// (Feature `axum` or `actix`)
 #[cfg(any(feature = "actix", feature = "axum"))]
 pub use idem_http::Reply;
+/// (Feature `actix`)
 #[cfg(feature = "actix")]
 pub use idem_http::actix;
+/// (Feature `http`)
 #[cfg(feature = "http")]
-pub use idem_http::{self as http, Idempotency, Problem};
+pub use idem_http::{Idempotency, Problem};
 #[cfg(feature = "memory")]
-pub use idem_memory::{self as memory, MemoryStore};
+pub use idem_memory as memory;
+/// (Feature `memory`)
+#[cfg(feature = "memory")]
+pub use idem_memory::MemoryStore;
 #[cfg(feature = "nats")]
 pub use idem_nats as nats;
 #[cfg(feature = "postgres")]
-pub use idem_postgres::{self as postgres, PostgresStore};
+pub use idem_postgres as postgres;
+/// (Feature `postgres`)
+#[cfg(feature = "postgres")]
+pub use idem_postgres::PostgresStore;
 #[cfg(feature = "redis-cache")]
 pub use idem_redis_cache as redis_cache;
 #[cfg(feature = "sqlite")]
-pub use idem_sqlite::{self as sqlite, SqliteStore};
+pub use idem_sqlite as sqlite;
+/// (Feature `sqlite`)
+#[cfg(feature = "sqlite")]
+pub use idem_sqlite::SqliteStore;

@@ -31,6 +31,18 @@
 //! | `postgres` | a journal in Postgres, through your own pool |
 //! | `conformance` | tests for a journal of your own |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(all(
+        feature = "conformance",
+        feature = "postgres",
+        feature = "reqwest",
+        feature = "sqlite",
+        feature = "tower"
+    )),
+    allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
+)]
+
 mod answer;
 mod client;
 mod clock;

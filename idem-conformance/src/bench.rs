@@ -1,6 +1,7 @@
 //! A fresh store for one case. Each call is checked as it is made.
 
 use std::{
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -38,6 +39,8 @@ pub(crate) struct Bench {
     time: Box<dyn Time>,
     names: AtomicU64,
     rushes: AtomicU64,
+    #[cfg(feature = "__test")]
+    most_rounds: usize,
 }
 
 /// The part of a harness that is used after its start.
@@ -67,7 +70,17 @@ impl Bench {
             time: Box::new(harness),
             names: AtomicU64::new(0),
             rushes: AtomicU64::new(0),
+            #[cfg(feature = "__test")]
+            most_rounds: H::most_rounds(),
         }
+    }
+
+    /// The rounds of a race, which is repeated so that the calls meet in many ways.
+    #[cfg_attr(not(feature = "__test"), expect(clippy::unused_self, reason = "only our tests have a limit"))]
+    pub(crate) fn rounds(&self, rounds: usize) -> Range<usize> {
+        #[cfg(feature = "__test")]
+        let rounds = rounds.min(self.most_rounds);
+        0..rounds
     }
 
     /// A key that was never used.

@@ -44,6 +44,13 @@ pub trait Harness: Send + Sync + Sized + 'static {
         Duration::ZERO
     }
 
+    /// Shortens the races, for the quick tests of this workspace. Not a stable interface.
+    #[cfg(feature = "__test")]
+    #[doc(hidden)]
+    fn most_rounds() -> usize {
+        usize::MAX
+    }
+
     /// Lets `by` pass for all stored records: the clock moves forward, or every stored time moves back. Never sleeps.
     async fn elapse(&self, by: Duration);
 }

@@ -59,6 +59,18 @@
 //! [`search!`]. [`Faulty`] loses, delays and fails the calls of any store. Use it
 //! to test code that uses a store.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(all(
+        feature = "postgres",
+        feature = "redis-cache",
+        feature = "sqlite",
+        feature = "testcontainers",
+        feature = "testing"
+    )),
+    allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
+)]
+
 #[expect(
     clippy::expect_used,
     clippy::wildcard_enum_match_arm,

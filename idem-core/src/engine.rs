@@ -61,6 +61,7 @@ use waiting::Waiting;
 /// transaction or lock while the work runs.
 ///
 /// ```
+/// # #[cfg(feature = "__test")] {
 /// use idem_core::{Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse, engine::Answer};
 /// use idem_memory::MemoryStore;
 ///
@@ -74,7 +75,7 @@ use waiting::Waiting;
 /// let again = engine.run(id, same, &Policy::default(), work).await?;
 /// let (Answer::Executed(first), Answer::Replayed(again)) = (first, again) else { panic!("ran twice") };
 /// assert_eq!(first, again);
-/// # Ok::<_, Box<dyn std::error::Error>>(()) })?;
+/// # Ok::<_, Box<dyn std::error::Error>>(()) })?; }
 /// # Ok::<_, Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]

@@ -42,7 +42,6 @@ mod event;
 pub mod fingerprint;
 #[cfg(test)]
 #[cfg(not(idem_schedules))]
-#[path = "../../tests/support/fuzz.rs"]
 mod fuzz;
 mod journal;
 mod key;

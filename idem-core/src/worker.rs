@@ -58,6 +58,7 @@ const LISTED: u32 = 1000;
 /// # #[derive(Clone)] struct Gateway;
 /// # impl Gateway { async fn find(&self, _: &str) -> Result<Option<String>, std::io::Error> { Ok(None) } }
 ///
+/// # #[cfg(feature = "__test")]
 /// # async fn start(store: idem_memory::MemoryStore, gateway: Gateway) {
 /// let worker = Worker::new(&store).look_up(EffectName::new("charge"), move |case| {
 ///     let gateway = gateway.clone();

@@ -91,6 +91,12 @@
 //!
 //! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the application.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(all(feature = "actix", feature = "axum")),
+    allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
+)]
+
 #[cfg(feature = "actix")]
 pub mod actix;
 mod body;
@@ -103,7 +109,6 @@ mod extract;
 mod fingerprint_rule;
 mod first_mark;
 #[cfg(test)]
-#[path = "../../tests/support/fuzz.rs"]
 mod fuzz;
 #[cfg(feature = "axum")]
 mod handler;

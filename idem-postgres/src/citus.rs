@@ -105,7 +105,7 @@ impl Citus {
         Ok(())
     }
 
-    fn note(&self, news: Option<Vec<(String, bool)>>) {
+    pub(crate) fn note(&self, news: Option<Vec<(String, bool)>>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(news) = news {
             *seen = news;
@@ -148,12 +148,5 @@ impl PostgresStore {
     pub(crate) async fn is_distributed(&self, call: &'static str) -> Result<bool, StoreError> {
         drop(self.sessions.enter(Turn::Other, Instant::now()).await.map_err(|it| it.into_error(call))?);
         Ok(self.sessions.citus().is_distributed())
-    }
-
-    /// Sends the statements for Citus to a database without it, to test them. Not a stable interface.
-    #[doc(hidden)]
-    pub fn as_if_distributed(&self, by: Distribution) {
-        let schema = self.settings.schema.clone().unwrap_or_default();
-        self.sessions.citus().note(Some(vec![(schema, by == Distribution::Scope)]));
     }
 }

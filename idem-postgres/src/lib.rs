@@ -23,13 +23,22 @@
 //! # Ok(()) }
 //! ```
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+#![cfg_attr(
+    not(all(feature = "jetstream", feature = "tokio-postgres")),
+    allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
+)]
+
 // Unit tests share helpers with the integration tests, and these import `idem_postgres`.
 #[cfg(test)]
+#[cfg(feature = "__test")]
 extern crate self as idem_postgres;
 
 mod citus;
 mod connection;
 pub mod driver;
+#[cfg(feature = "__test")]
+mod hooks;
 mod inbox;
 mod keys;
 mod outbox;

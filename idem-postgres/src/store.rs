@@ -190,24 +190,10 @@ impl PostgresStore {
         &self.pool
     }
 
-    /// The name and the text of every statement, to measure and prepare them by hand. Not a stable interface.
-    #[doc(hidden)]
-    pub fn statements(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn texts(&self) -> Vec<(&'static str, String)> {
         let own = self.sql.each().into_iter().chain(self.parts.sql.each()).chain(self.groups.statements());
         let all = own.chain(self.inbox.statements()).chain(self.outbox.statements());
         all.map(|(name, text)| (name, text.to_owned())).collect()
-    }
-
-    /// Sends every call in a group that can go in one, to test the groups. Not a stable interface.
-    #[doc(hidden)]
-    pub fn always_group(&self) {
-        self.sessions.always_group();
-    }
-
-    /// Sends every statement as behind a pooler that does not track names. Not a stable interface.
-    #[doc(hidden)]
-    pub fn without_names(&self) {
-        self.sessions.without_names();
     }
 }
 

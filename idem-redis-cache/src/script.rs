@@ -95,4 +95,5 @@ pub(crate) const PROBE: &str = "
     return redis.call('DEL', KEYS[1])";
 
 #[cfg(test)]
+#[cfg(feature = "__test")]
 mod tests;

@@ -18,6 +18,8 @@
 //! `docs/guides/sqlite.md` describes the files, backups and failures.
 
 mod connection;
+#[cfg(feature = "__test")]
+mod hooks;
 mod inbox;
 mod keys;
 mod outbox;

@@ -1,6 +1,6 @@
 //! The store, and how it is opened.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{
@@ -13,7 +13,6 @@ use crate::{
     Settings,
     connection::{
         Database,
-        clock::micros,
         error::{Failure, told},
     },
     keys::group::Queue,
@@ -109,21 +108,6 @@ impl SqliteStore {
             committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)
         })
         .await
-    }
-
-    /// Moves every stored time into the past, for harnesses. Not a stable interface.
-    #[doc(hidden)]
-    pub async fn __elapse(&self, by: Duration) -> Result<(), StoreError> {
-        const ELAPSE: &str = "
-UPDATE idempotency_key SET claimed_at = claimed_at - $1, lease_until = lease_until - $1,
-  repeat_until = iif(repeat_until = -1, -1, repeat_until - $1), created_at = created_at - $1,
-  ended_at = ended_at - $1, expires_at = expires_at - $1;
-UPDATE idempotency_key_inbox SET received_at = received_at - $1, expires_at = expires_at - $1;
-UPDATE idempotency_key_outbox SET created_at = created_at - $1, due_at = due_at - $1,
-  published_at = published_at - $1, expires_at = expires_at - $1, dead_at = dead_at - $1";
-        let moved: Result<u64, Failure> =
-            self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by))).await;
-        moved.map(drop).map_err(|failure| failure.of("elapse"))
     }
 }
 

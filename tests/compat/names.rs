@@ -15,12 +15,12 @@ fn features_and_metrics_keep_their_names() {
     for package in metadata["packages"].as_array().unwrap().iter().filter(|it| it["publish"].is_null()) {
         let (name, features) = (package["name"].as_str().unwrap(), package["features"].as_object().unwrap());
         seen.add(format!("crate {name}"), "exists");
-        for (feature, enabled) in features {
+        for (feature, enabled) in features.iter().filter(|(feature, _)| !feature.starts_with("__")) {
             seen.add(format!("feature {name}/{feature}"), "exists");
             let mut enabled: Vec<_> = enabled.as_array().unwrap().iter().collect();
             while let Some(other) = enabled.pop().and_then(Value::as_str) {
                 enabled.extend(features.get(other).and_then(Value::as_array).into_iter().flatten());
-                if features.contains_key(other) || other.starts_with("idem-") {
+                if (features.contains_key(other) || other.starts_with("idem-")) && !other.contains("__") {
                     seen.add(format!("feature {name}/{feature} enables"), other);
                 }
             }

@@ -113,8 +113,10 @@ async fn a_provider_that_is_away_for_days_delays_no_other_and_catches_up_in_minu
     let (rig, week) = (Rig::new(), Week::default());
     let running = worker(&rig, &week).spawn();
     let mut left = 0;
+    // The time of this test grows with the number of operations that wait.
+    let every = idem_test_support::rounds(4 * 3600, 1800);
     while week.now() < HOUR * 24 * 7 {
-        if week.now().as_secs().is_multiple_of(1800) && week.now() < HOUR * (24 * 7 - 1) {
+        if week.now().as_secs().is_multiple_of(every) && week.now() < HOUR * (24 * 7 - 1) {
             for provider in PROVIDERS {
                 leave(&rig, provider, week.now()).await;
             }

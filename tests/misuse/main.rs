@@ -83,17 +83,16 @@ fn refused(misuse: &str) -> BTreeSet<Error> {
     }
     rustc.env("CARGO_MANIFEST_DIR", ROOT).env("CARGO_TARGET_TMPDIR", SCRATCH);
     let output = rustc.current_dir(ROOT).output().expect("the compiler starts");
-    let errors: BTreeSet<_> = String::from_utf8(output.stderr).unwrap().lines().filter_map(error).collect();
-    assert!(!errors.is_empty(), "nothing was refused");
+    let said = String::from_utf8(output.stderr).unwrap();
+    let errors: BTreeSet<_> = said.lines().filter_map(error).collect();
+    assert!(!errors.is_empty(), "nothing was refused: {said}");
     errors
 }
 
 /// The crates that this crate uses, from the build of this test.
 fn built() -> Vec<(String, PathBuf)> {
-    let mut cargo = Command::new(env::var_os("CARGO").expect("cargo runs this test"));
-    cargo.args(
-        "test --offline --workspace --all-features --test misuse --no-run --message-format json".split(' '),
-    );
+    let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    cargo.args("test --offline --workspace --test misuse --no-run --message-format json".split(' '));
     if !cfg!(debug_assertions) {
         cargo.arg("--release");
     }

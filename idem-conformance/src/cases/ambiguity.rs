@@ -215,7 +215,7 @@ pub(super) async fn ambiguity_late_sweep_keeps_live_records(bench: &Bench) {
 }
 
 pub(super) async fn ambiguity_among_many_callers_has_one_winner(bench: &Bench) {
-    for _ in 0..25 {
+    for _ in bench.rounds(25) {
         // Half of the callers lost their reply. They send the claim again at the same time as the others.
         let id = bench.id();
         let steps: Vec<_> = (0..8).map(|_| Step::Claim(request(&id))).collect();

@@ -263,7 +263,7 @@ pub(super) async fn checkpoint_survives_takeover_and_retry(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_pairs_of_one_owner_do_not_cross(bench: &Bench) {
-    for _ in 0..60 {
+    for _ in bench.rounds(60) {
         let (id, owner) = owned(bench).await;
         let mark = |number, repeat| Step::Checkpoint(Arc::clone(&owner), point(number, "step"), repeat);
         bench.race(&[mark(1, Repeat::Never), mark(2, Repeat::Always)]).await;

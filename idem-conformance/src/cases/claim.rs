@@ -211,7 +211,7 @@ pub(super) async fn claim_takes_text_as_text(bench: &Bench) {
 }
 
 pub(super) async fn claim_of_many_has_one_winner(bench: &Bench) {
-    for _ in 0..25 {
+    for _ in bench.rounds(25) {
         one_winner(bench, &bench.id(), 16, Origin::New).await;
     }
 }

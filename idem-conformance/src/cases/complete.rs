@@ -135,7 +135,7 @@ pub(super) async fn complete_keeps_the_rest_of_the_record(bench: &Bench) {
 }
 
 pub(super) async fn complete_twice_at_once_keeps_one(bench: &Bench) {
-    for _ in 0..60 {
+    for _ in bench.rounds(60) {
         let (id, owner) = bench.fresh().await;
         let end = |text| Step::Complete(Arc::clone(&owner), answer(text), RETENTION);
         bench.race(&[end("one"), end("two"), Step::Claim(request(&id))]).await;

@@ -28,7 +28,7 @@ pub(super) async fn failure_frees_the_key_at_once(bench: &Bench) {
 }
 
 pub(super) async fn failure_retry_has_one_winner(bench: &Bench) {
-    for round in 0..40 {
+    for round in bench.rounds(40) {
         let (id, claim) = bench.fresh().await;
         bench.release(&claim).await.expect("release");
         one_winner(bench, &id, if round == 0 { 32 } else { 12 }, Origin::Retried).await;
@@ -149,7 +149,7 @@ pub(super) async fn failure_refuses_absurd_retention(bench: &Bench) {
 }
 
 pub(super) async fn failure_meets_a_mark_in_one_order(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "charging"), Repeat::Never);
         let replies = bench.race(&[mark, Step::Release(owner, RETENTION), Step::Claim(request(&id))]).await;

@@ -170,7 +170,7 @@ pub(super) async fn fence_is_never_given_twice(bench: &Bench) {
 }
 
 pub(super) async fn fence_decides_between_end_and_takeover(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         let end = Step::Complete(owner, answer("slow"), RETENTION);
@@ -181,7 +181,7 @@ pub(super) async fn fence_decides_between_end_and_takeover(bench: &Bench) {
 }
 
 pub(super) async fn fence_decides_between_release_and_takeover(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         bench.race(&[Step::Release(owner, RETENTION), Step::Claim(request(&id))]).await;
@@ -189,7 +189,7 @@ pub(super) async fn fence_decides_between_release_and_takeover(bench: &Bench) {
 }
 
 pub(super) async fn fence_decides_among_the_ends(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let owner = bench.take(&bench.id()).await;
         let complete = Step::Complete(Arc::clone(&owner), answer("done"), RETENTION);
         let replies = bench.race(&[complete, Step::Release(owner, RETENTION)]).await;
@@ -199,7 +199,7 @@ pub(super) async fn fence_decides_among_the_ends(bench: &Bench) {
 }
 
 pub(super) async fn fence_stops_a_late_checkpoint(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let owner = bench.take(&bench.id()).await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "late"), Repeat::Never);
         bench.race(&[Step::Complete(Arc::clone(&owner), answer("done"), RETENTION), mark]).await;

@@ -168,7 +168,7 @@ pub(super) async fn fingerprint_keeps_all_its_bytes(bench: &Bench) {
 }
 
 pub(super) async fn fingerprint_of_the_winner_decides(bench: &Bench) {
-    for _ in 0..60 {
+    for _ in bench.rounds(60) {
         let id = bench.id();
         let replies =
             bench.race(&[Step::Claim(request(&id)), Step::Claim(request_of(&id, body("second")))]).await;
@@ -178,7 +178,7 @@ pub(super) async fn fingerprint_of_the_winner_decides(bench: &Bench) {
 }
 
 pub(super) async fn fingerprint_is_compared_by_the_write(bench: &Bench) {
-    for _ in 0..60 {
+    for _ in bench.rounds(60) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         let replies = bench

@@ -32,7 +32,7 @@ pub(super) async fn lease_over_is_taken_over(bench: &Bench) {
 }
 
 pub(super) async fn lease_takeover_has_one_winner(bench: &Bench) {
-    for round in 0..40 {
+    for round in bench.rounds(40) {
         let (id, claim) = bench.fresh().await;
         bench.release_lease(&claim).await;
         one_winner(bench, &id, if round == 0 { 32 } else { 12 }, Origin::TakenOver).await;
@@ -75,7 +75,7 @@ pub(super) async fn lease_takeover_hands_over_the_point(bench: &Bench) {
 }
 
 pub(super) async fn lease_takeover_hands_over_what_its_write_saw(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "late"), Repeat::Always);
@@ -84,7 +84,7 @@ pub(super) async fn lease_takeover_hands_over_what_its_write_saw(bench: &Bench) 
 }
 
 pub(super) async fn lease_takeover_stops_at_a_mark(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "charging"), Repeat::Never);
@@ -197,7 +197,7 @@ pub(super) async fn lease_of_an_ended_record_cannot_be_renewed(bench: &Bench) {
 }
 
 pub(super) async fn lease_renewal_races_a_takeover(bench: &Bench) {
-    for _ in 0..100 {
+    for _ in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         bench.release_lease(&owner).await;
         let replies = bench.race(&[Step::Renew(owner, LEASE), Step::Claim(request(&id))]).await;

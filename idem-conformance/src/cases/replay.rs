@@ -135,7 +135,7 @@ pub(super) async fn replay_is_of_the_owner_that_ended_it(bench: &Bench) {
 }
 
 pub(super) async fn replay_is_whole_or_not_there(bench: &Bench) {
-    for round in 0..100 {
+    for round in bench.rounds(100) {
         let (id, owner) = bench.fresh().await;
         let end = Step::Complete(owner, answer(&format!("{round} ").repeat(500)), RETENTION);
         bench.race(&[end, Step::Claim(request(&id)), Step::Claim(request(&id))]).await;

@@ -340,7 +340,7 @@ pub(super) async fn resolve_log_outlives_the_record(bench: &Bench) {
 }
 
 pub(super) async fn resolve_by_two_lets_one_decide(bench: &Bench) {
-    for _ in 0..60 {
+    for _ in bench.rounds(60) {
         let Doubt { id, seen, .. } = doubt(bench).await;
         let step = |decision| Step::Resolve(Box::new(seen.clone()), decision, RETENTION);
         let replies =
@@ -351,7 +351,7 @@ pub(super) async fn resolve_by_two_lets_one_decide(bench: &Bench) {
 }
 
 pub(super) async fn resolve_meets_a_late_owner(bench: &Bench) {
-    for round in 0..120 {
+    for round in bench.rounds(120) {
         let Doubt { owner, seen, request, .. } = doubt(bench).await;
         let late = match round % 4 {
             0 => Step::Complete(owner, answer("slow"), RETENTION),

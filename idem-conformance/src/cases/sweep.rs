@@ -134,7 +134,7 @@ pub(super) async fn sweep_by_many_counts_each_once(bench: &Bench) {
 }
 
 pub(super) async fn sweep_keeps_what_is_claimed_meanwhile(bench: &Bench) {
-    for _ in 0..40 {
+    for _ in bench.rounds(40) {
         let (id, claim) = bench.fresh().await;
         bench.complete(&claim, &answer("old")).await.expect("complete");
         bench.elapse(RETENTION + LEASE + MARGIN).await;
@@ -145,7 +145,7 @@ pub(super) async fn sweep_keeps_what_is_claimed_meanwhile(bench: &Bench) {
 }
 
 pub(super) async fn sweep_and_a_late_write_do_not_meet(bench: &Bench) {
-    for _ in 0..20 {
+    for _ in bench.rounds(20) {
         let (id, claim) = bench.fresh().await;
         bench.release(&claim).await.expect("release");
         bench.elapse(RETENTION + LEASE + MARGIN).await;

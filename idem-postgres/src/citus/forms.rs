@@ -32,7 +32,7 @@ impl Forms {
         let sql = |template: &str| filled(template, &store.settings);
         // A worker's standbys are not those that the store confirms.
         let look = text(store.sql.look.as_str().replace(&format!(", {STANDBYS}"), ""));
-        let forms = store.statements().into_iter().filter_map(|(name, plain)| {
+        let forms = store.texts().into_iter().filter_map(|(name, plain)| {
             let first = match name {
                 // The driver prepares each text once, and a claim has more parameters than a look.
                 "claim" => text(format!("{} -- of a claim", look.as_str())),

@@ -54,7 +54,10 @@ impl PostgresStore {
         let mut scopes = self.scopes.lock();
         let it = scopes.entry(scope.to_owned()).or_default();
         it.calls += 1;
-        let groups = (it.calls > BUSY || self.sessions.is_always_grouped()).then(|| {
+        let is_busy = it.calls > BUSY;
+        #[cfg(feature = "__test")]
+        let is_busy = is_busy || self.sessions.is_always_grouped();
+        let groups = is_busy.then(|| {
             Arc::clone(
                 it.groups.get_or_insert_with(|| Arc::new(self.groups.for_one_scope(ends, marks, seeks))),
             )

@@ -92,6 +92,7 @@ impl Opener {
         !self.is_pooled.load(Ordering::Relaxed)
     }
 
+    #[cfg(feature = "__test")]
     pub(super) fn without_names(&self) {
         self.is_pooled.store(true, Ordering::Relaxed);
         self.has_names.store(false, Ordering::Relaxed);

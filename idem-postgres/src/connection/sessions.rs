@@ -5,10 +5,7 @@ mod session;
 use std::{
     collections::BTreeMap,
     mem,
-    sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
@@ -73,7 +70,8 @@ struct Shared {
     /// The size of the pool.
     most: usize,
     gate: Gate,
-    always_grouped: AtomicBool,
+    #[cfg(feature = "__test")]
+    always_grouped: std::sync::atomic::AtomicBool,
     state: Mutex<State>,
 }
 
@@ -104,7 +102,8 @@ impl Sessions {
             runtime: Handle::current(),
             call_timeout: settings.call_timeout,
             most: usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX),
-            always_grouped: AtomicBool::new(false),
+            #[cfg(feature = "__test")]
+            always_grouped: false.into(),
             state: Mutex::default(),
         }));
         // The application's pool closes when all places are returned.
@@ -125,8 +124,12 @@ impl Sessions {
     /// other call waits for the connection that is being opened.
     pub(crate) fn prefer_groups(&self) -> bool {
         let shared = &self.0;
-        if !shared.has_groups() || self.is_always_grouped() {
-            return shared.has_groups();
+        if !shared.has_groups() {
+            return false;
+        }
+        #[cfg(feature = "__test")]
+        if self.is_always_grouped() {
+            return true;
         }
         let state = shared.state();
         let is_next = state.waiting.is_empty() && (state.opening > 0 || state.open < shared.usual());
@@ -137,10 +140,12 @@ impl Sessions {
         self.0.call_timeout
     }
 
+    #[cfg(feature = "__test")]
     pub(crate) fn always_group(&self) {
         self.0.always_grouped.store(true, Ordering::Relaxed);
     }
 
+    #[cfg(feature = "__test")]
     pub(crate) fn is_always_grouped(&self) -> bool {
         self.0.always_grouped.load(Ordering::Relaxed)
     }
@@ -153,6 +158,7 @@ impl Sessions {
         &self.0.opener.citus
     }
 
+    #[cfg(feature = "__test")]
     pub(crate) fn without_names(&self) {
         self.0.opener.without_names();
     }

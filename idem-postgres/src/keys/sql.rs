@@ -328,4 +328,5 @@ SELECT t.isolation = 'read committed' AS read_committed, h.lease_until IS NOT NU
 FROM t, h";
 
 #[cfg(test)]
+#[cfg(feature = "__test")]
 mod tests;

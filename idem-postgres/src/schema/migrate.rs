@@ -319,4 +319,5 @@ impl Applied {
 }
 
 #[cfg(test)]
+#[cfg(feature = "__test")]
 mod tests;

@@ -22,7 +22,7 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use idem_postgres::{Message, MessageId, PostgresStore};
-use idem_test_support::Fault;
+use idem_test_support::{Fault, rounds};
 use uuid::Uuid;
 
 use crate::rig::{ORDER, Rig, by, message};
@@ -44,7 +44,7 @@ fn every_promise_holds() {
         failures(&store, run_case::<Rig>),
     ];
     assert_eq!(failed.concat(), [""; 0]);
-    println!("{}\n{}", lockstep::run::<Rig>(10, 40), linear::run::<Rig>(20));
+    println!("{}\n{}", lockstep::run::<Rig>(rounds(5, 10), 40), linear::run::<Rig>(rounds(10, 20)));
 }
 
 #[expect(clippy::print_stdout, reason = "the counts are part of the report")]
@@ -81,11 +81,15 @@ impl Harness for Rig {
         self
     }
 
+    fn most_rounds() -> usize {
+        idem_test_support::race_rounds()
+    }
+
     async fn elapse(&self, by: Duration) {
         let by = by.as_micros();
         // Citus subtracts only from times without a zone.
         let back = |time| {
-            format!("{time} = timezone('UTC', timezone('UTC', {time}) - interval '{by} microseconds')")
+            format!("{time} = timezone('UTC', timezone('UTC', {time}) - {by} * interval '1 microsecond')")
         };
         let updates = [
             ("", "claimed_at lease_until repeat_until created_at ended_at expires_at"),

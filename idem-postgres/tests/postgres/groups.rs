@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use idem_conformance::{Harness, async_trait, linear, lockstep};
 use idem_core::{KeyStore as _, admin::Admin, error::StoreErrorKind, store::ClaimOutcome};
 use idem_postgres::PostgresStore;
-use idem_test_support::Fault;
+use idem_test_support::{Fault, rounds};
 
 use crate::{
     faults::Wire,
@@ -36,6 +36,15 @@ impl Harness for Grouped {
         Arc::new(self.second.clone())
     }
 
+    async fn emptied(self) -> Self {
+        self.rig.sql("DELETE FROM idempotency_key").await;
+        self
+    }
+
+    fn most_rounds() -> usize {
+        idem_test_support::race_rounds()
+    }
+
     async fn elapse(&self, by: Duration) {
         self.rig.elapse(by).await;
     }
@@ -45,12 +54,12 @@ idem_conformance::suite!(Grouped);
 
 #[test]
 fn groups_go_in_step_with_the_state_functions() {
-    println!("{}", lockstep::run::<Grouped>(30, 40));
+    println!("{}", lockstep::run::<Grouped>(rounds(10, 30), 40));
 }
 
 #[test]
 fn every_history_of_groups_is_explained_by_an_order_of_its_calls() {
-    println!("{}", linear::run::<Grouped>(50));
+    println!("{}", linear::run::<Grouped>(rounds(15, 50)));
 }
 
 /// A store behind a proxy that sends every call in a group.

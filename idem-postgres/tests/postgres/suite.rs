@@ -48,6 +48,10 @@ impl<const FORGETS: bool> Harness for Postgres<FORGETS> {
         self
     }
 
+    fn most_rounds() -> usize {
+        idem_test_support::race_rounds()
+    }
+
     async fn elapse(&self, by: Duration) {
         self.rig.elapse(by).await;
     }
@@ -96,7 +100,7 @@ impl SearchHarness for Postgres {
 
 #[test]
 fn postgres_goes_in_step_with_the_state_functions() {
-    println!("{}", lockstep::run::<Postgres>(60, 40));
+    println!("{}", lockstep::run::<Postgres>(idem_test_support::rounds(20, 60), 40));
 }
 
 #[test]

@@ -6,7 +6,6 @@
     reason = "a test's helpers fail like the test itself"
 )]
 
-mod containers;
 mod faults;
 mod layer;
 mod rig;

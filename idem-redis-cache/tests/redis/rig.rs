@@ -69,6 +69,10 @@ impl<H: Harness, F: Fault> Harness for Layered<H, F> {
         Duration::from_secs(10)
     }
 
+    fn most_rounds() -> usize {
+        idem_test_support::race_rounds()
+    }
+
     async fn elapse(&self, by: Duration) {
         for handle in &self.handles {
             // All earlier commands have arrived after this call.

@@ -8,6 +8,7 @@ use crate::rig::{
     postgres::Postgres,
 };
 use idem_conformance::{Harness, MemoryHarness as Memory, cases, linear, lockstep, run_case};
+use idem_test_support::rounds;
 
 /// Each case runs in one of these states of Redis. With `IDEM_REDIS_STATES=all` it runs in all of them, which takes some minutes.
 macro_rules! redis_is {
@@ -50,11 +51,11 @@ async fn cases_of<H: Harness>(state: usize) {
 
 #[test]
 fn a_store_behind_hints_goes_in_step_with_the_state_functions() {
-    println!("{}", lockstep::run::<Layered<Memory, Healthy>>(60, 60));
+    println!("{}", lockstep::run::<Layered<Memory, Healthy>>(rounds(20, 60), 60));
 }
 
 /// While an end is committed, one caller may get the answer and the next one a hint. So these callers ask again after a hint.
 #[test]
 fn every_history_of_a_store_behind_hints_is_explained_by_an_order_of_its_calls() {
-    println!("{}", linear::run::<Layered<Memory, WrongReplies>>(300));
+    println!("{}", linear::run::<Layered<Memory, WrongReplies>>(rounds(60, 300)));
 }

@@ -78,6 +78,7 @@ impl Reading {
 }
 
 #[cfg(test)]
+#[cfg(feature = "__test")]
 mod tests {
     use idem_core::{
         Fingerprint, KeyId, KeyStore as _, Scope, StoredResponse,

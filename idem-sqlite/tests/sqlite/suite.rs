@@ -20,6 +20,7 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
+use idem_test_support::rounds;
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -54,6 +55,10 @@ impl Harness for Sqlite {
         Arc::<Remote>::clone(self.remote.get_or_init(async || Arc::new(Remote::start(&self.rig).await)).await)
     }
 
+    fn most_rounds() -> usize {
+        idem_test_support::race_rounds()
+    }
+
     async fn elapse(&self, by: Duration) {
         self.rig.harness.elapse(by).await;
     }
@@ -61,12 +66,14 @@ impl Harness for Sqlite {
 
 #[test]
 fn sqlite_goes_in_step_with_the_state_functions() {
-    println!("{}{}", lockstep::run::<SqliteHarness>(30, 40), lockstep::run::<Sqlite>(30, 40));
+    let walks = rounds(10, 30);
+    println!("{}{}", lockstep::run::<SqliteHarness>(walks, 40), lockstep::run::<Sqlite>(walks, 40));
 }
 
 #[test]
 fn every_history_is_explained_by_an_order_of_its_calls() {
-    for tally in [linear::run::<SqliteHarness>(40), linear::run::<Sqlite>(40)] {
+    let histories = rounds(15, 40);
+    for tally in [linear::run::<SqliteHarness>(histories), linear::run::<Sqlite>(histories)] {
         assert!(tally.of("overlap", "claim") > 0, "{tally}");
     }
 }

@@ -219,16 +219,18 @@ def main() -> None:
     modules, public = defaultdict(dict), {}
     for path, (definition, _) in paths:
         module, name = path.rsplit("::", 1)
-        modules[module][name] = None
+        modules[module, "Container" in name][name] = None
         if path.split("::")[0] == definition.split("::")[0]:
             public.setdefault(definition, path)
     for path, (definition, _) in paths:
         public.setdefault(definition, path)  # an item that only another crate shows
-    blocks = [f"use {module}::{{{', '.join(names)}}};" for module, names in modules.items()]
+    blocks = [f"use {module}::{{{', '.join(names)}}};" for (module, _), names in modules.items()]
     for key in sorted({key for _, key in paths if key[1] not in ("module", "macro")} & defined.keys()):
         crate, item = defined[key]
         blocks += uses(Syntax(crate, public), public[key[0]], item)
-    print(HEAD, *(f"const _: () = {{ {block} }};" for block in dict.fromkeys(blocks)), sep="\n")
+    print(HEAD)
+    for block in dict.fromkeys(blocks):
+        print('#[cfg(feature = "containers")] ' * ("Container" in block) + f"const _: () = {{ {block} }};")
 
 
 main()

@@ -88,6 +88,10 @@ impl Connection {
         network: watch::Receiver<Network>,
         cuts: u64,
     ) -> Self {
+        // As both ends do. Otherwise the second part of a message waits 40 ms for an acknowledgement.
+        for socket in [&client, &server] {
+            drop(socket.set_nodelay(true));
+        }
         let (from_client, to_client) = client.into_split();
         let (from_server, to_server) = server.into_split();
         let traffic = Traffic {

@@ -32,6 +32,7 @@
 //! | `IDEM_TEST_POSTGRES_URL` | use this server; its user must be allowed to create databases |
 //! | `IDEM_PG_BIN` | the folder of the server programs (`postgres`, `initdb`) |
 //! | `IDEM_PG_FSYNC` | `on` for a shared server that `PostgresStore::check` accepts |
+//! | `IDEM_ROUNDS` | `few` shortens what [`rounds`] counts; the default is `all`, and `few` in `./test.sh` |
 //! | `IDEM_TEST_REDIS_URL` | use this Redis, without TLS |
 //! | `IDEM_TEST_REDIS_PROGRAM` | use only this `redis-server` or `valkey-server` |
 //! | `IDEM_TEST_NATS_URL` | use this NATS server; it must have `JetStream` |
@@ -45,6 +46,7 @@ mod connection;
 mod daemon;
 mod database;
 mod frames;
+mod memory;
 mod nats;
 mod plan;
 mod postgres;
@@ -56,9 +58,20 @@ mod session;
 mod watchdog;
 
 pub use database::{Database, elapse};
+pub use memory::folder_in_memory;
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};
 pub use postgres::{Builder, Postgres, postgres};
 pub use proxy::Proxy;
 pub use redis::{Redis, cluster::Cluster, fake::FakeRedis, redis, replies::BadReply, sentinel::Sentinel};
 pub use server::Server;
+
+/// How often a test repeats something slow: `few` times if `IDEM_ROUNDS` is `few`, and otherwise `all` times.
+pub fn rounds<T>(few: T, all: T) -> T {
+    if std::env::var_os("IDEM_ROUNDS").is_some_and(|it| it == "few") { few } else { all }
+}
+
+/// The limit for the rounds of the suite's races. Sixteen run each variant of a race in both orders.
+pub fn race_rounds() -> usize {
+    rounds(16, usize::MAX)
+}

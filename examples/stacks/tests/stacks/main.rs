@@ -1,5 +1,7 @@
 //! Run these with `tests/verification/run stacks`, which installs the Python packages.
 
+#![expect(clippy::disallowed_methods, reason = "these tests wait for real processes, and own their tasks")]
+
 mod drivers;
 mod guide;
 #[path = "../../../../idem-postgres/tests/postgres/driver/harness.rs"]

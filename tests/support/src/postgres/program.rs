@@ -10,11 +10,10 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::daemon::{Program, missing};
-
-const MEMORY: &str = "/dev/shm";
-/// A new server needs 40 MB, and its write-ahead log may grow to 1 GB.
-const ROOM_IN_MEMORY: u64 = 4 * 1024 * 1024;
+use crate::{
+    daemon::{Program, missing},
+    folder_in_memory,
+};
 
 /// `postgres` and `initdb`. The data is in `data`.
 #[derive(Debug)]
@@ -65,11 +64,7 @@ impl Program for PostgresServer {
 
     /// Without `fsync` the data can be in memory, where a new database takes a tenth of the time. If `TMPDIR` is set, it decides.
     fn parent(&self) -> PathBuf {
-        let is_small = || free_kilobytes(MEMORY).unwrap_or(0) < ROOM_IN_MEMORY;
-        if self.is_synced() || env::var_os("TMPDIR").is_some() || is_small() {
-            return env::temp_dir();
-        }
-        PathBuf::from(MEMORY)
+        folder_in_memory().filter(|_| !self.is_synced()).unwrap_or_else(env::temp_dir)
     }
 
     fn prepare(&self, folder: &Path) -> io::Result<()> {
@@ -149,12 +144,6 @@ fn usual_folders() -> Vec<PathBuf> {
     versions.sort_by_key(|(version, _)| std::cmp::Reverse(*version));
     folders.extend(versions.into_iter().map(|(_, bin)| bin));
     folders
-}
-
-/// The free space as `df` reports it. `None` if there is no such file system.
-fn free_kilobytes(file_system: &str) -> Option<u64> {
-    let output = Command::new("df").args(["-Pk", file_system]).output().ok()?;
-    String::from_utf8(output.stdout).ok()?.lines().nth(1)?.split_whitespace().nth(3)?.parse().ok()
 }
 
 impl Account {

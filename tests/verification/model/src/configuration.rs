@@ -1,4 +1,4 @@
-//! The explored configurations: the base, which the gate runs, and the wide form.
+//! The explored configurations: the base, which `.ci/run all` runs, and the wide form.
 
 use std::sync::{
     Arc,
@@ -15,7 +15,7 @@ use crate::{
     sometimes::Reached,
 };
 
-/// The configurations that the gate explores.
+/// The configurations that `.ci/run all` explores.
 pub(crate) fn base() -> Vec<Model> {
     let two = [SAME, SAME];
     vec![

@@ -3,7 +3,7 @@
 //! `idem-model` explores every interleaving of a few attempts on one key, with the shipped decisions ([`idem_core::store::state`]). Then
 //! it breaks every rule once, and a promise must detect each broken rule. See docs/design/verification.md.
 //!
-//! | command (`cargo run --release -p idem-model -- …`) | does |
+//! | command (`cargo run --release -p idem-model -F explore -- …`) | does |
 //! |---|---|
 //! | (none) | the base configurations, then all mutants; exits with 1 if a check fails |
 //! | `wide` | the wide configurations |

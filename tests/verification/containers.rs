@@ -1,6 +1,8 @@
 //! The harnesses in Docker.
 
-use idem_conformance::{Harness, PostgresContainer, RedisContainer, cases, lockstep, run_case};
+#![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
+
+use idem::conformance::{Harness, PostgresContainer, RedisContainer, cases, lockstep, run_case};
 use tokio::runtime::Runtime;
 
 fn passes_the_suite<H: Harness>() {

@@ -1,0 +1,27 @@
+//! Switches for the tests of this workspace. They are no stable interface.
+
+use crate::{Distribution, PostgresStore};
+
+#[doc(hidden)]
+impl PostgresStore {
+    /// The name and the text of every statement, to measure and prepare them by hand.
+    pub fn statements(&self) -> Vec<(&'static str, String)> {
+        self.texts()
+    }
+
+    /// Sends every call in a group that can go in one.
+    pub fn always_group(&self) {
+        self.sessions.always_group();
+    }
+
+    /// Sends every statement as behind a pooler that does not track names.
+    pub fn without_names(&self) {
+        self.sessions.without_names();
+    }
+
+    /// Sends the statements for Citus to a database without it.
+    pub fn as_if_distributed(&self, by: Distribution) {
+        let schema = self.settings.schema.clone().unwrap_or_default();
+        self.sessions.citus().note(Some(vec![(schema, by == Distribution::Scope)]));
+    }
+}
