@@ -1,4 +1,4 @@
-# Each job runs one step of `.ci/run`, which is the gate on any machine.
+# Each job runs one step of `.ci/run`, which is the gate on any machine, or one part of tests/verification/run.
 name: CI
 on:
   push:
@@ -7,10 +7,12 @@ on:
   # Dependencies change without a commit.
   schedule:
     - cron: "17 4 * * 1"
+  workflow_dispatch:
 permissions:
   contents: read
 env:
   CARGO_TERM_COLOR: always
+  IDEM_ROUNDS: all
 jobs:
   step:
     strategy:
@@ -23,6 +25,7 @@ jobs:
           - { step: release, toolchain: stable }
           - { step: benches, toolchain: stable }
           - { step: verification, toolchain: stable }
+          - { step: dependencies, toolchain: stable }
           # The oldest supported compiler: `rust-version` of Cargo.toml.
           - { step: features, toolchain: "1.94" }
     name: ${{ matrix.step }}
@@ -35,6 +38,9 @@ jobs:
         with:
           # By default, all entries of the matrix share one cache.
           key: ${{ matrix.step }}
+      - if: matrix.step == 'dependencies'
+        uses: taiki-e/install-action@v2
+        with: { tool: cargo-deny }
       - run: .ci/run ${{ matrix.step }}
   newest-dependencies:
     # Users do not get our Cargo.lock.
@@ -77,11 +83,47 @@ jobs:
       - uses: taiki-e/install-action@v2
         with: { tool: cargo-semver-checks }
       - run: .ci/run semver
-  upgrade:
+  parts:
+    # A change gets the proofs that need no further program. The weekly run gets all.
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: |
+          case $GITHUB_EVENT_NAME in
+            push | pull_request) printf '%s\n' model schedules mutations caches upgrade ;;
+            *) tests/verification/run --list && echo containers ;;
+          esac | jq -cnR '[inputs]' | sed 's/^/names=/' >>"$GITHUB_OUTPUT"
+  part:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-latest
+    # These parts install Debian's packages.
+    container: ${{ contains(fromJSON('["patroni", "alerts", "browser"]'), matrix.part) && 'rust:1-bookworm' || '' }}
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@v4
         with: { fetch-depth: 0 }
-      - run: rustup toolchain install stable --profile minimal && rustup default stable
-      - run: tests/verification/run upgrade
+      - run: rustup toolchain install stable --profile minimal --component clippy,rustfmt && rustup default stable
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.part }}
+      - if: contains(fromJSON('["conformance", "versions", "redis"]'), matrix.part)
+        uses: mamba-org/setup-micromamba@v2
+      - run: tests/verification/run ${{ matrix.part }}
+  rebalance:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-latest
+    container: citusdata/citus:13.2.0
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+      - run: apt-get update && apt-get install -y --no-install-recommends build-essential ca-certificates curl python3
+      - uses: dtolnay/rust-toolchain@stable
+      - run: IDEM_CITUS_BIN=/usr/lib/postgresql/$PG_MAJOR/bin tests/verification/run rebalance
