@@ -223,6 +223,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// The suite needs this trait: it starts a store, and lets time pass without waiting.
 #[cfg(test)]
+#[cfg(feature = "conformance")]
 mod judged {
     use super::*;
 

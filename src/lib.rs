@@ -1,6 +1,7 @@
 //! Idempotency keys for backends that move money: the work happens once, and every retry gets the same answer.
 //!
 //! ```
+//! # #[cfg(all(feature = "axum", feature = "memory"))] {
 //! use axum::{Router, body::Body, extract::Request, routing::post};
 //! use idem::{Engine, Idempotency, MemoryStore, Scope};
 //! use tower::ServiceExt as _;
@@ -15,7 +16,7 @@
 //! let retry = app.oneshot(charge()?).await?;
 //! assert_eq!(first.headers()["idempotent-replayed"], "false");
 //! assert_eq!(retry.headers()["idempotent-replayed"], "true");
-//! # Ok::<_, Box<dyn std::error::Error>>(()) })?;
+//! # Ok::<_, Box<dyn std::error::Error>>(()) })?; }
 //! # Ok::<_, Box<dyn std::error::Error>>(())
 //! ```
 //!

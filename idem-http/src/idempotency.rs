@@ -256,6 +256,7 @@ impl Idempotency {
     /// replace the `id` of the request, and put it back into the answer:
     ///
     /// ```
+    /// # #[cfg(feature = "axum")] {
     /// use axum::{Json, Router, body::{Body, to_bytes}, extract::Request, middleware::{self, Next}};
     /// use axum::{response::{IntoResponse, Response}, routing::post};
     /// use http::request::Parts;
@@ -287,7 +288,7 @@ impl Idempotency {
     ///     let answer: Value = serde_json::from_slice(&to_bytes(answer.into_body(), 1000).await?)?;
     ///     assert_eq!(answer, json!({"jsonrpc": "2.0", "id": id, "result": "paid"}));
     /// }
-    /// # Ok::<_, Box<dyn std::error::Error>>(()) })?;
+    /// # Ok::<_, Box<dyn std::error::Error>>(()) })?; }
     /// # Ok::<_, Box<dyn std::error::Error>>(())
     /// ```
     #[must_use]
