@@ -8,7 +8,6 @@ mod stale;
 
 use std::{ops::Range, sync::Arc, time::Duration};
 
-use crate::rig::{faults, unused_claim};
 use idem_conformance::{Call, Faulty};
 use idem_core::{
     Fingerprint, KeyId, KeyStore as _, Scope, StoredResponse,
@@ -24,6 +23,8 @@ use tokio::{
     time::{interval, timeout},
 };
 
+use crate::rig::{connect, faults, unused_claim};
+
 const LEASE: Duration = Duration::from_mins(10);
 
 type Cache = NegativeCache<Faulty>;
@@ -32,7 +33,7 @@ type Cache = NegativeCache<Faulty>;
 async fn behind(hints: Hints) -> (Cache, Faulty) {
     let hints = hints.call_timeout(Duration::from_secs(1)).and_then(|hints| hints.after(Duration::ZERO));
     let hints = hints.expect("in its limits");
-    hints.connect().await.expect("there is a Redis");
+    connect(&hints).await.expect("there is a Redis");
     let store = Faulty::new(Arc::new(MemoryStore::new()));
     (NegativeCache::new(store.clone(), hints.always_ask()), store)
 }
@@ -122,7 +123,7 @@ async fn operations_continue_after_every_redis_error() {
             let outcome = ask(&cache, key).await;
             assert!(is_done(&outcome), "after {fault}: {key}: {outcome:?}");
         }
-        hints.connect().await.expect("it is back");
+        connect(&hints).await.expect("it is back");
         let key = format!("after {number}");
         let _running = take(&cache, &key).await;
         assert!(is_spared(&cache, &store, &key).await, "after {fault}");
@@ -188,7 +189,7 @@ async fn a_promoted_replica_knows_less() {
     let _running = take(&cache, "running").await;
     group.fail_over().await;
 
-    hints.connect().await.expect("the Sentinels name the new one");
+    connect(&hints).await.expect("the Sentinels name the new one");
     let _later = take(&cache, "later").await;
     assert!(is_spared(&cache, &store, "later").await);
     assert!(is_busy(&ask(&cache, "running").await), "a missing hint proves nothing");

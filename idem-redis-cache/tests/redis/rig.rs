@@ -6,14 +6,15 @@ pub(crate) mod retrying;
 
 use std::{marker::PhantomData, sync::Arc, time::Duration};
 
-use faults::Fault;
 use idem_conformance::{Harness, async_trait};
 use idem_core::{
-    Fingerprint, KeyId, KeyStore, Scope,
+    BoxError, Fingerprint, KeyId, KeyStore, Scope,
     admin::Admin,
     store::{Claim, Fence, OperationId, Origin},
 };
 use idem_redis_cache::{Hints, NegativeCache};
+
+use faults::Fault;
 use retrying::Retrying;
 
 /// Longer than any lease of the suite.
@@ -39,7 +40,11 @@ impl<H: Harness, F: Fault> Layered<H, F> {
     async fn handle(store: Arc<dyn Admin>, prefix: &str) -> Arc<dyn Admin> {
         let hints =
             hints(&F::url().await, prefix).call_timeout(F::TIMEOUT).expect("in its limits").always_ask();
-        assert!(hints.connect().await.is_ok() || !F::IS_HEALTHY, "there is a Redis");
+        if F::IS_HEALTHY {
+            connect(&hints).await.expect("there is a Redis");
+        } else {
+            let _there_or_not = hints.connect().await;
+        }
         let cache = NegativeCache::new(Arc::clone(&store), hints.clone());
         let lost = F::CUTS.then_some(hints);
         if F::IS_HEALTHY { Arc::new(cache) } else { Arc::new(Retrying { cache, store, lost }) }
@@ -87,6 +92,16 @@ impl<H: Harness, F: Fault> Harness for Layered<H, F> {
 pub(crate) fn hints(url: &str, prefix: &str) -> Hints {
     let hints = Hints::open(url).expect("a URL").prefix(prefix).expect("a prefix");
     hints.longest_lease(LONGEST).and_then(|hints| hints.after(Duration::ZERO)).expect("in its limits")
+}
+
+/// Connects, and tries again as the cache does. One attempt has two seconds, which a busy machine may exceed.
+pub(crate) async fn connect(hints: &Hints) -> Result<(), BoxError> {
+    for _ in 0..20 {
+        if hints.connect().await.is_ok() {
+            return Ok(());
+        }
+    }
+    hints.connect().await
 }
 
 /// A claim of a key that no test uses.

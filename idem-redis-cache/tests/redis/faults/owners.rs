@@ -15,13 +15,13 @@ use redis::AsyncCommands as _;
 use tokio::task::JoinSet;
 
 use super::{Cache, LEASE, ask, behind, complete, id, is_busy, is_done, is_spared, take};
-use crate::rig::faults;
+use crate::rig::{connect, faults};
 
 /// A cache with default settings, except that it waits long enough for Redis and writes its hints so long `after` a claim.
 async fn plain(server: &Redis, after: Duration, store: Faulty) -> Cache {
     let hints = Hints::open(&server.url()).and_then(|hints| hints.after(after));
     let hints = hints.and_then(|hints| hints.call_timeout(Duration::from_secs(1))).expect("in its limits");
-    hints.connect().await.expect("there is a Redis");
+    connect(&hints).await.expect("there is a Redis");
     NegativeCache::new(store, hints)
 }
 
@@ -99,7 +99,7 @@ async fn a_decision_ends_a_hint_too() {
     let store = Faulty::new(Arc::new(MemoryStore::with_clock(clock.clone())));
     let hints = Hints::open(&server.url()).and_then(|hints| hints.after(Duration::ZERO));
     let hints = hints.and_then(|hints| hints.call_timeout(Duration::from_secs(1))).expect("in its limits");
-    hints.connect().await.expect("there is a Redis");
+    connect(&hints).await.expect("there is a Redis");
     let cache = NegativeCache::new(store, hints.always_ask());
     let claim = take(&cache, "key").await;
     let point = RecoveryPoint::new(1, "charge", "").expect("a point");
@@ -127,7 +127,7 @@ async fn a_cache_behind_a_cache_hears_of_the_end() {
     let (inner, store) =
         behind(Hints::open(&server.url()).and_then(|hints| hints.prefix("inner")).expect("a URL")).await;
     let hints = Hints::open(&server.url()).and_then(|hints| hints.prefix("outer")).expect("a URL");
-    hints.connect().await.expect("there is a Redis");
+    connect(&hints).await.expect("there is a Redis");
     let outer = NegativeCache::new(inner.clone(), hints);
     let claim = take(&inner, "key").await;
     store.release(&claim, LEASE).await.expect("it is released");
@@ -170,7 +170,7 @@ async fn reports_of_an_old_connection_are_ignored() {
         tokio::task::yield_now().await;
     }
     fake.only(&[]);
-    hints.connect().await.expect("another connection");
+    connect(&hints).await.expect("another connection");
     assert!(waiting.join_all().await.iter().all(is_busy));
     // It is time to ask the record again, so one call does. Redis answers the next one.
     let _asks_the_record = ask(&cache, "key").await;

@@ -15,7 +15,7 @@ use redis::AsyncTypedCommands as _;
 use tokio::time::{interval, timeout};
 
 use super::{Arc, LEASE, ask, behind, faults, id, is_busy, is_spared, take, tell};
-use crate::rig::postgres::Postgres;
+use crate::rig::{connect, postgres::Postgres};
 
 fn hints(server: &Redis) -> Hints {
     let hints = Hints::open(&server.url()).and_then(|hints| hints.call_timeout(Duration::from_secs(1)));
@@ -72,7 +72,7 @@ async fn the_documented_rights_are_enough() {
 async fn processes_share_hints_only_if_they_share_the_store() {
     let (server, live, staging) = tokio::join!(Redis::own(), Postgres::start(), Postgres::start());
     let hints = hints(&server);
-    hints.connect().await.unwrap();
+    connect(&hints).await.unwrap();
     let cache = |store: Arc<dyn Admin>| {
         let store = Faulty::new(store);
         (NegativeCache::new(store.clone(), hints.clone()), store)

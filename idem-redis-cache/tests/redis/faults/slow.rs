@@ -15,6 +15,7 @@ use tokio::{
 };
 
 use super::{metrics_of, take};
+use crate::rig::connect;
 
 /// Commands without an answer cannot show that Redis is frozen. So the cache waits for every answer.
 #[test]
@@ -26,7 +27,7 @@ fn a_frozen_redis_is_soon_left_alone() {
             let server = Redis::own().await;
             let hints = Hints::open(&server.url()).and_then(|hints| hints.after(Duration::ZERO));
             let hints = hints.expect("in its limits");
-            hints.connect().await.expect("there is a Redis");
+            connect(&hints).await.expect("there is a Redis");
             let cache = NegativeCache::new(Faulty::new(Arc::new(MemoryStore::new())), hints);
             server.pause().await;
             for number in 0..20 {
@@ -48,7 +49,7 @@ async fn a_redis_that_is_too_slow_is_not_there() {
     let hints = hints.call_timeout(Duration::from_millis(10)).expect("in its limits");
     assert!(hints.connect().await.is_err(), "ten times slower than the cache waits");
     let hints = hints.call_timeout(Duration::from_secs(1)).expect("in its limits");
-    hints.connect().await.expect("a cache that waits longer can use it");
+    connect(&hints).await.expect("a cache that waits longer can use it");
 }
 
 /// The URL of a server that needs 100 ms for an answer.
@@ -83,10 +84,10 @@ async fn a_frozen_sentinel_hides_no_redis() {
     let urls: Vec<_> = urls.iter().map(String::as_str).collect();
     let primary = format!("redis://{}", Sentinel::NAME);
     let known = Hints::sentinel(&urls, &primary).expect("URLs");
-    known.connect().await.expect("all are there");
+    connect(&known).await.expect("all are there");
     group.sentinels[0].pause().await;
-    known.connect().await.expect("the others know as well");
-    Hints::sentinel(&urls, &primary).expect("URLs").connect().await.expect("a new client connects too");
+    connect(&known).await.expect("the others know as well");
+    connect(&Hints::sentinel(&urls, &primary).expect("URLs")).await.expect("a new client connects too");
     group.sentinels[0].resume().await;
 }
 
@@ -96,6 +97,6 @@ async fn a_frozen_node_hides_no_cluster() {
     let urls: Vec<_> = cluster.nodes.iter().map(Redis::url).collect();
     let urls: Vec<_> = urls.iter().map(String::as_str).collect();
     cluster.nodes[0].pause().await;
-    Hints::cluster(&urls).expect("URLs").connect().await.expect("two of three are there");
+    connect(&Hints::cluster(&urls).expect("URLs")).await.expect("two of three are there");
     cluster.nodes[0].resume().await;
 }

@@ -13,13 +13,13 @@ use idem_test_support::Redis;
 use redis::AsyncCommands as _;
 
 use super::{Cache, complete, id, is_done};
-use crate::rig::faults;
+use crate::rig::{connect, faults};
 
 /// A cache that writes its hints so long `after` a claim.
 async fn cache(server: &Redis, after: Duration, clock: &ManualClock) -> Cache {
     let hints = Hints::open(&server.url()).and_then(|hints| hints.after(after));
     let hints = hints.and_then(|hints| hints.call_timeout(Duration::from_secs(1))).expect("in its limits");
-    hints.connect().await.expect("there is a Redis");
+    connect(&hints).await.expect("there is a Redis");
     let store = Arc::new(MemoryStore::with_clock(clock.clone()));
     NegativeCache::new(Faulty::new(store), hints.always_ask())
 }
