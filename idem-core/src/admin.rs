@@ -1,5 +1,7 @@
 //! What an operator's tools need: the stuck operations, and decisions about them.
 
+mod doubt;
+mod notes;
 mod search;
 
 use std::{
@@ -11,17 +13,15 @@ use std::{
 
 use async_trait::async_trait;
 
+pub use crate::store::decision::{Decided, Decision, LoggedDecision};
 use crate::{
     KeyId, KeyStore,
     error::StoreError,
     journal::BLOCKED,
     store::{OperationId, Record},
 };
-pub use crate::{
-    decision::{Decided, Decision, LoggedDecision},
-    doubt::{Doubt, Recorded},
-    notes::Notes,
-};
+pub use doubt::{Doubt, Recorded};
+pub use notes::Notes;
 pub use search::{Search, Wanted};
 
 /// The methods of a store for operators and maintenance.

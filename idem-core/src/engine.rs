@@ -26,12 +26,10 @@
 //! | `idem_blocked` | gauge | | those of them that no retry can finish |
 //! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
 
-mod admission;
 mod begin;
 mod failed;
 mod finish;
 mod prepared;
-mod share;
 mod waiting;
 
 use std::{
@@ -40,20 +38,24 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use crate::{Error, KeyId, KeyStore, Operation, Policy, StoredResponse, fingerprint::Fingerprints};
-pub use crate::{
-    effect::EffectName,
-    ending::{Ending, is_try_again},
-    journal::{MAX_EFFECTS, MAX_RESULT},
-    operation::Completed,
-    provider_key::ProviderKey,
-    run::failure::{CurrentRun, report_failure},
+use crate::{
+    Error, KeyId, KeyStore, Operation, Policy, StoredResponse,
+    admission::{Admission, share::Shares},
+    fingerprint::Fingerprints,
 };
-use admission::Admission;
-pub(crate) use admission::Place;
+pub use crate::{
+    journal::{MAX_EFFECTS, MAX_RESULT, effect::EffectName},
+    run::{
+        ending::{Completed, Ending, is_try_again},
+        failure::{CurrentRun, report_failure},
+    },
+    values::provider_key::ProviderKey,
+};
 pub use prepared::Prepared;
-use share::Shares;
 use waiting::Waiting;
+
+/// The answer if the claim was lost or the lease is not known.
+const IN_PROGRESS: Answer = Answer::InProgress { retry_after: Duration::from_secs(1) };
 
 /// An engine that claims a key, runs the work once in a task of its own, and ends the operation.
 ///

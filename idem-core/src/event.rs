@@ -1,5 +1,7 @@
 //! The log lines and metrics of the engine. The documentation of [`engine`](crate::engine) lists them.
 
+mod failure;
+
 use std::{error::Error, time::Duration};
 
 use metrics::{counter, gauge, histogram};
@@ -13,9 +15,10 @@ use crate::{
     BoxError, KeyId,
     admin::Stuck,
     error::{StoreError, StoreErrorKind},
-    run::failure::{Failure, causes},
     store::{Claim, ClaimOutcome, Origin},
 };
+pub(crate) use failure::Failure;
+use failure::causes;
 
 /// A run that takes longer than this share of its lease is logged as slow.
 const SLOW: f64 = 0.5;

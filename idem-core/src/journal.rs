@@ -1,6 +1,7 @@
 //! The journal: the effects of an operation, stored in its recovery point.
 
 mod begin;
+pub(crate) mod effect;
 mod entry;
 mod format;
 pub(crate) mod value;
@@ -11,7 +12,7 @@ use serde_json::value::RawValue;
 
 use crate::{
     Error,
-    store::{Claim, Record, RecoveryPoint, Repeat},
+    values::checkpoint::{RecoveryPoint, Repeat},
 };
 pub(crate) use begin::{EntryState, Limits, name_used};
 pub(crate) use entry::{Entry, Label, Note, Open};
@@ -44,22 +45,6 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Reads the journal that earlier owners left.
-    ///
-    /// # Errors
-    /// `Corrupt` if the journal does not decode or has another version. Then nothing may run.
-    pub(crate) fn of(claim: &Claim) -> Result<Self, Error> {
-        Self::decode(claim.checkpoint(), claim.point())
-    }
-
-    /// Reads the journal of a record.
-    ///
-    /// # Errors
-    /// The errors of [`of`](Self::of).
-    pub(crate) fn seen(record: &Record) -> Result<Self, Error> {
-        Self::decode(record.checkpoint, record.point.as_ref())
-    }
-
     /// Prepares the journal for a run of this route.
     pub(crate) fn resume(&mut self, route: Option<String>) {
         self.route = self.route.take().or(route);
@@ -67,9 +52,9 @@ impl Journal {
         self.seal();
     }
 
-    /// An empty journal, for a record whose journal could not be read.
-    pub(crate) fn unread(claim: &Claim) -> Self {
-        Self { checkpoint: claim.checkpoint(), ..Self::default() }
+    /// An empty journal after this checkpoint, for a record whose journal could not be read.
+    pub(crate) fn unread(checkpoint: u64) -> Self {
+        Self { checkpoint, ..Self::default() }
     }
 
     /// Returns the strictest rule of all open effects. An effect is open if it may have started and has no result.

@@ -28,57 +28,52 @@ extern crate idem_schedules as tokio;
 #[cfg(all(test, idem_schedules))]
 extern crate idem_schedules_std as std;
 
-pub mod admin;
-mod canonical;
-mod checkpoint;
-mod claim;
-mod decision;
-mod doubt;
-mod effect;
-mod ending;
-pub mod engine;
-pub mod error;
-mod event;
-pub mod fingerprint;
-#[cfg(test)]
-#[cfg(not(idem_schedules))]
-mod fuzz;
+// The floors, from the bottom up. Each imports only from those before it.
+mod values;
+
 mod journal;
-mod key;
-mod notes;
-mod operation;
-#[cfg(not(all(test, idem_schedules)))]
-pub mod outbox;
-mod policy;
-mod provider_key;
-mod request;
-mod response;
-mod run;
-#[cfg(test)]
-#[cfg(idem_schedules)]
-mod schedules;
-mod settle;
-mod shield;
+
 pub mod store;
-#[cfg(not(all(test, idem_schedules)))]
-#[doc(hidden)]
-pub mod trace_context;
+
+pub mod admin;
+mod admission;
+
+mod event;
+
+mod run;
+
+pub mod engine;
 
 // No schedule has a worker, which only calls the engine and the store.
 #[cfg(not(all(test, idem_schedules)))]
 pub mod worker;
 
-pub use effect::{Effect, Fault};
+#[cfg(not(all(test, idem_schedules)))]
+pub mod outbox;
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod fuzz;
+#[cfg(test)]
+#[cfg(idem_schedules)]
+mod schedules;
+
 pub use engine::Engine;
-pub use error::{BoxError, Error};
-pub use fingerprint::Fingerprint;
-pub use key::{KeyId, Scope};
-pub use operation::Operation;
-pub use policy::Policy;
-pub use response::StoredResponse;
+pub use journal::effect::{Effect, Fault};
+pub use run::operation::Operation;
 pub use store::KeyStore;
 #[cfg(all(test, idem_schedules))]
 use tokio::planted;
+#[cfg(not(all(test, idem_schedules)))]
+#[doc(hidden)]
+pub use values::trace_context;
+pub use values::{
+    error::{self, BoxError, Error},
+    fingerprint::{self, Fingerprint},
+    key::{KeyId, Scope},
+    policy::Policy,
+    response::StoredResponse,
+};
 
 /// Whether a planted fault is switched on. Only the build for the schedule tests has such faults.
 ///

@@ -3,9 +3,15 @@
 mod batch;
 pub(crate) mod early;
 mod effects;
+pub(crate) mod ending;
 pub(crate) mod failure;
 pub(crate) mod lease;
+pub(crate) mod operation;
+pub(crate) mod probe;
 mod results;
+pub(crate) mod settle;
+pub(crate) mod shield;
+pub(crate) mod transaction;
 mod unseen;
 
 use std::{
@@ -20,18 +26,17 @@ use tokio::{
 
 use crate::{
     Error, KeyStore, Policy, StoredResponse,
-    ending::{End, Kept},
-    engine::Place,
+    admission::Permit,
     error::{ErrorKind, StoreError, StoreErrorKind},
-    event,
+    event::{self, Failure},
     journal::{Journal, Open},
     planted,
-    settle::settle,
     store::{Claim, ClaimRequest},
 };
 use early::EarlyMark;
-use failure::Failure;
+use ending::{End, Kept};
 use lease::Lease;
+use settle::settle;
 
 pub(crate) struct Run {
     pub(crate) store: Arc<dyn KeyStore>,
@@ -54,7 +59,7 @@ pub(crate) struct Run {
     doubts_unseen: AtomicBool,
     failure: StdMutex<Option<Failure>>,
     started: Instant,
-    place: StdMutex<Option<Place>>,
+    permit: StdMutex<Option<Permit>>,
     /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work has returned.
     calls: Arc<Semaphore>,
     /// Only the task that holds this lock may write the record.
@@ -119,7 +124,7 @@ impl Run {
         (request, claim, sent): (ClaimRequest, Claim, Instant),
         policy: Policy,
         (journal, early): (Journal, Option<EarlyMark>),
-        place: Place,
+        permit: Permit,
     ) -> Arc<Self> {
         Arc::new(Self {
             store,
@@ -135,7 +140,7 @@ impl Run {
             doubts_unseen: AtomicBool::new(false),
             failure: StdMutex::new(None),
             started: sent,
-            place: StdMutex::new(Some(place)),
+            permit: StdMutex::new(Some(permit)),
             calls: Arc::new(Semaphore::new(1)),
             progress: Arc::new(Mutex::new(Progress {
                 journal,
@@ -191,9 +196,9 @@ impl Run {
         self.calls.is_closed()
     }
 
-    /// Gives access to the place of the run in the engine.
-    pub(crate) fn place<T>(&self, change: impl FnOnce(&mut Option<Place>) -> T) -> T {
-        change(&mut self.place.lock().unwrap_or_else(PoisonError::into_inner))
+    /// Gives access to the permit of the run in the engine.
+    pub(crate) fn permit<T>(&self, change: impl FnOnce(&mut Option<Permit>) -> T) -> T {
+        change(&mut self.permit.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Splits an answer into a stored and a sent part. Replaces a stored part that is too large.
@@ -250,10 +255,10 @@ impl Run {
         event::ended(&self.claim, end, self.started.elapsed(), self.policy.lease_span());
     }
 
-    /// Frees the place of this run in the engine.
+    /// Frees the permit of this run in the engine.
     pub(crate) fn leave(&self) {
         self.lease.lose();
-        drop(self.place(Option::take));
+        drop(self.permit(Option::take));
     }
 
     /// Notes that a write failed for good. After a refusal by the store, the run can still end in another way.

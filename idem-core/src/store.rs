@@ -1,21 +1,30 @@
 //! What an author of a store needs: the requests, the answers, and the rules as pure functions.
 
+mod claim;
+pub(crate) mod decision;
 #[doc(hidden)]
 pub mod probe;
+mod request;
 pub mod state;
-pub mod transaction;
+
+pub mod transaction {
+    //! Ending an operation, or a step of it, in a transaction of the store. This module is for store crates.
+
+    pub use crate::run::transaction::{InStep, InTransaction, Step};
+}
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 
-use crate::{StoredResponse, error::StoreError};
-pub use crate::{
+pub use crate::values::{
     checkpoint::{RecoveryPoint, Repeat},
-    claim::{AttemptId, Claim, ClaimOutcome, ClaimRequest, Fence, MAX_SPAN, MIN_LEASE, OperationId, Origin},
     key::Key,
-    request::StoredRequest,
+    policy::MAX_SPAN,
 };
+use crate::{StoredResponse, error::StoreError};
+pub use claim::{AttemptId, Claim, ClaimOutcome, ClaimRequest, Fence, MIN_LEASE, OperationId, Origin};
+pub use request::StoredRequest;
 pub use state::{Command, Record, RepeatUntil, State, Transition};
 
 /// A store of idempotency keys: five atomic, repeatable writes, one read, and one notice.

@@ -25,9 +25,9 @@ use tracing::warn;
 use crate::{
     BoxError, StoredResponse,
     admin::{Admin, Stuck},
-    effect::EffectName,
     error::StoreError,
     event,
+    journal::effect::EffectName,
     store::Record,
 };
 pub use finish::Handler;

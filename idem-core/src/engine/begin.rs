@@ -3,7 +3,6 @@
 use std::{
     panic::AssertUnwindSafe,
     sync::{Arc, atomic::Ordering},
-    time::Duration,
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
@@ -14,28 +13,27 @@ use tokio::{
 use tracing::Instrument as _;
 
 use super::{
-    Answer, RunError,
-    admission::{Admission, Place},
+    Answer, IN_PROGRESS, RunError,
     finish::finish,
     waiting::{Group, Member},
 };
 use crate::{
     Error, KeyStore, Operation, Policy,
-    ending::{End, Returned},
+    admission::{Admission, Permit},
     engine::Ending,
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{Journal, Open},
-    run::{Run, early::EarlyMark},
-    settle::{catch_panic, settle_claim},
-    shield::shield,
-    store::{ClaimOutcome, ClaimRequest, OperationId, Origin, probe},
+    run::{
+        Run,
+        early::EarlyMark,
+        ending::{End, Returned},
+        probe,
+        settle::{catch_panic, settle_claim},
+        shield::shield,
+    },
+    store::{ClaimOutcome, ClaimRequest, OperationId, Origin},
 };
-
-/// The time for a retry if the claim was lost or the lease is not known.
-const SOON: Duration = Duration::from_secs(1);
-
-pub(super) const IN_PROGRESS: Answer = Answer::InProgress { retry_after: SOON };
 
 /// Boxed, because the engine would otherwise be compiled again for every handler.
 pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Ending, E>> + Send>;
@@ -46,8 +44,8 @@ pub(super) struct Begin<E> {
     pub(super) admission: Admission,
     pub(super) policy: Policy,
     pub(super) request: ClaimRequest,
-    /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) route: Option<String>,
+    /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) only: Option<OperationId>,
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
@@ -60,22 +58,22 @@ pub(super) enum Begun<E> {
     Running(JoinHandle<Result<Answer, RunError<E>>>),
     /// The key is not free. The work is returned, so that the caller can claim again.
     NotFree(Begin<E>, Answer),
-    /// The key is free, but all places are taken.
+    /// The key is free, but all permits are taken.
     Full,
 }
 
 impl<E: Send + 'static> Begin<E> {
-    /// Takes a place, claims the key, and starts the work. If all places are taken, it only reads, and a member waits for a place.
+    /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a member waits for a permit.
     pub(super) async fn run(self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
-        if let Some(place) = self.admission.enter()? {
-            return shield(self.claim(place, group)).await;
+        if let Some(permit) = self.admission.enter()? {
+            return shield(self.claim(permit, group)).await;
         }
         let (begin, seen) = shield(self.look()).await;
         if let Some(outcome) = seen? {
             return Ok(begin.not_free(outcome));
         }
-        let place = if let Some(member) = member
+        let permit = if let Some(member) = member
             && member.may_wait()
         {
             // Without a shield, because a dropped caller must stop waiting.
@@ -83,8 +81,8 @@ impl<E: Send + 'static> Begin<E> {
         } else {
             None
         };
-        let Some(place) = place else { return Ok(Begun::Full) };
-        shield(begin.claim(place, group)).await
+        let Some(permit) = permit else { return Ok(Begun::Full) };
+        shield(begin.claim(permit, group)).await
     }
 
     async fn look(self) -> (Self, Result<Option<ClaimOutcome>, Error>) {
@@ -94,7 +92,7 @@ impl<E: Send + 'static> Begin<E> {
     }
 
     /// Claims the key and starts the work in a task of its own.
-    async fn claim(self, place: Place, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
+    async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
         let asked = Instant::now();
         let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_span(), false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
@@ -110,10 +108,10 @@ impl<E: Send + 'static> Begin<E> {
         };
         let Self { store, admission, policy, mut request, route, only, resent, work } = self;
         let (early, blank) = EarlyMark::of(&claim, request.mark.take(), asked).unzip();
-        let read = blank.map_or_else(|| Journal::of(&claim), Ok);
-        let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(&claim));
+        let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
+        let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
-        let run = Run::new(store, (request, claim, sent), policy, (journal, early), place);
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit);
         let has_client = only.is_none();
         let running = async move {
             run.renew_late_claim().await;
@@ -134,7 +132,7 @@ impl<E: Send + 'static> Begin<E> {
             if let Some(group) = group {
                 group.run_ended();
             }
-            probe::left(&run, &answer);
+            probe::left(&run, if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None });
             answer
         };
         #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
@@ -245,8 +243,8 @@ async fn stopped(run: &Run, admission: &Admission) {
     admission.stopping().await;
     run.is_stopping.store(true, Ordering::Relaxed);
     let calling = run.calling().await;
-    // A run that has lost its place may also be in the middle of its effect.
-    if run.place(|place| place.as_ref().is_none_or(Place::is_pinned)) {
+    // A run that has lost its permit may also be in the middle of its effect.
+    if run.permit(|permit| permit.as_ref().is_none_or(Permit::is_pinned)) {
         drop(calling);
         std::future::pending::<()>().await;
     }

@@ -4,12 +4,11 @@ use std::{any::Any, error::Error as StdError};
 
 use crate::{
     BoxError, Error,
-    ending::Returned,
     engine::Ending,
     error::ErrorKind,
-    event,
+    event::{self, Failure},
     journal::Entry,
-    run::{Progress, Run, failure::Failure},
+    run::{Progress, Run, ending::Returned},
 };
 
 /// From this run on, work that fails in its own code without a new result counts as blocked.

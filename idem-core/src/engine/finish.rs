@@ -3,18 +3,19 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use super::{
-    Answer, RunError,
-    begin::IN_PROGRESS,
+    Answer, IN_PROGRESS, RunError,
     failed::{block, explain},
 };
 use crate::{
     Error, StoredResponse,
-    ending::{End, Kept, Returned, judge},
     engine::Ending,
     error::{ErrorKind, StoreErrorKind},
-    event,
+    event::{self, Failure},
     journal::HANDLER,
-    run::{Run, Stage, failure::Failure},
+    run::{
+        Run, Stage,
+        ending::{End, Kept, Returned, judge},
+    },
 };
 
 const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a spawned task; \

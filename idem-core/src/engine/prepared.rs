@@ -6,18 +6,18 @@ use tokio::{task::JoinHandle, time::Instant};
 use tracing::Instrument as _;
 
 use super::{
-    Answer, Engine, RunError,
-    begin::{Begin, Begun, IN_PROGRESS, Work, full},
+    Answer, Engine, IN_PROGRESS, RunError,
+    begin::{Begin, Begun, Work, full},
     waiting::{Next, Outcome},
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy,
     engine::Ending,
     error::ErrorKind,
-    event,
+    event::{self, Failure},
     fingerprint::Fingerprints,
     journal::HANDLER,
-    run::{early::first_mark, failure::Failure},
+    run::early::first_mark,
     store::{ClaimRequest, MAX_SPAN, OperationId, StoredRequest},
 };
 

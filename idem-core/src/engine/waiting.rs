@@ -11,12 +11,16 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::{
-    Answer,
-    admission::Admission,
-    share::{Permit, Share, Shares},
+use super::Answer;
+use crate::{
+    Engine, KeyId,
+    admission::{
+        Admission,
+        share::{Acquired, Share, Shares},
+    },
+    fingerprint::Fingerprints,
+    planted,
 };
-use crate::{Engine, KeyId, fingerprint::Fingerprints, planted};
 
 /// The first pause between two queries to the store, which doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -68,7 +72,7 @@ pub(super) struct Member {
     pub(super) until: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
     /// Its place among the waiting requests.
-    place: Option<Permit>,
+    place: Option<Acquired>,
     share: Option<Arc<Share>>,
 }
 
@@ -114,7 +118,7 @@ impl Member {
     /// Takes a place among the waiting requests. Returns `false` if there is none.
     pub(super) fn may_wait(&mut self) -> bool {
         let places = &self.group.waiting.places;
-        self.place = self.place.take().or_else(|| Permit::try_acquire(places, self.share.as_ref()));
+        self.place = self.place.take().or_else(|| Acquired::try_acquire(places, self.share.as_ref()));
         self.place.is_some()
     }
 }

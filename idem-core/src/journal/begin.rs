@@ -6,7 +6,7 @@ use super::{Entry, HANDLER, Journal, Label, Open};
 use crate::{
     Error,
     error::{ErrorKind, Invalid},
-    store::RecoveryPoint,
+    values::checkpoint::RecoveryPoint,
 };
 
 /// Kept free in a recovery point, for the route and for notes.

@@ -12,7 +12,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open};
-use crate::{Error, checkpoint::Prefix, error::ErrorKind, store::RecoveryPoint};
+use crate::{
+    Error,
+    error::ErrorKind,
+    values::checkpoint::{Prefix, RecoveryPoint},
+};
 
 /// Precedes the name of the recovery point of a blocked operation, so that a list of names shows it.
 pub(crate) const BLOCKED: &str = "idem:blocked ";
@@ -65,7 +69,11 @@ pub(crate) fn other_version(data: &[u8]) -> Option<String> {
 }
 
 impl Journal {
-    pub(super) fn decode(checkpoint: u64, point: Option<&RecoveryPoint>) -> Result<Self, Error> {
+    /// Reads the journal that earlier owners left.
+    ///
+    /// # Errors
+    /// `Corrupt` if the journal does not decode or has another version. Then nothing may run.
+    pub(crate) fn decode(checkpoint: u64, point: Option<&RecoveryPoint>) -> Result<Self, Error> {
         let Some(point) = point else { return Ok(Self { checkpoint, ..Self::default() }) };
         // An error of serde may quote a result, so its text is not used.
         let corrupt = || match other_version(point.data()) {

@@ -11,7 +11,7 @@ use serde_json::{
 };
 use sha2::{Digest as _, Sha256};
 
-use crate::{canonical::canonical_json, error::Invalid};
+use crate::{error::Invalid, values::canonical::canonical_json};
 
 /// Encodes a value in at most `limit` bytes.
 pub(crate) fn encode<T: Serialize + ?Sized>(value: &T, limit: usize) -> Result<Box<RawValue>, Invalid> {

@@ -11,9 +11,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use super::{Run, results::replay};
 use crate::{
     Effect, Error, Fault,
-    engine::{EffectName, ProviderKey},
     error::{ErrorKind, Invalid},
-    journal::{EntryState, Label, name_used},
+    journal::{EntryState, Label, effect::EffectName, name_used},
+    values::provider_key::ProviderKey,
 };
 
 /// Each checkpoint repeats the marks of all calls in flight, and a crash leaves all of them open.

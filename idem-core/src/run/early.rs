@@ -10,7 +10,7 @@ use crate::{
     Effect, Error, Policy,
     error::StoreError,
     journal::{Journal, Open},
-    settle::settle,
+    run::settle::settle,
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -51,7 +51,7 @@ impl EarlyMark {
     ) -> Option<(Self, Journal)> {
         // A later owner finds the same bytes, and a call may have followed them.
         let mark = mark.filter(|(point, _)| claim.fence().token == 1 && claim.point() == Some(point))?;
-        let mut journal = Journal::unread(claim);
+        let mut journal = Journal::unread(claim.checkpoint());
         let blank = journal.point("settled").ok()?;
         Some((Self { mark: Some(mark), sent, blank }, journal))
     }

@@ -8,14 +8,14 @@ use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 use super::{Progress, Run, results::replay};
 use crate::{
     Effect, Error, Fault,
-    engine::{Place, ProviderKey},
+    admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{EntryState, HANDLER, Label, Limits, Open},
     planted,
-    settle::settle,
-    shield::shield,
+    run::{settle::settle, shield::shield},
     store::{RecoveryPoint, Repeat},
+    values::provider_key::ProviderKey,
 };
 
 impl Run {
@@ -90,7 +90,7 @@ impl Run {
             self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await?;
         }
         // A draining engine must not drop the work after its mark.
-        if !self.place(|place| place.as_mut().is_some_and(Place::pin)) {
+        if !self.permit(|permit| permit.as_mut().is_some_and(Permit::pin)) {
             return Err(Error::new(ErrorKind::Unavailable, "the engine is draining; nothing ran"));
         }
         if !late {

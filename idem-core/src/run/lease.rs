@@ -8,7 +8,11 @@ use tokio::{
 };
 
 use super::{Run, Stage};
-use crate::{error::StoreErrorKind, event, planted, settle::catch_panic, shield::shield};
+use crate::{
+    error::StoreErrorKind,
+    event, planted,
+    run::{settle::catch_panic, shield::shield},
+};
 
 /// The owner's estimate of its lease, on its own monotonic clock.
 ///

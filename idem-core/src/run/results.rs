@@ -11,7 +11,7 @@ use crate::{
     error::{ErrorKind, Invalid},
     event,
     journal::{Entry, EntryState, Label, value::round_trip},
-    shield::shield,
+    run::shield::shield,
 };
 
 impl Run {

@@ -1,16 +1,11 @@
 //! What the crash tests of `idem-conformance` cannot see through a `KeyStore`. Not a stable interface.
 
-use std::{fmt::Debug, future::pending, sync::Arc};
+use std::fmt::Debug;
 
 use async_trait::async_trait;
-use futures_util::future::{BoxFuture, Either};
+use futures_util::future::BoxFuture;
 
-use crate::{
-    engine::{Answer, RunError},
-    error::StoreError,
-    run::Run,
-    store::Claim,
-};
+use crate::error::StoreError;
 
 /// Watches the run of the claim that carries it.
 #[async_trait]
@@ -30,37 +25,4 @@ pub trait Probe: Debug + Send + Sync {
 
     /// The run is over, with this failure.
     fn left(&self, failure: Option<String>);
-}
-
-pub(crate) async fn starting(claim: &Claim) {
-    if let Some(probe) = &claim.probe {
-        probe.starting().await;
-    }
-}
-
-pub(crate) async fn killed(claim: &Claim) {
-    match &claim.probe {
-        Some(probe) => probe.killed().await,
-        None => pending().await,
-    }
-}
-
-pub(crate) fn commit<C>(
-    claim: &Claim,
-    step: Option<&str>,
-    commit: C,
-) -> Either<C, BoxFuture<'static, C::Output>>
-where
-    C: Future<Output = Result<(), StoreError>> + Send + 'static,
-{
-    let Some(probe) = &claim.probe else { return Either::Left(commit) };
-    let (probe, step, commit) = (Arc::clone(probe), step.map(str::to_owned), Box::pin(commit));
-    Either::Right(Box::pin(async move { probe.commit(step, commit).await }))
-}
-
-pub(crate) fn left<E>(run: &Run, answer: &Result<Answer, RunError<E>>) {
-    if let Some(probe) = &run.claim.probe {
-        let own = if let Err(RunError::Engine(error)) = answer { Some(error.to_string()) } else { None };
-        probe.left(run.failure().map(|failure| failure.text()).or(own));
-    }
 }

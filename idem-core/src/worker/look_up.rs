@@ -14,7 +14,7 @@ use crate::{
     admin::{Decided, Decision, Doubt, Notes},
     engine::ProviderKey,
     error::StoreErrorKind,
-    journal::{HANDLER, Journal, value::round_trip},
+    journal::{HANDLER, value::round_trip},
     store::{MAX_SPAN, OperationId, Record},
 };
 
@@ -139,7 +139,7 @@ impl Worker {
         let decision = match found(&**look, seen.clone()).await? {
             Some(answer) => Decision::Complete(answer),
             None if route.is_some_and(|route| self.lanes.contains_key(&route)) => {
-                let mut journal = Journal::seen(seen)?;
+                let mut journal = seen.journal()?;
                 journal.settle(HANDLER, None);
                 Decision::Resume(journal.point("settled")?)
             }

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use crate::{
-    Fingerprint, KeyId, StoredResponse,
+    Error, Fingerprint, KeyId, StoredResponse,
     journal::Journal,
     store::{AttemptId, Claim, Fence, OperationId, Origin, RecoveryPoint, StoredRequest},
 };
@@ -108,7 +108,11 @@ impl Record {
     /// Returns the route of the stored request, or the one that was recorded with the first effect.
     pub fn route(&self) -> Option<String> {
         let request = self.request.as_ref().map(|request| request.route().to_owned());
-        request.or_else(|| Journal::seen(self).ok()?.route)
+        request.or_else(|| self.journal().ok()?.route)
+    }
+
+    pub(crate) fn journal(&self) -> Result<Journal, Error> {
+        Journal::decode(self.checkpoint, self.point.as_ref())
     }
 
     /// Returns the current fence.

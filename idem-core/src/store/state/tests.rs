@@ -7,9 +7,8 @@ use std::time::{Duration, SystemTime};
 use super::*;
 use crate::{
     Fingerprint, KeyId, Scope, StoredResponse,
-    admin::Decision,
     fingerprint::Fingerprints,
-    store::{AttemptId, Claim, RecoveryPoint, Repeat, StoredRequest},
+    store::{AttemptId, Claim, RecoveryPoint, Repeat, StoredRequest, decision::Decision},
 };
 
 const LEASE: Duration = Duration::from_secs(30);

@@ -5,10 +5,9 @@ use std::time::{Duration, SystemTime};
 use super::{Record, RepeatUntil, State, Transition, renewed};
 use crate::{
     StoredResponse,
-    admin::Decision,
     error::{StoreError, StoreErrorKind},
-    journal::{Journal, other_version},
-    store::{AttemptId, Claim, ClaimRequest, MAX_SPAN, MIN_LEASE, RecoveryPoint, Repeat},
+    journal::other_version,
+    store::{AttemptId, Claim, ClaimRequest, MAX_SPAN, MIN_LEASE, RecoveryPoint, Repeat, decision::Decision},
 };
 
 /// A write after the claim, with its arguments.
@@ -275,7 +274,7 @@ pub fn check_resolve(seen: &Record, decision: &Decision, retention: Duration) ->
     };
     // The next run would repeat a forgotten effect. After a final answer there is no next run.
     if !matches!(decision, Decision::Complete(_))
-        && Journal::seen(seen).is_ok_and(|journal| !journal.is_kept_by(left))
+        && seen.journal().is_ok_and(|journal| !journal.is_kept_by(left))
     {
         return Err(StoreError::new(StoreErrorKind::Invalid, "resolve").because(
             "this decision would forget a recorded effect or step; settle each open effect with `Doubt`",

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::{error::Invalid, store::MAX_SPAN};
+use crate::error::Invalid;
+
+/// The maximum for a lease or a retention: ten years. No clock of a store can overflow.
+pub const MAX_SPAN: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// The shortest lease that an engine accepts. A renewal has to fit into a third of the lease.
 const MIN_ENGINE_LEASE: Duration = Duration::from_millis(300);

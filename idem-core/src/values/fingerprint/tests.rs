@@ -203,7 +203,7 @@ fn exact_bytes_never_equal_a_canonical_form() {
     let exact = Fingerprint::of("job").body(text).finish();
     assert_different(&exact, &Fingerprint::of("job").json_body(text).finish());
 
-    let pairs = crate::canonical::canonical_pairs(b"a=1", &[]);
+    let pairs = crate::values::canonical::canonical_pairs(b"a=1", &[]);
     let exact = Fingerprint::of("job").body(&pairs).finish();
     assert_different(&exact, &Fingerprint::of("job").form_body(b"a=1").finish());
     let query = Fingerprint::of("job").query("a=1").finish();

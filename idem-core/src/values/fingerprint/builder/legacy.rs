@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::value::RawValue;
 
 use super::{FingerprintBuilder, Tag};
-use crate::canonical::{canonical_json, canonical_pairs};
+use crate::values::canonical::{canonical_json, canonical_pairs};
 
 impl FingerprintBuilder {
     /// Adds a query and a body as [`query_ignoring`](Self::query_ignoring) and [`content`](Self::content) did

@@ -1,5 +1,7 @@
 //! The limit for runs in progress, and the drain of an engine.
 
+pub(crate) mod share;
+
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
@@ -7,8 +9,8 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::share::{Permit, Share};
 use crate::{Error, Policy, error::ErrorKind, planted};
+use share::{Acquired, Share};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
@@ -28,71 +30,71 @@ struct Runs {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Admission {
-    places: Arc<Semaphore>,
+pub(crate) struct Admission {
+    permits: Arc<Semaphore>,
     share: Option<Arc<Share>>,
     runs: Arc<watch::Sender<Runs>>,
 }
 
-/// The place of a run, which is free again when this value is dropped.
+/// The permit of a run, which is free again when this value is dropped.
 #[derive(Debug)]
-pub(crate) struct Place {
-    _permit: Permit,
+pub(crate) struct Permit {
+    _acquired: Acquired,
     runs: Arc<watch::Sender<Runs>>,
     pinned: bool,
 }
 
 impl Admission {
-    pub(super) fn new(runs: usize) -> Self {
+    pub(crate) fn new(runs: usize) -> Self {
         Self {
-            places: Arc::new(Semaphore::new(runs.clamp(1, Semaphore::MAX_PERMITS))),
+            permits: Arc::new(Semaphore::new(runs.clamp(1, Semaphore::MAX_PERMITS))),
             share: None,
             runs: Arc::new(watch::Sender::new(Runs { stage: Stage::Open, running: 0, pinned: 0 })),
         }
     }
 
-    /// Returns the admission for a request that also needs a place of this share.
-    pub(super) fn within(&self, share: Option<Arc<Share>>) -> Self {
+    /// Returns the admission for a request that also needs a permit of this share.
+    pub(crate) fn within(&self, share: Option<Arc<Share>>) -> Self {
         Self { share, ..self.clone() }
     }
 
-    /// Returns a place, or `None` if all places are taken.
+    /// Returns a permit, or `None` if all permits are taken.
     ///
     /// # Errors
     /// `Unavailable` if the engine is draining.
-    pub(super) fn enter(&self) -> Result<Option<Place>, Error> {
-        self.admit(Permit::try_acquire(&self.places, self.share.as_ref()))
+    pub(crate) fn enter(&self) -> Result<Option<Permit>, Error> {
+        self.admit(Acquired::try_acquire(&self.permits, self.share.as_ref()))
     }
 
-    /// Waits for a place, first come, first served. Returns `None` if there is none until this time.
+    /// Waits for a permit, first come, first served. Returns `None` if there is none until this time.
     ///
     /// # Errors
     /// `Unavailable` if the engine is draining.
-    pub(super) async fn wait(&self, until: Instant) -> Result<Option<Place>, Error> {
-        let permit = tokio::select! {
+    pub(crate) async fn wait(&self, until: Instant) -> Result<Option<Permit>, Error> {
+        let acquired = tokio::select! {
             biased;
-            permit = Permit::acquire(&self.places, self.share.as_ref()) => permit,
+            acquired = Acquired::wait(&self.permits, self.share.as_ref()) => acquired,
             () = self.over(until) => None,
         };
-        self.admit(permit)
+        self.admit(acquired)
     }
 
-    fn admit(&self, permit: Option<Permit>) -> Result<Option<Place>, Error> {
+    fn admit(&self, acquired: Option<Acquired>) -> Result<Option<Permit>, Error> {
         let mut has_entered = false;
         self.runs.send_if_modified(|runs| {
             has_entered = runs.stage == Stage::Open || planted("open, then a place");
-            runs.running += usize::from(has_entered && permit.is_some());
+            runs.running += usize::from(has_entered && acquired.is_some());
             false // a drain does not wait for more runs
         });
         if !has_entered {
             let message = "the engine is draining; retry elsewhere with the same key";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
-        Ok(permit.map(|permit| Place { _permit: permit, runs: Arc::clone(&self.runs), pinned: false }))
+        Ok(acquired.map(|it| Permit { _acquired: it, runs: Arc::clone(&self.runs), pinned: false }))
     }
 
     /// Waits until this time, or until the engine starts no more runs.
-    pub(super) async fn over(&self, until: Instant) {
+    pub(crate) async fn over(&self, until: Instant) {
         tokio::select! {
             biased;
             () = sleep_until(until) => {}
@@ -101,7 +103,7 @@ impl Admission {
     }
 
     /// Waits until the engine drops work.
-    pub(super) async fn stopping(&self) {
+    pub(crate) async fn stopping(&self) {
         if planted("subscribe, and do not look") && self.runs.subscribe().changed().await.is_ok() {
             return;
         }
@@ -113,7 +115,7 @@ impl Admission {
         let _ = self.runs.subscribe().wait_for(|runs| runs.stage >= stage).await;
     }
 
-    pub(super) async fn drain(&self, within: Duration) -> usize {
+    pub(crate) async fn drain(&self, within: Duration) -> usize {
         let reach = |stage: Stage| self.runs.send_modify(|runs| runs.stage = runs.stage.max(stage));
         let mut runs = self.runs.subscribe();
         reach(Stage::Draining);
@@ -126,7 +128,7 @@ impl Admission {
     }
 }
 
-impl Place {
+impl Permit {
     /// Declares that the work must not be dropped.
     ///
     /// Returns `false` and changes nothing if the engine already drops work.
@@ -146,7 +148,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.runs.send_if_modified(|runs| {
             runs.running -= 1;

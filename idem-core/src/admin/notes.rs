@@ -3,7 +3,7 @@
 use std::{collections::HashMap, fmt};
 
 use crate::{
-    journal::{Entry, Journal, Open},
+    journal::{Entry, Open},
     store::{Record, State},
 };
 
@@ -17,7 +17,7 @@ pub struct Notes {
 impl Notes {
     /// Reads the notes of a record. One whose recovery point does not decode has only that failure.
     pub fn of(record: &Record) -> Self {
-        match Journal::seen(record) {
+        match record.journal() {
             Ok(journal) => Self {
                 effects: journal.entries().map(|entry| (entry.name.clone(), entry.clone())).collect(),
                 failure: journal.failure.filter(|_| record.state == State::InProgress),

@@ -1,6 +1,6 @@
 //! The meaning of what the work returned.
 
-use crate::{StoredResponse, engine::Completed, journal::HANDLER, run::Progress};
+use crate::{StoredResponse, journal::HANDLER, run::Progress};
 
 /// The value that the work of a run returns, which decides how the operation goes on.
 ///
@@ -124,5 +124,22 @@ pub(crate) fn judge<E>(
         (Returned::Ended(Ending::NotStarted), _) => End::Free,
         (Returned::Ended(Ending::NotDone), _) if is_first && !journal.has_begun() => End::Free,
         _ => End::Fail,
+    }
+}
+
+/// Proof that the answer is committed, for the work to return.
+///
+/// ```compile_fail,E0451
+/// let forged = idem_core::engine::Completed { _private: () };
+/// ```
+#[derive(Debug)]
+#[must_use = "return it as the result of the work"]
+pub struct Completed {
+    _private: (),
+}
+
+impl Completed {
+    pub(crate) fn proof() -> Self {
+        Self { _private: () }
     }
 }

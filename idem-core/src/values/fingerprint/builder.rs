@@ -6,7 +6,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
 use super::{Fingerprint, Fingerprints};
-use crate::canonical::{canonical_json, canonical_pairs, ordered_pairs};
+use crate::values::canonical::{canonical_json, canonical_pairs, ordered_pairs};
 
 #[cfg(test)]
 #[cfg(not(idem_schedules))]

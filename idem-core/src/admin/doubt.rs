@@ -7,10 +7,10 @@ use serde::Serialize;
 use crate::{
     Policy,
     admin::Decision,
-    engine::ProviderKey,
     error::Invalid,
     journal::{Entry, Journal, MAX_RESULT, value::encode},
     store::{Record, RecoveryPoint},
+    values::provider_key::ProviderKey,
 };
 
 /// The effects of an operation in doubt. Each of them may have happened, and is settled separately.
@@ -66,7 +66,7 @@ impl Recorded {
     /// # Errors
     /// [`Invalid`] if the recovery point does not decode.
     pub fn of(record: &Record) -> Result<Vec<Self>, Invalid> {
-        let journal = Journal::seen(record).map_err(|_| Invalid::new("record", "one that decodes"))?;
+        let journal = record.journal().map_err(|_| Invalid::new("record", "one that decodes"))?;
         Ok(journal
             .recorded()
             .map(|(name, result)| Self { name: name.into(), result: result.map(Into::into) })
@@ -90,7 +90,7 @@ impl<'a> Doubt<'a> {
     /// such a handler with [`Decision::Complete`] or [`Decision::NotDone`].
     pub fn of(seen: &'a Record) -> Result<Self, Invalid> {
         let refused = || Invalid::new("record", "in doubt, with an open effect in its recovery point");
-        let journal = Journal::seen(seen).map_err(|_| refused())?;
+        let journal = seen.journal().map_err(|_| refused())?;
         if journal.is_at_most_once() {
             return Err(Invalid::new("record", "one with named effects; for a handler, use a `Decision`"));
         }

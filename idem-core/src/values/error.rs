@@ -2,7 +2,8 @@
 
 use std::{borrow::Cow, error, fmt};
 
-use crate::store::RecoveryPoint;
+/// No effect has a longer name. An error about such a name repeats only so many bytes of it.
+const MAX_EFFECT_NAME: usize = 255;
 
 /// Any error of the application, as a source.
 pub type BoxError = Box<dyn error::Error + Send + Sync>;
@@ -195,7 +196,7 @@ impl Error {
 
     /// Names the effect, unless the error is about another one.
     pub(crate) fn in_effect(mut self, name: &str) -> Self {
-        self.effect.get_or_insert_with(|| name[..name.floor_char_boundary(RecoveryPoint::MAX_NAME)].into());
+        self.effect.get_or_insert_with(|| name[..name.floor_char_boundary(MAX_EFFECT_NAME)].into());
         self
     }
 

@@ -14,10 +14,8 @@ use crate::{
     error::Invalid,
     fingerprint::Fingerprints,
     store::{RecoveryPoint, Repeat, StoredRequest, probe::Probe},
+    values::policy::MAX_SPAN,
 };
-
-/// The maximum for a lease or a retention: ten years. No clock of a store can overflow.
-pub const MAX_SPAN: Duration = Duration::from_hours(10 * 365 * 24);
 
 /// The shortest lease that a store accepts: one millisecond.
 pub const MIN_LEASE: Duration = Duration::from_millis(1);

@@ -8,7 +8,7 @@ use crate::{
     BoxError, Policy,
     error::Invalid,
     journal::{Label, value::digest},
-    store::Repeat,
+    values::checkpoint::Repeat,
 };
 
 /// How often a system outside the database may be called for one effect.

@@ -9,38 +9,38 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Scope;
 
-/// The same number of places for each scope. Only scopes with a request in progress take memory.
+/// The same number of permits for each scope. Only scopes with a request in progress take memory.
 #[derive(Debug)]
-pub(super) struct Shares {
-    places: usize,
+pub(crate) struct Shares {
+    permits: usize,
     scopes: Mutex<HashMap<Scope, Weak<Share>>>,
 }
 
-/// The places of one scope.
+/// The permits of one scope.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(crate) struct Share {
     scope: Scope,
     shares: Arc<Shares>,
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
-/// One of the engine's places, and one of the scope's if scopes are limited.
+/// One of the engine's permits, and one of the scope's if scopes are limited.
 #[derive(Debug)]
-pub(super) struct Permit {
+pub(crate) struct Acquired {
     _of_engine: OwnedSemaphorePermit,
     _of_scope: Option<(OwnedSemaphorePermit, Arc<Share>)>,
 }
 
 impl Shares {
-    pub(super) fn new(places: usize) -> Arc<Self> {
-        Arc::new(Self { places: places.clamp(1, Semaphore::MAX_PERMITS), scopes: Mutex::default() })
+    pub(crate) fn new(permits: usize) -> Arc<Self> {
+        Arc::new(Self { permits: permits.clamp(1, Semaphore::MAX_PERMITS), scopes: Mutex::default() })
     }
 
-    pub(super) fn of(self: &Arc<Self>, scope: &Scope) -> Arc<Share> {
+    pub(crate) fn of(self: &Arc<Self>, scope: &Scope) -> Arc<Share> {
         let mut scopes = self.scopes();
         scopes.get(scope).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let places = Arc::new(Semaphore::new(self.places));
-            let share = Arc::new(Share { scope: scope.clone(), shares: Arc::clone(self), places });
+            let permits = Arc::new(Semaphore::new(self.permits));
+            let share = Arc::new(Share { scope: scope.clone(), shares: Arc::clone(self), permits });
             scopes.insert(scope.clone(), Arc::downgrade(&share));
             share
         })
@@ -61,19 +61,19 @@ impl Drop for Share {
     }
 }
 
-impl Permit {
-    pub(super) fn try_acquire(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
+impl Acquired {
+    pub(crate) fn try_acquire(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
         let of_scope = match share {
-            Some(share) => Some((Arc::clone(&share.places).try_acquire_owned().ok()?, Arc::clone(share))),
+            Some(share) => Some((Arc::clone(&share.permits).try_acquire_owned().ok()?, Arc::clone(share))),
             None => None,
         };
         Some(Self { _of_engine: Arc::clone(engine).try_acquire_owned().ok()?, _of_scope: of_scope })
     }
 
-    /// Waits for the scope's place first, so that its surplus never stands in the queue of the engine.
-    pub(super) async fn acquire(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
+    /// Waits for the scope's permit first, so that its surplus never stands in the queue of the engine.
+    pub(crate) async fn wait(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
         let of_scope = match share {
-            Some(share) => Some((Arc::clone(&share.places).acquire_owned().await.ok()?, Arc::clone(share))),
+            Some(share) => Some((Arc::clone(&share.permits).acquire_owned().await.ok()?, Arc::clone(share))),
             None => None,
         };
         Some(Self { _of_engine: Arc::clone(engine).acquire_owned().await.ok()?, _of_scope: of_scope })
@@ -86,9 +86,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scope_is_remembered_exactly_as_long_as_it_holds_a_place() {
+    fn a_scope_is_remembered_exactly_as_long_as_it_holds_a_permit() {
         let (engine, shares) = (Arc::new(Semaphore::new(9)), Shares::new(1));
-        let take = || Permit::try_acquire(&engine, Some(&shares.of(&Scope::new(7).expect("valid"))));
+        let take = || Acquired::try_acquire(&engine, Some(&shares.of(&Scope::new(7).expect("valid"))));
         let held = take().expect("free");
         assert!(take().is_none());
         drop(held);

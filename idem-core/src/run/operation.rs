@@ -1,25 +1,20 @@
 //! The handle that the work uses during a run.
 
-use std::{
-    fmt,
-    pin::Pin,
-    sync::{Arc, atomic::Ordering},
-};
+use std::{fmt, pin::Pin, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
     Effect, Error, Fault, KeyId, StoredResponse,
-    effect::EffectName,
-    ending::End,
-    engine::ProviderKey,
     error::ErrorKind,
-    run::Run,
-    shield::shield,
-    store::{
-        Fence, Origin,
-        transaction::{InStep, InTransaction, Step},
+    journal::effect::EffectName,
+    run::{
+        Run,
+        ending::{Completed, End},
+        shield::shield,
     },
+    store::{Fence, Origin},
+    values::provider_key::ProviderKey,
 };
 
 /// One run of an operation, in the hands of the code that does the work.
@@ -37,7 +32,7 @@ use crate::{
 /// Do not move an operation into a task that outlives the work. The run ends when the work returns. Later calls return
 /// `ClaimLost`, and a success that the work has returned is not stored.
 pub struct Operation {
-    run: Arc<Run>,
+    pub(super) run: Arc<Run>,
     _handle: Arc<()>,
 }
 
@@ -293,68 +288,10 @@ impl Operation {
         shield(ending).await.map_err(|error| self.run.noted(error))?;
         Ok(Completed::proof())
     }
-
-    /// Moves the operation into a transaction of the store. For store crates: wrap the returned value in a type of your own.
-    ///
-    /// This method waits for a renewal that is in progress. After that, the lease is not renewed until the transaction has ended.
-    ///
-    /// # Errors
-    /// `Invalid`: the run skipped a recorded effect or step. `ClaimLost`: the run has ended. `Unknown` or `EffectNotDone`: a
-    /// write of an earlier effect could not be confirmed.
-    ///
-    /// # Cancel safety
-    /// Dropping the future has no effect.
-    pub async fn join_transaction(self) -> Result<InTransaction, Error> {
-        InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))
-    }
-
-    /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
-    #[doc(hidden)]
-    pub fn expect_transaction(&self) {
-        self.run.expects_transaction.store(true, Ordering::Relaxed);
-    }
-
-    /// The same as `join_transaction`, for a store that commits [`InTransaction::deferred`] with the answer.
-    /// Not a stable interface.
-    #[doc(hidden)]
-    pub async fn join_transaction_with_results(self) -> Result<InTransaction, Error> {
-        InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.noted(error))
-    }
-
-    /// Begins a step, or returns the result that an earlier run committed. For store crates, like
-    /// [`join_transaction`](Self::join_transaction).
-    ///
-    /// Steps and effects share one set of names and the same limits for their number and the size of a result.
-    ///
-    /// # Errors
-    /// The errors of [`effect`](Self::effect) before its call.
-    ///
-    /// # Cancel safety
-    /// Dropping the future has no effect.
-    pub async fn join_step<T: DeserializeOwned>(&mut self, name: &str) -> Result<Step<T>, Error> {
-        InStep::join(&self.run, name).await.map_err(|error| self.run.noted(error.in_effect(name)))
-    }
 }
 
 impl fmt::Debug for Operation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Operation").field("id", self.id()).field("fence", &self.fence()).finish()
-    }
-}
-
-/// Proof that the answer is committed, for the work to return.
-///
-/// ```compile_fail,E0451
-/// let forged = idem_core::engine::Completed { _private: () };
-/// ```
-#[derive(Debug)]
-#[must_use = "return it as the result of the work"]
-pub struct Completed {
-    _private: (),
-}
-
-impl Completed {
-    pub(crate) fn proof() -> Self {
-        Self { _private: () }
     }
 }

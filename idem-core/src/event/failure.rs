@@ -1,0 +1,65 @@
+//! Why a run failed: for its one log line, and for the operator if no retry can help.
+
+use std::{error::Error as StdError, iter::successors};
+
+use crate::{Error, error::ErrorKind};
+
+/// The bytes of a cause that are logged and stored.
+const MAX_CAUSE: usize = 1024;
+
+#[derive(Clone)]
+pub(crate) struct Failure {
+    /// `None` for a failure of the application's own code.
+    pub(crate) kind: Option<ErrorKind>,
+    pub(crate) effect: Option<String>,
+    pub(crate) cause: String,
+    pub(crate) is_logged: bool,
+}
+
+impl Failure {
+    pub(crate) fn of(error: &(dyn StdError + 'static)) -> Self {
+        let ours = ours(error);
+        Self {
+            kind: ours.map(Error::kind),
+            effect: ours.and_then(Error::effect).map(Into::into),
+            cause: causes(error),
+            is_logged: ours.is_some_and(|error| error.is_reported),
+        }
+    }
+
+    /// The failure of work that has returned `error`, unless the run has noted that error already.
+    pub(crate) fn returned(error: &(dyn StdError + 'static)) -> Option<Self> {
+        Some(Self::of(error)).filter(|failure| !failure.is_logged)
+    }
+
+    pub(crate) fn of_work(cause: &str, is_logged: bool) -> Self {
+        Self { kind: None, effect: None, cause: cause.to_owned(), is_logged }
+    }
+
+    /// Returns whether a retry of the same code would fail in the same way.
+    pub(crate) fn is_permanent(&self) -> bool {
+        matches!(self.kind, Some(ErrorKind::Invalid | ErrorKind::Corrupt))
+    }
+
+    pub(crate) fn text(&self) -> String {
+        self.effect
+            .as_ref()
+            .map_or_else(|| self.cause.clone(), |effect| format!("`{effect}`: {}", self.cause))
+    }
+}
+
+fn ours<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a Error> {
+    successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
+}
+
+/// An error and its sources in one text. Many errors quote their source, which is then left out.
+pub(super) fn causes(error: &dyn StdError) -> String {
+    let mut text = error.to_string();
+    for source in successors(error.source(), |&error| error.source()).map(ToString::to_string) {
+        if !text.contains(&source) {
+            text.extend([": ", &source]);
+        }
+    }
+    text.truncate(text.floor_char_boundary(MAX_CAUSE));
+    text
+}

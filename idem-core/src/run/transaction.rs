@@ -1,0 +1,215 @@
+//! Ends an operation in a transaction of the store.
+
+mod outcome;
+mod step;
+
+use std::{
+    fmt,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::{
+    Error, Operation, StoredResponse,
+    error::{ErrorKind, StoreError, StoreErrorKind},
+    run::{
+        ProgressGuard, Run,
+        ending::{Completed, End, Kept},
+        probe,
+        settle::catch_panic,
+        shield::shield,
+    },
+    store::{Claim, RecoveryPoint},
+};
+use outcome::Outcome;
+pub use step::{InStep, Step};
+
+const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same key";
+
+/// An operation that can end in a transaction of its store.
+///
+/// Wrap this value in a type of the store crate. The first statement of the transaction has to lock the record under the fence.
+/// The last ones have to write the answer and commit. While this value exists, the lease is not renewed, because a renewal would
+/// wait for the lock, and the lock already prevents a takeover. A draining engine does not drop the work either.
+///
+/// If this value is dropped, the store has to roll the transaction back. A success that the work returns afterwards does not end
+/// the operation, because its rows are missing.
+pub struct InTransaction {
+    run: Arc<Run>,
+    progress: ProgressGuard,
+    deferred: Option<RecoveryPoint>,
+    _calling: OwnedSemaphorePermit,
+}
+
+impl Operation {
+    /// Moves the operation into a transaction of the store. For store crates: wrap the returned value in a type of your own.
+    ///
+    /// This method waits for a renewal that is in progress. After that, the lease is not renewed until the transaction has ended.
+    ///
+    /// # Errors
+    /// `Invalid`: the run skipped a recorded effect or step. `ClaimLost`: the run has ended. `Unknown` or `EffectNotDone`: a
+    /// write of an earlier effect could not be confirmed.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect.
+    pub async fn join_transaction(self) -> Result<InTransaction, Error> {
+        InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))
+    }
+
+    /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
+    #[doc(hidden)]
+    pub fn expect_transaction(&self) {
+        self.run.expects_transaction.store(true, Ordering::Relaxed);
+    }
+
+    /// The same as `join_transaction`, for a store that commits [`InTransaction::deferred`] with the answer.
+    /// Not a stable interface.
+    #[doc(hidden)]
+    pub async fn join_transaction_with_results(self) -> Result<InTransaction, Error> {
+        InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.noted(error))
+    }
+}
+
+impl InTransaction {
+    async fn join(run: Arc<Run>, takes_results: bool) -> Result<Self, Error> {
+        let calling = run.calling().await?;
+        let mut progress = run.lock_running().await?;
+        if let Err(error) = progress.check_end() {
+            progress.refused = Some(ErrorKind::Invalid);
+            return Err(error);
+        }
+        let deferred = takes_results.then(|| progress.journal.deferred_point()).flatten();
+        if deferred.is_none() {
+            run.settle_earlier(&mut progress).await?;
+        }
+        progress.dropped_transaction = true; // until a call completes it or rolls it back
+        Ok(Self { deferred, ..Self::begin(run, progress, calling).await? })
+    }
+
+    /// Keeps the lock on the record of the run, so that no renewal is in progress or follows.
+    async fn begin(
+        run: Arc<Run>,
+        mut progress: ProgressGuard,
+        calling: OwnedSemaphorePermit,
+    ) -> Result<Self, Error> {
+        if let Err(error) = run.withdraw_early(&mut progress).await {
+            return Err(run.failed(&mut progress, error));
+        }
+        // The store lets a paused owner hold the row only for the rest of the lease.
+        run.renew_if_overdue().await;
+        Ok(Self { run, progress, deferred: None, _calling: calling })
+    }
+
+    /// Returns the checkpoint to write before the answer, with `Repeat::Always`. Not a stable interface.
+    #[doc(hidden)]
+    pub fn deferred(&self) -> Option<&RecoveryPoint> {
+        self.deferred.as_ref()
+    }
+
+    /// Returns the claim. The first statement and the last ones have to match its fence.
+    pub fn claim(&self) -> &Arc<Claim> {
+        &self.run.claim
+    }
+
+    /// Returns how long the record is kept after the end of the operation.
+    pub fn retention(&self) -> Duration {
+        self.run.policy.retention_span()
+    }
+
+    /// Returns a future that makes the engine drop the work when `lost` returns the reason.
+    ///
+    /// Use it for a transaction that can no longer commit, while the work may wait for ever on its connection.
+    /// Poll the future in another task, and drop it before the transaction ends.
+    pub fn stop_when<F>(&self, lost: F) -> impl Future<Output = ()> + Send + use<F>
+    where
+        F: Future<Output = StoreError> + Send,
+    {
+        let run = Arc::clone(&self.run);
+        async move {
+            let reason = lost.await;
+            run.noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(reason));
+            run.stranded.close();
+        }
+    }
+
+    /// Ends the operation with an answer. `commit` gets the answer to store, writes it into the record, and commits.
+    ///
+    /// `commit` may outlive its caller, and has to return `ClaimLost` if the record did not match the fence, `Unknown` if the
+    /// commit was sent and may have happened, and another error only if nothing was committed. After `Unknown`, the engine
+    /// repeats the claim with the same attempt id. The claim waits for the end of the transaction and shows its outcome.
+    ///
+    /// # Errors
+    /// `RolledBack`: nothing was committed. `ClaimLost`. `Unknown`: the outcome could not be confirmed in time. `Corrupt`.
+    /// `Invalid`, also if HTTP does not allow a header line of the answer. Then `commit` is not called.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped after its first poll, the commit continues, and the engine waits for it.
+    pub async fn complete<F, C>(mut self, response: StoredResponse, commit: F) -> Result<Completed, Error>
+    where
+        F: FnOnce(StoredResponse) -> C + Send,
+        C: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        if let Err(invalid) = response.check_headers() {
+            self.progress.refused = Some(ErrorKind::Invalid);
+            return Err(self.run.noted(invalid.into()));
+        }
+        let kept = self.run.kept(response);
+        let commit = probe::commit(self.claim(), None, commit(kept.stored.clone()));
+        let (run, mut progress) = self.committing()?;
+        let owner = Arc::clone(&run);
+        let committing = async move {
+            let kept = match catch_panic("commit", commit).await {
+                Ok(()) => kept,
+                Err(error) if error.kind() == StoreErrorKind::Unknown => {
+                    match run.settle_commit(&mut progress, error).await? {
+                        Outcome::Ended(stored) if stored == kept.stored => kept,
+                        Outcome::Ended(stored) => Kept { sent: Some(stored.clone()), stored },
+                        Outcome::StillOwned(_) => {
+                            progress.refused.get_or_insert(ErrorKind::RolledBack);
+                            return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK));
+                        }
+                    }
+                }
+                Err(error) => return Err(run.failed_in_transaction(&mut progress, error, true)),
+            };
+            run.note_end(&mut progress, End::Complete(kept));
+            run.tell_that_it_ended();
+            Ok(())
+        };
+        shield(committing).await.map_err(|error| owner.noted(error))?;
+        Ok(Completed::proof())
+    }
+
+    /// Reports that the transaction failed and is rolled back. Returns the error for the caller.
+    ///
+    /// The error is `ClaimLost` if the store returned it, and `RolledBack` if the client may try again.
+    pub fn failed(mut self, error: StoreError) -> Error {
+        self.run.noted(self.run.failed_in_transaction(&mut self.progress, error, true))
+    }
+
+    /// Returns the operation after the transaction was rolled back.
+    pub fn rolled_back(mut self) -> Operation {
+        self.progress.dropped_transaction = false;
+        Operation::of(self.run)
+    }
+
+    /// Returns the run and its lock for the commit. From now on, only the record shows the outcome.
+    ///
+    /// # Errors
+    /// `ClaimLost` if the work has returned. Then the transaction was moved into another task, and is rolled back.
+    fn committing(self) -> Result<(Arc<Run>, ProgressGuard), Error> {
+        if self.run.is_closed() {
+            let message = "the run has ended; the transaction is rolled back";
+            return Err(Error::new(ErrorKind::ClaimLost, message));
+        }
+        Ok((self.run, self.progress))
+    }
+}
+
+impl fmt::Debug for InTransaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InTransaction").field("claim", self.claim()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,146 @@
+//! Commits a step of an operation in a transaction of the store.
+
+use std::{fmt, sync::Arc};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{InTransaction, ROLLED_BACK, outcome::Outcome};
+use crate::{
+    BoxError, Error, Operation,
+    error::{ErrorKind, StoreError, StoreErrorKind},
+    journal::{Label, value::round_trip},
+    run::{Run, probe, settle::catch_panic, shield::shield},
+    store::{Claim, RecoveryPoint, Repeat},
+};
+
+/// A step of an operation, which is new or was committed by an earlier run.
+#[must_use = "do the step only if it is `Begun`"]
+pub enum Step<T> {
+    /// An earlier run committed the step with this result.
+    Recorded(T),
+    /// The step is new, and has to be done in a transaction of the store.
+    Begun(InStep),
+}
+
+/// Hides the result, which may be confidential.
+impl<T> fmt::Debug for Step<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Recorded(_) => f.write_str("Recorded(..)"),
+            Self::Begun(step) => f.debug_tuple("Begun").field(step).finish(),
+        }
+    }
+}
+
+/// An operation during a step in a transaction of its store. See [`InTransaction`] for the rules.
+pub struct InStep {
+    inner: InTransaction,
+    name: String,
+}
+
+impl Operation {
+    /// Begins a step, or returns the result that an earlier run committed. For store crates, like
+    /// [`join_transaction`](Self::join_transaction).
+    ///
+    /// Steps and effects share one set of names and the same limits for their number and the size of a result.
+    ///
+    /// # Errors
+    /// The errors of [`effect`](Self::effect) before its call.
+    ///
+    /// # Cancel safety
+    /// Dropping the future has no effect.
+    pub async fn join_step<T: DeserializeOwned>(&mut self, name: &str) -> Result<Step<T>, Error> {
+        InStep::join(&self.run, name).await.map_err(|error| self.run.noted(error.in_effect(name)))
+    }
+}
+
+impl InStep {
+    async fn join<T: DeserializeOwned>(run: &Arc<Run>, name: &str) -> Result<Step<T>, Error> {
+        let calling = run.calling().await?;
+        let mut progress = run.lock_running().await?;
+        if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
+            return Ok(Step::Recorded(recorded));
+        }
+        let inner = InTransaction::begin(Arc::clone(run), progress, calling).await?;
+        Ok(Step::Begun(Self { inner, name: name.to_owned() }))
+    }
+
+    /// Returns the claim. The first statement and the last ones have to match its fence.
+    pub fn claim(&self) -> &Arc<Claim> {
+        self.inner.claim()
+    }
+
+    /// Ends the step with a result. `commit` writes the given checkpoint and commits. Returns the value as later runs get it.
+    ///
+    /// The rules for `commit` are those of [`InTransaction::complete`].
+    ///
+    /// # Errors
+    /// The errors of [`InTransaction::complete`]. `Invalid` also if the value is too large or cannot be read back.
+    ///
+    /// # Cancel safety
+    /// The same as for [`InTransaction::complete`].
+    pub async fn checkpoint<T, F, C>(mut self, value: T, commit: F) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+        F: FnOnce(RecoveryPoint, Repeat) -> C + Send,
+        C: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        let owner = Arc::clone(&self.inner.run);
+        let failed = |error: Error| owner.noted(error.in_effect(&self.name));
+        let (encoded, value) =
+            round_trip(&value, owner.policy.max_result).map_err(|why| failed(why.into()))?;
+        let journal = &mut self.inner.progress.journal;
+        journal.check_room(encoded.get().len(), owner.limits()).map_err(|why| failed(why.into()))?;
+        let mut next = journal.clone();
+        next.result(&self.name, encoded);
+        let point = next.point(&self.name).map_err(failed)?;
+        // The number counts as used even if the commit fails.
+        journal.skip_to(point.checkpoint());
+        next.pass(&self.name);
+        let (number, repeat) = (point.checkpoint(), next.repeat());
+        let commit = probe::commit(self.claim(), Some(&self.name), commit(point, repeat));
+        let (run, mut progress) = self.inner.committing()?;
+        let committing = async move {
+            match catch_panic("commit", commit).await {
+                Ok(()) => {}
+                Err(error) if error.kind() == StoreErrorKind::Unknown => {
+                    match run.settle_commit(&mut progress, error).await? {
+                        Outcome::StillOwned(reached) if reached >= number => {}
+                        Outcome::StillOwned(_) => return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK)),
+                        // An owner does not end its operation during a step.
+                        Outcome::Ended(_) => return Err(run.lost_in_transaction(&mut progress)),
+                    }
+                }
+                Err(error) => return Err(run.failed_in_transaction(&mut progress, error, false)),
+            }
+            progress.journal.replace(next);
+            // A long transaction may have used up the lease, and the next call needs a valid one.
+            run.renew_if_overdue().await;
+            Ok(())
+        };
+        shield(committing).await.map_err(failed)?;
+        Ok(value)
+    }
+
+    /// Reports that the work of the step failed and that its transaction is rolled back.
+    pub fn not_done(self, error: BoxError) -> Error {
+        self.inner
+            .run
+            .noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).in_effect(&self.name))
+    }
+
+    /// Reports that the transaction failed and is rolled back, like [`InTransaction::failed`].
+    pub fn failed(mut self, error: StoreError) -> Error {
+        let error = self.inner.run.failed_in_transaction(&mut self.inner.progress, error, false);
+        self.inner.run.noted(error.in_effect(&self.name))
+    }
+}
+
+impl fmt::Debug for InStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InStep")
+            .field("name", &self.name)
+            .field("claim", self.claim())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,13 @@
+//! Plain values: keys, fingerprints, responses, recovery points, the policy and errors.
+
+pub(crate) mod canonical;
+pub(crate) mod checkpoint;
+pub mod error;
+pub mod fingerprint;
+pub(crate) mod key;
+pub(crate) mod policy;
+pub(crate) mod provider_key;
+pub(crate) mod response;
+#[cfg(not(all(test, idem_schedules)))]
+#[doc(hidden)]
+pub mod trace_context;
