@@ -11,6 +11,8 @@ pub mod transaction {
     //! Ending an operation, or a step of it, in a transaction of the store. This module is for store crates.
 
     pub use crate::run::transaction::{InStep, InTransaction, Step};
+    #[doc(hidden)]
+    pub use crate::run::transaction::{StepTransaction, run_step};
 }
 
 use std::{fmt::Debug, sync::Arc, time::Duration};

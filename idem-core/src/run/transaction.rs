@@ -24,7 +24,7 @@ use crate::{
     store::{Claim, RecoveryPoint},
 };
 use outcome::Outcome;
-pub use step::{InStep, Step};
+pub use step::{InStep, Step, StepTransaction, run_step};
 
 const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same key";
 

@@ -14,7 +14,7 @@ use idem_core::{
     outbox::MessageCounter,
     store::{
         Claim, RecoveryPoint, Repeat,
-        transaction::{InTransaction, Step},
+        transaction::{InTransaction, StepTransaction, run_step},
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -103,31 +103,9 @@ impl PostgresStore {
         V: Serialize + DeserializeOwned + Send,
         F: AsyncFnOnce(&mut Tx<T>) -> Result<V, BoxError>,
     {
-        let name = name.into();
-        let step = match operation.join_step(&name).await? {
-            Step::Recorded(value) => return Ok(value),
-            Step::Begun(step) => step,
-        };
-        let claim = Arc::clone(step.claim());
-        let mut tx = match self.fence_with(begin, &claim, &name).await {
-            Ok(tx) => tx,
-            Err(error) => return Err(step.failed(error)),
-        };
-        let lost = when_lost(tx.foreign.lost());
-        let worked = tokio::select! {
-            biased;
-            worked = work(&mut tx) => worked,
-            error = lost => return Err(step.failed(error)),
-        };
-        match worked {
-            Ok(value) => {
-                step.checkpoint(value, |point, repeat| Box::pin(checkpoint(tx, claim, point, repeat))).await
-            }
-            Err(error) => {
-                tx.foreign.roll_back().await;
-                Err(step.not_done(error))
-            }
-        }
+        let name = &*name.into();
+        let begin = |claim: Arc<Claim>| async move { self.fence_with(begin, &claim, name).await };
+        run_step(operation, name, begin, work).await
     }
 
     async fn fence_with<T: Transaction, E: Into<BoxError>>(
@@ -182,28 +160,39 @@ impl<T: Transaction> OperationTx<T> {
     }
 }
 
-async fn checkpoint<T: Transaction>(
-    Tx { mut foreign, store, .. }: Tx<T>,
-    claim: Arc<Claim>,
-    point: RecoveryPoint,
-    repeat: Repeat,
-) -> Result<(), StoreError> {
-    foreign.check_open().await?;
-    let mut verdict = String::new();
-    if store.splits("checkpoint", &point).await? {
-        for start in Split::starts(&point) {
-            let query = store.fenced_text(&store.parts.sql.checkpoint, &claim);
-            verdict =
-                write(&mut foreign, Split::of(&point, &claim, start).bind(query, &point, repeat)).await?;
-            if verdict != "gap" {
-                break;
-            }
-        }
-    } else {
-        let query = store.fenced_text(&store.sql.checkpoint, &claim);
-        verdict = write(&mut foreign, checkpointed(query, &point, point.data(), repeat)).await?;
+impl<T: Transaction> StepTransaction for Tx<T> {
+    fn lost(&self) -> impl Future<Output = StoreError> + Send + use<T> {
+        when_lost(self.foreign.lost())
     }
-    commit(foreign, &verdict).await
+
+    async fn commit_step(
+        self,
+        claim: Arc<Claim>,
+        point: RecoveryPoint,
+        repeat: Repeat,
+    ) -> Result<(), StoreError> {
+        let Self { mut foreign, store, .. } = self;
+        foreign.check_open().await?;
+        let mut verdict = String::new();
+        if store.splits("checkpoint", &point).await? {
+            for start in Split::starts(&point) {
+                let query = store.fenced_text(&store.parts.sql.checkpoint, &claim);
+                verdict =
+                    write(&mut foreign, Split::of(&point, &claim, start).bind(query, &point, repeat)).await?;
+                if verdict != "gap" {
+                    break;
+                }
+            }
+        } else {
+            let query = store.fenced_text(&store.sql.checkpoint, &claim);
+            verdict = write(&mut foreign, checkpointed(query, &point, point.data(), repeat)).await?;
+        }
+        commit(foreign, &verdict).await
+    }
+
+    async fn roll_back_step(self) {
+        self.foreign.roll_back().await;
+    }
 }
 
 /// Writes the record, and returns the verdict.

@@ -9,9 +9,10 @@ use std::{
 
 use idem_core::{
     BoxError, Error, Operation,
+    error::StoreError,
     store::{
-        RecoveryPoint, Repeat,
-        transaction::{InStep, Step},
+        Claim, RecoveryPoint, Repeat,
+        transaction::{StepTransaction, run_step},
     },
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -24,7 +25,7 @@ use crate::{
         store::{checkpointed, fenced},
         transaction::Open,
     },
-    outbox::{MessageCounter, Outbox},
+    outbox::MessageCounter,
     store::PostgresStore,
 };
 
@@ -34,7 +35,7 @@ use crate::{
 /// result, or not at all. Its isolation level is READ COMMITTED.
 pub struct StepTx {
     open: Open,
-    outbox: Outbox,
+    store: PostgresStore,
     messages: MessageCounter,
 }
 
@@ -48,7 +49,7 @@ impl StepTx {
     /// # Cancel safety
     /// As for [`OperationTx::emit`](crate::OperationTx::emit).
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.messages.emit(&self.outbox, self.open.connection_mut(), message).await
+        self.messages.emit(&self.store.outbox, self.open.connection_mut(), message).await
     }
 
     /// Adds messages in the order given, in one statement.
@@ -62,7 +63,7 @@ impl StepTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.messages.emit_all(&self.outbox, self.open.connection_mut(), messages).await
+        self.messages.emit_all(&self.store.outbox, self.open.connection_mut(), messages).await
     }
 }
 
@@ -123,53 +124,41 @@ impl PostgresStore {
         T: Serialize + DeserializeOwned + Send,
         F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
     {
-        let name = name.into();
-        let step = match operation.join_step(&name).await? {
-            Step::Recorded(value) => return Ok(value),
-            Step::Begun(step) => step,
+        let name = &*name.into();
+        let begin = |claim: Arc<Claim>| async move {
+            let open = Open::begin(self, &claim).await?;
+            Ok(StepTx { open, store: self.clone(), messages: MessageCounter::of(&claim, name) })
         };
-        let mut tx = match Open::begin(self, step.claim()).await {
-            Ok(open) => {
-                let messages = MessageCounter::of(step.claim(), &name);
-                StepTx { open, outbox: self.outbox(), messages }
-            }
-            Err(error) => return Err(step.failed(error)),
-        };
-        let lost = tx.open.lost();
-        let worked = tokio::select! {
-            biased;
-            worked = work(&mut tx) => worked,
-            error = lost => return Err(step.failed(error)),
-        };
-        match worked {
-            Ok(value) => self.commit_step(step, tx, value).await,
-            Err(error) => {
-                tx.open.roll_back().await;
-                Err(step.not_done(error))
-            }
-        }
+        run_step(operation, name, begin, work).await
+    }
+}
+
+impl StepTransaction for StepTx {
+    fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
+        self.open.lost()
     }
 
-    async fn commit_step<T>(&self, step: InStep, tx: StepTx, value: T) -> Result<T, Error>
-    where
-        T: Serialize + DeserializeOwned + Send,
-    {
-        let (store, claim) = (self.clone(), Arc::clone(step.claim()));
-        let commit = |point: RecoveryPoint, repeat: Repeat| async move {
-            let wait = store.settings.lock_timeout_for(None);
-            let (claim, point, wait) = (&*claim, &point, &wait);
-            if store.splits("checkpoint", point).await? {
-                let binds = Split::starts(point).map(|start| {
-                    move |query| {
-                        Split::of(point, claim, start).bind(fenced(query, claim, wait), point, repeat)
-                    }
-                });
-                return tx.open.commit(&store, &store.parts.sql.checkpoint, binds).await;
-            }
-            let bind = |query| checkpointed(fenced(query, claim, wait), point, point.data(), repeat);
-            tx.open.commit(&store, &store.sql.checkpoint, [bind]).await
-        };
-        step.checkpoint(value, commit).await
+    async fn commit_step(
+        self,
+        claim: Arc<Claim>,
+        point: RecoveryPoint,
+        repeat: Repeat,
+    ) -> Result<(), StoreError> {
+        let Self { open, store, .. } = self;
+        let wait = store.settings.lock_timeout_for(None);
+        let (claim, point, wait) = (&*claim, &point, &wait);
+        if store.splits("checkpoint", point).await? {
+            let binds = Split::starts(point).map(|start| {
+                move |query| Split::of(point, claim, start).bind(fenced(query, claim, wait), point, repeat)
+            });
+            return open.commit(&store, &store.parts.sql.checkpoint, binds).await;
+        }
+        let bind = |query| checkpointed(fenced(query, claim, wait), point, point.data(), repeat);
+        open.commit(&store, &store.sql.checkpoint, [bind]).await
+    }
+
+    async fn roll_back_step(self) {
+        self.open.roll_back().await;
     }
 }
 

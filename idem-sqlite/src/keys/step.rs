@@ -4,9 +4,17 @@ use std::{
     borrow::Cow,
     fmt,
     ops::{Deref, DerefMut},
+    sync::Arc,
 };
 
-use idem_core::{BoxError, Error, Operation, store::transaction::Step};
+use idem_core::{
+    BoxError, Error, Operation,
+    error::StoreError,
+    store::{
+        Claim, RecoveryPoint, Repeat,
+        transaction::{StepTransaction, run_step},
+    },
+};
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::SqliteConnection;
 
@@ -43,26 +51,25 @@ impl SqliteStore {
         T: Serialize + DeserializeOwned + Send,
         F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
     {
-        let name = name.into();
-        let step = match operation.join_step(&name).await? {
-            Step::Recorded(value) => return Ok(value),
-            Step::Begun(step) => step,
-        };
-        let claim = owned(step.claim());
-        let mut tx = match Open::begin(self, &claim, &name).await {
-            Ok(open) => StepTx { open },
-            Err(error) => return Err(step.failed(error)),
-        };
-        match work(&mut tx).await {
-            Ok(value) => {
-                let commit = |point, repeat| Box::pin(tx.open.commit(Call::Checkpoint(claim, point, repeat)));
-                step.checkpoint(value, commit).await
-            }
-            Err(error) => {
-                tx.open.write.roll_back().await;
-                Err(step.not_done(error))
-            }
-        }
+        let name = &*name.into();
+        let begin =
+            |claim: Arc<Claim>| async move { Ok(StepTx { open: Open::begin(self, &claim, name).await? }) };
+        run_step(operation, name, begin, work).await
+    }
+}
+
+impl StepTransaction for StepTx {
+    async fn commit_step(
+        self,
+        claim: Arc<Claim>,
+        point: RecoveryPoint,
+        repeat: Repeat,
+    ) -> Result<(), StoreError> {
+        self.open.commit(Call::Checkpoint(owned(&claim), point, repeat)).await
+    }
+
+    async fn roll_back_step(self) {
+        self.open.write.roll_back().await;
     }
 }
 

@@ -1,6 +1,6 @@
 //! Commits a step of an operation in a transaction of the store.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, future::pending, sync::Arc};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -12,6 +12,65 @@ use crate::{
     run::{Run, probe, settle::catch_panic, shield::shield},
     store::{Claim, RecoveryPoint, Repeat},
 };
+
+/// An open transaction that has locked the record under its fence. Not a stable interface.
+#[doc(hidden)]
+pub trait StepTransaction: Sized + Send {
+    /// Returns when the transaction can no longer commit, while the work may wait for ever on its connection.
+    fn lost(&self) -> impl Future<Output = StoreError> + Send + use<Self> {
+        pending()
+    }
+
+    /// Writes the checkpoint and commits, by the rules of [`InTransaction::complete`].
+    fn commit_step(
+        self,
+        claim: Arc<Claim>,
+        point: RecoveryPoint,
+        repeat: Repeat,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send + 'static;
+
+    fn roll_back_step(self) -> impl Future<Output = ()> + Send;
+}
+
+/// The protocol of a step: the recorded result, or else the fence, the work, the checkpoint and the commit.
+/// Not a stable interface.
+#[doc(hidden)]
+pub async fn run_step<T, X, B>(
+    operation: &mut Operation,
+    name: &str,
+    begin: impl FnOnce(Arc<Claim>) -> B,
+    work: impl AsyncFnOnce(&mut X) -> Result<T, BoxError>,
+) -> Result<T, Error>
+where
+    T: Serialize + DeserializeOwned + Send,
+    X: StepTransaction,
+    B: Future<Output = Result<X, StoreError>>,
+{
+    let step = match operation.join_step(name).await? {
+        Step::Recorded(value) => return Ok(value),
+        Step::Begun(step) => step,
+    };
+    let claim = Arc::clone(step.claim());
+    let mut tx = match begin(Arc::clone(&claim)).await {
+        Ok(tx) => tx,
+        Err(error) => return Err(step.failed(error)),
+    };
+    let lost = tx.lost();
+    let worked = tokio::select! {
+        biased;
+        worked = work(&mut tx) => worked,
+        error = lost => return Err(step.failed(error)),
+    };
+    match worked {
+        Ok(value) => {
+            step.checkpoint(value, |point, repeat| Box::pin(tx.commit_step(claim, point, repeat))).await
+        }
+        Err(error) => {
+            tx.roll_back_step().await;
+            Err(step.not_done(error))
+        }
+    }
+}
 
 /// A step of an operation, which is new or was committed by an earlier run.
 #[must_use = "do the step only if it is `Begun`"]
