@@ -7,6 +7,7 @@ pub(crate) mod ending;
 pub(crate) mod failure;
 pub(crate) mod lease;
 pub(crate) mod operation;
+#[cfg(feature = "__probe")]
 pub(crate) mod probe;
 mod results;
 pub(crate) mod settle;

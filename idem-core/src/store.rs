@@ -2,6 +2,7 @@
 
 mod claim;
 pub(crate) mod decision;
+#[cfg(feature = "__probe")]
 #[doc(hidden)]
 pub mod probe;
 mod request;

@@ -28,7 +28,6 @@ use crate::{
         Run,
         early::EarlyMark,
         ending::{End, Returned},
-        probe,
         settle::{catch_panic, settle_claim},
         shield::shield,
     },
@@ -125,14 +124,24 @@ impl<E: Send + 'static> Begin<E> {
                 Some((_, error)) if is_unseen => Err(abort(&run, End::Free, error).await),
                 Some((end, error)) => Err(abort(&run, end, error).await),
                 None if is_unseen => put_in_doubt(&run).await,
-                None => run_work(&run, &admission, has_client, work).await,
+                #[cfg(feature = "__probe")]
+                None => match crate::run::probe::watch(&run.claim, run_work(&run, &admission, work)).await {
+                    Some(returned) => finish(&run, has_client, returned).await,
+                    None => Ok(IN_PROGRESS),
+                },
+                #[cfg(not(feature = "__probe"))]
+                None => finish(&run, has_client, run_work(&run, &admission, work).await).await,
             };
             // The work may have moved the operation into another task, which keeps the run alive.
             run.leave();
             if let Some(group) = group {
                 group.run_ended();
             }
-            probe::left(&run, if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None });
+            #[cfg(feature = "__probe")]
+            crate::run::probe::left(
+                &run,
+                if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None },
+            );
             answer
         };
         #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
@@ -210,19 +219,12 @@ async fn put_in_doubt<E>(run: &Run) -> Result<Answer, RunError<E>> {
     Ok(IN_PROGRESS)
 }
 
-/// Runs the work while the lease is renewed, and ends the run.
-async fn run_work<E: Send + 'static>(
-    run: &Arc<Run>,
-    admission: &Admission,
-    has_client: bool,
-    work: Work<E>,
-) -> Result<Answer, RunError<E>> {
-    probe::starting(&run.claim).await;
+/// Runs the work while the lease is renewed.
+async fn run_work<E>(run: &Arc<Run>, admission: &Admission, work: Work<E>) -> Returned<E> {
     let operation = Operation::of(Arc::clone(run));
     let work = AssertUnwindSafe(run.as_current(async move { work(operation).await })).catch_unwind();
-    let returned = tokio::select! {
+    tokio::select! {
         biased;
-        () = probe::killed(&run.claim) => return Ok(IN_PROGRESS),
         returned = work => match returned {
             Ok(Ok(ending)) => Returned::Ended(ending),
             Ok(Err(error)) => Returned::Failed(error),
@@ -234,8 +236,7 @@ async fn run_work<E: Send + 'static>(
         never = run.keep_lease() => match never {},
         () = stopped(run, admission) => Returned::Stopped,
         _ = run.stranded.acquire() => Returned::Stopped,
-    };
-    finish(run, has_client, returned).await
+    }
 }
 
 /// Waits until the engine drops work and this work does not call a provider.

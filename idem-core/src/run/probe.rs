@@ -1,22 +1,33 @@
-//! Calls the probe of a crash test.
+//! Calls the probe of a crash test. Builds without crash tests do not have this code.
 
-use std::{future::pending, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use futures_util::future::{BoxFuture, Either};
 
 use super::Run;
-use crate::{Error, error::StoreError, store::Claim};
+use crate::{
+    Error,
+    error::StoreError,
+    store::{Claim, probe::Probe},
+};
 
-pub(crate) async fn starting(claim: &Claim) {
-    if let Some(probe) = &claim.probe {
-        probe.starting().await;
+impl Claim {
+    /// Lets a crash test watch the run of this claim. Not a stable interface.
+    #[doc(hidden)]
+    pub fn probed(mut self, probe: Arc<dyn Probe>) -> Self {
+        self.probe = Some(AssertUnwindSafe(probe));
+        self
     }
 }
 
-pub(crate) async fn killed(claim: &Claim) {
-    match &claim.probe {
-        Some(probe) => probe.killed().await,
-        None => pending().await,
+/// Returns `None` if the test kills the work.
+pub(crate) async fn watch<T>(claim: &Claim, work: impl Future<Output = T> + Send) -> Option<T> {
+    let Some(probe) = &claim.probe else { return Some(work.await) };
+    probe.starting().await;
+    tokio::select! {
+        biased;
+        () = probe.killed() => None,
+        returned = work => Some(returned),
     }
 }
 

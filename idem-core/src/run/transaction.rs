@@ -17,7 +17,6 @@ use crate::{
     run::{
         ProgressGuard, Run,
         ending::{Completed, End, Kept},
-        probe,
         settle::catch_panic,
         shield::shield,
     },
@@ -156,7 +155,9 @@ impl InTransaction {
             return Err(self.run.noted(invalid.into()));
         }
         let kept = self.run.kept(response);
-        let commit = probe::commit(self.claim(), None, commit(kept.stored.clone()));
+        let commit = commit(kept.stored.clone());
+        #[cfg(feature = "__probe")]
+        let commit = super::probe::commit(self.claim(), None, commit);
         let (run, mut progress) = self.committing()?;
         let owner = Arc::clone(&run);
         let committing = async move {

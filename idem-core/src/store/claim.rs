@@ -2,8 +2,6 @@
 
 use std::{
     fmt,
-    panic::AssertUnwindSafe,
-    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -13,7 +11,7 @@ use crate::{
     Fingerprint, KeyId, StoredResponse,
     error::Invalid,
     fingerprint::Fingerprints,
-    store::{RecoveryPoint, Repeat, StoredRequest, probe::Probe},
+    store::{RecoveryPoint, Repeat, StoredRequest},
     values::policy::MAX_SPAN,
 };
 
@@ -176,20 +174,23 @@ pub struct Claim {
     origin: Origin,
     checkpoint: u64,
     point: Option<RecoveryPoint>,
-    pub(crate) probe: Option<AssertUnwindSafe<Arc<dyn Probe>>>,
+    #[cfg(feature = "__probe")]
+    pub(crate) probe: Option<std::panic::AssertUnwindSafe<std::sync::Arc<dyn super::probe::Probe>>>,
 }
 
 impl Claim {
     /// Creates a claim. For stores: pass the fingerprint *of the record*.
     pub fn new(id: KeyId, fence: Fence, fingerprint: Fingerprint, origin: Origin) -> Self {
-        Self { id, fence, fingerprint, origin, checkpoint: 0, point: None, probe: None }
-    }
-
-    /// Lets a crash test watch the run of this claim. Not a stable interface.
-    #[doc(hidden)]
-    pub fn probed(mut self, probe: Arc<dyn Probe>) -> Self {
-        self.probe = Some(AssertUnwindSafe(probe));
-        self
+        Self {
+            id,
+            fence,
+            fingerprint,
+            origin,
+            checkpoint: 0,
+            point: None,
+            #[cfg(feature = "__probe")]
+            probe: None,
+        }
     }
 
     /// Adds the number of the operation's last checkpoint, and the recovery point if there is one. For stores.

@@ -9,7 +9,7 @@ use crate::{
     BoxError, Error, Operation,
     error::{ErrorKind, StoreError, StoreErrorKind},
     journal::{Label, value::round_trip},
-    run::{Run, probe, settle::catch_panic, shield::shield},
+    run::{Run, settle::catch_panic, shield::shield},
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -157,7 +157,9 @@ impl InStep {
         journal.skip_to(point.checkpoint());
         next.pass(&self.name);
         let (number, repeat) = (point.checkpoint(), next.repeat());
-        let commit = probe::commit(self.claim(), Some(&self.name), commit(point, repeat));
+        let commit = commit(point, repeat);
+        #[cfg(feature = "__probe")]
+        let commit = crate::run::probe::commit(self.claim(), Some(&self.name), commit);
         let (run, mut progress) = self.inner.committing()?;
         let committing = async move {
             match catch_panic("commit", commit).await {
