@@ -9,7 +9,7 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use crate::{Error, Policy, error::ErrorKind, planted};
+use crate::{Error, Policy, error::ErrorKind};
 use share::{Acquired, Share};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,7 +82,7 @@ impl Admission {
     fn admit(&self, acquired: Option<Acquired>) -> Result<Option<Permit>, Error> {
         let mut has_entered = false;
         self.runs.send_if_modified(|runs| {
-            has_entered = runs.stage == Stage::Open || planted("open, then a place");
+            has_entered = runs.stage == Stage::Open;
             runs.running += usize::from(has_entered && acquired.is_some());
             false // a drain does not wait for more runs
         });
@@ -104,9 +104,6 @@ impl Admission {
 
     /// Waits until the engine drops work.
     pub(crate) async fn stopping(&self) {
-        if planted("subscribe, and do not look") && self.runs.subscribe().changed().await.is_ok() {
-            return;
-        }
         self.reached(Stage::Stopping).await;
     }
 

@@ -62,8 +62,6 @@ pub use engine::Engine;
 pub use journal::effect::{Effect, Fault};
 pub use run::operation::Operation;
 pub use store::KeyStore;
-#[cfg(all(test, idem_schedules))]
-use tokio::planted;
 #[cfg(not(all(test, idem_schedules)))]
 #[doc(hidden)]
 pub use values::trace_context;
@@ -74,11 +72,3 @@ pub use values::{
     policy::Policy,
     response::StoredResponse,
 };
-
-/// Whether a planted fault is switched on. Only the build for the schedule tests has such faults.
-///
-/// A fault that holds a large future is under `#[cfg]` instead. Otherwise the future of every caller would be larger.
-#[cfg(not(all(test, idem_schedules)))]
-const fn planted(_fault: &str) -> bool {
-    false
-}

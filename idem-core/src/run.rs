@@ -31,7 +31,6 @@ use crate::{
     error::{ErrorKind, StoreError, StoreErrorKind},
     event::{self, Failure},
     journal::{Journal, Open},
-    planted,
     store::{Claim, ClaimRequest},
 };
 use early::EarlyMark;
@@ -166,7 +165,7 @@ impl Run {
     /// `ClaimLost` once the operation has ended.
     pub(crate) async fn lock_running(&self) -> Result<ProgressGuard, Error> {
         let progress = self.lock().await;
-        if matches!(progress.stage, Stage::Running) || planted("running, then an end") {
+        if matches!(progress.stage, Stage::Running) {
             return Ok(progress);
         }
         Err(Error::new(ErrorKind::ClaimLost, "the operation has already ended"))
@@ -231,7 +230,7 @@ impl Run {
             End::Fail => settle(within, "release", || store.release(claim, retention)).await,
             End::ReleaseLease => settle(within, "renew", || store.renew(claim, Duration::ZERO)).await,
         };
-        match result.or_else(|error| if planted("a loser believes itself") { Ok(()) } else { Err(error) }) {
+        match result {
             Ok(()) => {
                 self.note_end(progress, end);
                 Ok(())

@@ -13,7 +13,7 @@ use std::{
 
 use async_trait::async_trait;
 use idem_schedules::{
-    spawn,
+    planted, spawn,
     task::{JoinHandle, yield_now},
     time::Instant,
 };
@@ -22,7 +22,6 @@ use crate::{
     Engine, Error, Fingerprint, KeyId, KeyStore, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, Completed, Ending, RunError},
     error::{ErrorKind, StoreError, StoreErrorKind},
-    planted,
     store::{
         Claim, ClaimOutcome, ClaimRequest, Command, OperationId, Record, RecoveryPoint, Repeat, State,
         Transition, state,

@@ -33,12 +33,4 @@ mod shard;
 mod store;
 
 pub use clock::ManualClock;
-#[cfg(all(test, idem_schedules))]
-use idem_schedules::planted;
 pub use store::{MAX_RECORDS, MemoryStore};
-
-/// Whether a planted fault is switched on. Only the build for the schedule tests has such faults.
-#[cfg(not(all(test, idem_schedules)))]
-const fn planted(_fault: &str) -> bool {
-    false
-}

@@ -10,7 +10,7 @@ use idem_core::{
     store::{Record, State},
 };
 
-use crate::{MAX_RECORDS, planted};
+use crate::MAX_RECORDS;
 
 /// Clones share the counts.
 #[derive(Clone, Debug)]
@@ -46,8 +46,7 @@ impl Room {
         if old.is_some() {
             return Ok(());
         }
-        let room = planted("count, then add") && self.records.load(Relaxed) < self.max_records;
-        let fits = |count| (room || count < self.max_records).then_some(count + 1);
+        let fits = |count| (count < self.max_records).then_some(count + 1);
         if self.records.fetch_update(Relaxed, Relaxed, fits).is_err() {
             self.bytes.fetch_sub(after, Relaxed);
             return Err(Full("max_records", self.max_records));
@@ -56,9 +55,6 @@ impl Room {
     }
 
     pub(crate) fn free(&self, record: &Record) {
-        if planted("count written back") {
-            self.records.store(self.records.load(Relaxed), Relaxed);
-        }
         self.records.fetch_sub(1, Relaxed);
         self.bytes.fetch_sub(size(record), Relaxed);
     }

@@ -9,10 +9,7 @@ use std::{
 
 use idem_core::{KeyId, store::Record};
 
-use crate::{
-    planted,
-    room::{Full, Room},
-};
+use crate::room::{Full, Room};
 
 /// With this number, one core rarely waits for another. A power of two is not necessary.
 const SHARDS: usize = if cfg!(all(test, idem_schedules)) { 2 } else { 64 };
@@ -53,7 +50,7 @@ impl Records {
         let mut swept = 0;
         self.next_expiry = None;
         self.by_id.retain(|_, record| {
-            let goes = swept < limit && (record.is_expired(now) || planted("delete without a look"));
+            let goes = swept < limit && record.is_expired(now);
             if goes {
                 swept += 1;
                 room.free(record);

@@ -19,7 +19,6 @@ use idem_core::{
 
 use crate::{
     clock::{Clock, ManualClock},
-    planted,
     room::{Full, Room},
     shard::Shards,
 };
@@ -99,10 +98,8 @@ impl MemoryStore {
         id: &KeyId,
         decide: impl FnOnce(Option<&Record>, SystemTime) -> Transition<A>,
     ) -> Result<Result<A, StoreError>, Full> {
-        let earlier = planted("torn step").then(|| self.shards.with(id, |records| records.get(id).cloned()));
         self.shards.with(id, |records| {
-            let seen = earlier.as_ref().map_or(records.get(id), Option::as_ref);
-            let transition = decide(seen, self.clock.now());
+            let transition = decide(records.get(id), self.clock.now());
             if let Some(write) = transition.write {
                 records.put(write, &self.room)?;
             }

@@ -19,7 +19,6 @@ use crate::{
         share::{Acquired, Share, Shares},
     },
     fingerprint::Fingerprints,
-    planted,
 };
 
 /// The first pause between two queries to the store, which doubles up to [`LONGEST_PAUSE`].
@@ -156,12 +155,9 @@ impl Group {
 
     /// Wakes a waiting member, because a run of this process has ended.
     pub(super) fn run_ended(&self) {
-        if planted("a wake for those who are told already") {
-            return self.ended.notify_one();
-        }
         // This group may already have its result, and newer requests wait in another group.
         let waiting = self.groups().get(&self.key).and_then(Weak::upgrade);
-        if let Some(waiting) = waiting.filter(|_| !planted("no wake")) {
+        if let Some(waiting) = waiting {
             waiting.ended.notify_one();
         }
     }

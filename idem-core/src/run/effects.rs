@@ -12,7 +12,6 @@ use crate::{
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{EntryState, HANDLER, Label, Limits, Open},
-    planted,
     run::{settle::settle, shield::shield},
     store::{RecoveryPoint, Repeat},
     values::provider_key::ProviderKey,
@@ -85,18 +84,11 @@ impl Run {
         if self.doubts(Effect::at_most_once()) {
             return Err(self.put_in_doubt(&mut progress, &[Label::of(HANDLER)]).await);
         }
-        let late = planted("a mark, then a pin");
-        if late {
-            self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await?;
-        }
         // A draining engine must not drop the work after its mark.
         if !self.permit(|permit| permit.as_mut().is_some_and(Permit::pin)) {
             return Err(Error::new(ErrorKind::Unavailable, "the engine is draining; nothing ran"));
         }
-        if !late {
-            self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await?;
-        }
-        Ok(())
+        self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await
     }
 
     /// Returns the recorded state of an effect or a step that is about to begin. All earlier writes are confirmed first.

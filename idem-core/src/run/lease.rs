@@ -10,7 +10,7 @@ use tokio::{
 use super::{Run, Stage};
 use crate::{
     error::StoreErrorKind,
-    event, planted,
+    event,
     run::{settle::catch_panic, shield::shield},
 };
 
@@ -109,7 +109,7 @@ impl Run {
                 let run = Arc::clone(self);
                 // The lock is held until the store has answered. A renewal that arrives after the end would keep the key busy.
                 let renewal = async move {
-                    let _progress = (!planted("an end beside a renewal")).then_some(progress);
+                    let _progress = progress;
                     run.renew(answered_by).await
                 };
                 let answered = shield(renewal).await;

@@ -42,9 +42,7 @@ impl<F: Future<Output: Send + 'static> + Send + 'static> Future for Shield<F> {
 
 impl<F: Future<Output: Send + 'static> + Send + 'static> Drop for Shield<F> {
     fn drop(&mut self) {
-        if let (Some(work), Some(runtime)) = (self.work.take(), self.runtime.take())
-            && !crate::planted("a dropped caller stops its work")
-        {
+        if let (Some(work), Some(runtime)) = (self.work.take(), self.runtime.take()) {
             drop(runtime.spawn(work));
         }
     }

@@ -5,8 +5,8 @@
 //! and async locks are tokio's own and run in shuttle's tasks: each of their steps is one step here. Time passes when a test lets
 //! it pass ([`time::let_pass`]), at any point of a schedule.
 //!
-//! The scenarios are in `src/schedules*` of both crates. Each must fail with each of its faults. The faults are in the shipped
-//! code behind `planted("…")`, which is false in every other build.
+//! The scenarios are in `src/schedules*` of both crates. Each must fail with each of its faults. They are in
+//! `faults.patch`, behind `planted("…")`, and `run` applies that file to a copy of the sources.
 //!
 //! | variable | means | default |
 //! |---|---|---|
