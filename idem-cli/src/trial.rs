@@ -1,29 +1,30 @@
 //! Tests and measures a database that the user names, in a schema or folder that exists only meanwhile.
 
 mod bench;
+mod conformance;
 mod file;
+mod postgres;
 
 use std::{
     fs,
     io::{self, Write as _},
     panic::AssertUnwindSafe,
     path::PathBuf,
-    sync::{Arc, OnceLock},
-    time::Duration,
+    sync::OnceLock,
 };
 
 use futures_util::FutureExt as _;
-use idem_conformance::{Harness, MemoryHarness, cases, run_case};
-use idem_core::{BoxError, admin::Admin};
-use idem_postgres::{Distribution, PostgresStore, Settings};
+use idem_core::BoxError;
+use idem_postgres::Distribution;
 use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
 use tokio::signal;
 use uuid::Uuid;
 
 use crate::{Output, arguments::Database, only_postgres, options};
 pub(crate) use bench::bench;
+pub(crate) use conformance::conformance;
 
-/// The place of this process's suite, for [`Harness::start`], which takes no argument.
+/// The place of this process's suite, for `Harness::start`, which takes no argument.
 static SCRATCH: OnceLock<Scratch> = OnceLock::new();
 
 /// A place for stores that no service uses.
@@ -64,37 +65,6 @@ impl Scratch {
             }
         }
     }
-
-    /// Says what the suite will not show. Fails once, and not in every case, if tables cannot be distributed.
-    async fn caveat(&self) -> Result<&'static str, BoxError> {
-        let Self::Postgres(pool, schema, by) = self else { return Ok("") };
-        if by.is_some() {
-            return Trial::create(pool, schema, *by).await.map(|_| "");
-        }
-        let citus = sqlx::raw_sql("SELECT FROM pg_extension WHERE extname = 'citus'").fetch_all(pool).await?;
-        Ok(if citus.is_empty() {
-            ""
-        } else {
-            "These tables were not distributed. To test Citus, add --distribute.\n"
-        })
-    }
-
-    async fn passes(&self, case: &str) -> Result<bool, BoxError> {
-        match self {
-            Self::Memory => Ok(passes::<MemoryHarness>(case).await),
-            Self::Sqlite(_) => Ok(passes::<file::File>(case).await),
-            Self::Postgres(pool, schema, _) => {
-                let passes = passes::<Trial>(case).await;
-                // One transaction cannot drop the tables of all cases, because it needs a lock for each.
-                execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
-                Ok(passes)
-            }
-        }
-    }
-}
-
-async fn passes<H: Harness>(case: &str) -> bool {
-    AssertUnwindSafe(run_case::<H>(case)).catch_unwind().await.is_ok()
 }
 
 async fn execute(pool: &PgPool, sql: String) -> Result<(), sqlx::Error> {
@@ -151,71 +121,4 @@ async fn stopped() -> io::Result<()> {
     }
     #[cfg(not(unix))]
     signal::ctrl_c().await
-}
-
-/// One table in the schema, for one case of the suite or one store of a bench.
-struct Trial {
-    store: PostgresStore,
-    table: String,
-}
-
-impl Trial {
-    async fn create(pool: &PgPool, schema: &str, by: Option<Distribution>) -> Result<Self, BoxError> {
-        let table = format!("t{}", Uuid::new_v4().simple());
-        let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
-        match by {
-            Some(by) => store.distribute(by).await?,
-            None => store.migrate().await?,
-        }
-        Ok(Self { store, table: format!("{schema}.{table}") })
-    }
-}
-
-#[idem_conformance::async_trait]
-impl Harness for Trial {
-    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
-    async fn start() -> Self {
-        let Some(Scratch::Postgres(pool, schema, by)) = SCRATCH.get() else {
-            panic!("the trial has no schema")
-        };
-        Self::create(pool, schema, *by).await.expect("a store")
-    }
-
-    #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
-    async fn emptied(self) -> Self {
-        execute(self.store.pool(), format!("TRUNCATE {}", self.table)).await.expect("an empty table");
-        self
-    }
-
-    fn store(&self) -> Arc<dyn Admin> {
-        Arc::new(self.store.clone())
-    }
-
-    async fn second(&self) -> Arc<dyn Admin> {
-        self.store()
-    }
-
-    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
-    async fn elapse(&self, by: Duration) {
-        idem_conformance::__elapse(self.store.pool(), &self.table, by).await.expect("time passes");
-    }
-}
-
-/// Runs the published suite.
-pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -> Output {
-    in_scratch(std::slice::from_ref(database), by, async |scratches| {
-        let scratch = scratches.first().ok_or("the trial has no place")?;
-        SCRATCH.set(scratch.clone()).map_err(|_| "one trial at a time")?;
-        let caveat = scratch.caveat().await?;
-        let mut failed = 0;
-        for case in cases() {
-            let passes = scratch.passes(case.name).await?;
-            failed += usize::from(!passes);
-            let result = if passes { "ok    " } else { "FAILED" };
-            writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
-        }
-        let all = cases().len();
-        Ok((format!("{} of {all} promises hold.\n{caveat}", all - failed), u8::from(failed > 0)))
-    })
-    .await
 }

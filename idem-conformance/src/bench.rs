@@ -12,7 +12,7 @@ use std::{
 use async_trait::async_trait;
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
-    admin::{Admin, Decided, Decision},
+    admin::{Admin, Decision},
     error::StoreErrorKind,
     fingerprint::Fingerprints,
     store::{Claim, ClaimOutcome, ClaimRequest, MAX_SPAN, Record, RecoveryPoint, Repeat, StoredRequest},
@@ -271,11 +271,6 @@ impl Bench {
 
 pub(crate) fn key(scope: &str, key: &str) -> KeyId {
     KeyId::new(Scope::new(scope).expect("a valid scope"), key.parse().expect("a valid key"))
-}
-
-/// The name and the reason for every decision in the suite.
-pub(crate) fn decided() -> Decided {
-    Decided::new("conformance", "a case wants to see it").expect("a valid entry")
 }
 
 /// The fingerprint of requests with this body.

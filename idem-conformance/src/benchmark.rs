@@ -19,6 +19,7 @@
 //! rounds, and the round with the median rate is reported. A wrong answer or an error ends the run.
 
 mod chart;
+mod measurement;
 mod report;
 mod workload;
 
@@ -26,8 +27,8 @@ use std::{any::type_name, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use idem_core::{BoxError, admin::Admin, error::Invalid};
-pub use report::{Measurement, Report};
-pub use workload::Workload;
+pub use measurement::{Measurement, Workload};
+pub use report::Report;
 
 use crate::{Harness, MemoryHarness};
 

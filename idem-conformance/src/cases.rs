@@ -19,7 +19,22 @@ mod sweep;
 mod tests;
 mod wait;
 
-use crate::{Case, bench::Bench};
+use futures_util::future::BoxFuture;
+
+use crate::bench::Bench;
+
+/// One promise of the contract and its case.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Case {
+    /// The name of the case and of its test. It begins with the group.
+    pub name: &'static str,
+    /// The part of the contract to which the case belongs.
+    pub group: &'static str,
+    /// The promise in one line.
+    pub promise: &'static str,
+    pub(crate) run: for<'a> fn(&'a Bench) -> BoxFuture<'a, ()>,
+}
 
 /// Passes the list to another macro, after that macro's own arguments.
 #[doc(hidden)]

@@ -120,6 +120,7 @@ pub mod testing;
 pub mod transactions;
 
 pub use async_trait::async_trait;
+pub use cases::Case;
 pub use fault::{Call, Delayed, Faulty, Held};
 pub use harness::Harness;
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
@@ -138,5 +139,5 @@ pub use harness::redis::RedisHarness;
 pub use harness::sqlite::SqliteHarness;
 #[doc(hidden)]
 pub use suite::run_alone as __run_alone;
-pub use suite::{Case, cases, run_case};
+pub use suite::{cases, run_case};
 pub use tally::Tally;

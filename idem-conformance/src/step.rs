@@ -7,7 +7,7 @@ use std::{
 
 use idem_core::{
     KeyId, StoredResponse,
-    admin::{Admin, Decision},
+    admin::{Admin, Decided, Decision},
     error::{StoreError, StoreErrorKind},
     store::{
         AttemptId, Claim, ClaimOutcome, ClaimRequest, Command, OperationId, Origin, Record, RecoveryPoint,
@@ -15,7 +15,13 @@ use idem_core::{
     },
 };
 
-use crate::{Call, bench::decided};
+use crate::Call;
+
+/// The name and the reason for every decision in the suite.
+#[expect(clippy::expect_used, reason = "the texts are valid")]
+pub(crate) fn decided() -> Decided {
+    Decided::new("conformance", "a case wants to see it").expect("a valid entry")
+}
 
 /// A call.
 #[derive(Clone, Debug)]

@@ -2,25 +2,12 @@
 
 use std::{any::Any, panic::AssertUnwindSafe, time::Duration};
 
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::FutureExt;
 
-use crate::{Harness, bench::Bench};
+use crate::{Case, Harness, bench::Bench};
 
 /// A case that takes longer than this counts as stuck, for example because a lock is never released.
 const PATIENCE: Duration = Duration::from_mins(2);
-
-/// One promise of the contract and its case.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Case {
-    /// The name of the case and of its test. It begins with the group.
-    pub name: &'static str,
-    /// The part of the contract to which the case belongs.
-    pub group: &'static str,
-    /// The promise in one line.
-    pub promise: &'static str,
-    pub(crate) run: for<'a> fn(&'a Bench) -> BoxFuture<'a, ()>,
-}
 
 /// Every case, group by group.
 pub fn cases() -> &'static [Case] {

@@ -30,7 +30,6 @@
 //!
 //! For a router, use [`Trial::send`]. The guide `idem::guide::testing` lists the faults and the limits.
 
-mod client;
 mod plan;
 mod provider;
 mod stage;

@@ -1,6 +1,6 @@
 //! The operations that wait, with the reason why they do.
 
-use std::fmt;
+use std::{cmp::Reverse, fmt, time::Duration};
 
 use idem_core::{
     admin::{Notes, Recorded, Stuck},
@@ -10,7 +10,7 @@ use idem_core::{
 use serde::Serialize;
 use tracing::warn;
 
-use crate::{Condition, Desk, Refused, Waiting, desk::STUCK};
+use crate::{Condition, Desk, Refused, desk::STUCK, rough};
 
 /// For how many operations of each list the record is read.
 const READ: usize = 100;
@@ -48,7 +48,61 @@ pub struct Listed {
     pub reference: Option<String>,
 }
 
+/// The first thing that a person on call wants to know.
+#[derive(Clone, Debug)]
+pub struct Overview {
+    /// The name of the database.
+    pub place: String,
+    /// Operations that wait for a decision, then those that wait for their client, each the longest first.
+    pub waiting: Vec<Waiting>,
+    /// The outbox.
+    pub outbox: Depth,
+}
+
+/// An operation whose lease is over, without its record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Waiting {
+    /// The name in the logs.
+    pub name: String,
+    /// The operation.
+    pub operation: String,
+    /// `in_doubt` or `abandoned`.
+    pub state: Condition,
+    /// The route, if it is known.
+    pub route: Option<String>,
+    /// The first effect that may have happened, or the last one that did.
+    pub point: Option<String>,
+    /// The seconds since the end of the lease.
+    pub for_seconds: u64,
+    /// The seconds until a person may decide.
+    pub decide_in_seconds: u64,
+}
+
+impl Waiting {
+    /// The time since the end of the lease, for people.
+    pub fn since(&self) -> String {
+        rough(Duration::from_secs(self.for_seconds))
+    }
+
+    /// The time until a person may decide, for people.
+    pub fn decide_in(&self) -> String {
+        rough(Duration::from_secs(self.decide_in_seconds))
+    }
+}
+
 impl Desk {
+    /// Returns what waits. [`backlog`](Self::backlog) also says why.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn overview(&self) -> Result<Overview, Refused> {
+        let Backlog { place, in_doubt, blocked, mut abandoned, outbox } = self.backlog().await?;
+        abandoned.extend(blocked);
+        abandoned.sort_by_key(|it| Reverse(it.waiting.for_seconds));
+        let waiting = in_doubt.into_iter().chain(abandoned).map(|it| it.waiting).collect();
+        Ok(Overview { place, waiting, outbox })
+    }
+
     /// Returns what waits, and why.
     ///
     /// # Errors

@@ -3,7 +3,6 @@
 use std::{
     cmp::Reverse,
     collections::HashMap,
-    fmt,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
@@ -11,18 +10,14 @@ use std::{
 use idem_core::{
     KeyId, Policy,
     admin::{LoggedDecision, Wanted},
-    error::{Invalid, StoreError},
-    outbox::Depth,
     store::{OperationId, Record},
 };
-use serde::Serialize;
 use tokio::time::timeout;
 use tracing::warn;
 
 use crate::{
-    Backlog, Case, Condition, ConsoleStore,
+    Case, ConsoleStore, Refused,
     pasted::bare,
-    rough,
     sought::{Sought, whole},
 };
 
@@ -48,84 +43,6 @@ pub struct Desk {
     seen: Arc<Mutex<HashMap<OperationId, KeyId>>>,
 }
 
-/// The first thing that a person on call wants to know.
-#[derive(Clone, Debug)]
-pub struct Overview {
-    /// The name of the database.
-    pub place: String,
-    /// Operations that wait for a decision, then those that wait for their client, each the longest first.
-    pub waiting: Vec<Waiting>,
-    /// The outbox.
-    pub outbox: Depth,
-}
-
-/// An operation whose lease is over, without its record.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Waiting {
-    /// The name in the logs.
-    pub name: String,
-    /// The operation.
-    pub operation: String,
-    /// `in_doubt` or `abandoned`.
-    pub state: Condition,
-    /// The route, if it is known.
-    pub route: Option<String>,
-    /// The first effect that may have happened, or the last one that did.
-    pub point: Option<String>,
-    /// The seconds since the end of the lease.
-    pub for_seconds: u64,
-    /// The seconds until a person may decide.
-    pub decide_in_seconds: u64,
-}
-
-impl Waiting {
-    /// The time since the end of the lease, for people.
-    pub fn since(&self) -> String {
-        rough(Duration::from_secs(self.for_seconds))
-    }
-
-    /// The time until a person may decide, for people.
-    pub fn decide_in(&self) -> String {
-        rough(Duration::from_secs(self.decide_in_seconds))
-    }
-}
-
-/// Why nothing was done.
-#[derive(thiserror::Error)]
-pub enum Refused {
-    /// The decision is not possible, or not yet. Nothing was written.
-    #[error("{0}")]
-    Decision(String),
-    /// There is no such record. The text may be a key, so neither `Display` nor `Debug` shows it.
-    #[error(
-        "there is no record with this name, operation or key. Ended operations are deleted after their retention"
-    )]
-    NotFound(String),
-    /// The store failed while a decision was sent.
-    #[error("the database failed, and the decision may be written. Look at the operation again ({0})")]
-    Unknown(StoreError),
-    /// The store failed.
-    #[error("the database failed ({0})")]
-    Store(#[from] StoreError),
-}
-
-impl fmt::Debug for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Decision(why) => f.debug_tuple("Decision").field(why).finish(),
-            Self::NotFound(_) => f.debug_tuple("NotFound").finish_non_exhaustive(),
-            Self::Unknown(error) => f.debug_tuple("Unknown").field(error).finish(),
-            Self::Store(error) => f.debug_tuple("Store").field(error).finish(),
-        }
-    }
-}
-
-impl From<Invalid> for Refused {
-    fn from(error: Invalid) -> Self {
-        Self::Decision(error.to_string())
-    }
-}
-
 impl Desk {
     /// Works with this store. A call to a provider ends at most [`Policy::PROVIDER_MAX_DELAY`] after the lease.
     pub fn new(store: impl ConsoleStore) -> Self {
@@ -145,18 +62,6 @@ impl Desk {
     /// `Store`.
     pub async fn place(&self) -> Result<String, Refused> {
         Ok(self.store.place().await?.0)
-    }
-
-    /// Returns what waits. [`backlog`](Self::backlog) also says why.
-    ///
-    /// # Errors
-    /// `Store`.
-    pub async fn overview(&self) -> Result<Overview, Refused> {
-        let Backlog { place, in_doubt, blocked, mut abandoned, outbox } = self.backlog().await?;
-        abandoned.extend(blocked);
-        abandoned.sort_by_key(|it| Reverse(it.waiting.for_seconds));
-        let waiting = in_doubt.into_iter().chain(abandoned).map(|it| it.waiting).collect();
-        Ok(Overview { place, waiting, outbox })
     }
 
     /// Finds operations in any text: a name, an operation, a key, or lines of a log.

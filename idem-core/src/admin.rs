@@ -13,7 +13,7 @@ use std::{
 
 use async_trait::async_trait;
 
-pub use crate::store::decision::{Decided, Decision, LoggedDecision};
+pub use crate::store::state::decision::{Decided, Decision, LoggedDecision};
 use crate::{
     KeyId, KeyStore,
     error::StoreError,

@@ -1,7 +1,6 @@
 //! What an author of a store needs: the requests, the answers, and the rules as pure functions.
 
 mod claim;
-pub(crate) mod decision;
 #[cfg(feature = "__probe")]
 #[doc(hidden)]
 pub mod probe;

@@ -3,6 +3,7 @@
 mod finish;
 mod lane;
 mod look_up;
+mod waits_for;
 
 use std::{
     collections::HashMap,
@@ -31,13 +32,20 @@ use crate::{
     store::Record,
 };
 pub use finish::Handler;
-use lane::{Job, Lane, WaitsFor};
+use lane::Lane;
 pub use look_up::{Case, Finding, OpenEffect};
+use waits_for::WaitsFor;
 
 /// The records that one statement deletes, so that no lock is held for long.
 const SWEPT_AT_ONCE: u32 = 1000;
 /// The operations of one kind that are listed at once. Only their names are read.
 const LISTED: u32 = 1000;
+
+enum Job {
+    LookUp(look_up::Effect),
+    LookUpAnswer(look_up::Answer),
+    Finish(Handler),
+}
 
 /// A background task for all work that no client waits for. Start one in each process.
 ///

@@ -7,22 +7,6 @@ use std::{
 
 use idem_core::Scope;
 
-use crate::Idempotency;
-
-impl Idempotency {
-    /// Limits the sum of the request bodies that are being read, wait or run, in bytes; default 256 MiB.
-    ///
-    /// A request that does not fit gets 503 before its body is read. A body without a length counts as
-    /// 1 MiB while it is read. A scope may hold only as much as is still free, so one scope gets about half
-    /// and leaves room for others. One body counts as half of the budget at most.
-    ///
-    /// The returned value and its clones share a new budget. What handlers make of a body does not count.
-    #[must_use]
-    pub fn max_buffered(self, bytes: usize) -> Self {
-        self.set(|settings| settings.budget = Arc::new(Budget::new(bytes)))
-    }
-}
-
 pub(crate) struct Budget {
     limit: usize,
     used: Mutex<Used>,
@@ -53,7 +37,7 @@ impl Default for Budget {
 }
 
 impl Budget {
-    fn new(limit: usize) -> Self {
+    pub(crate) fn new(limit: usize) -> Self {
         // Half of it must count as something.
         Self { limit: limit.max(2), used: Mutex::default() }
     }

@@ -9,7 +9,7 @@ use idem_core::{BoxError, Operation, engine::Ending, worker::Handler};
 use tower::Service;
 use tracing::Instrument as _;
 
-use crate::{Idempotency, captured::decode, rebuilt::Rebuilt, refusal::overrule, run::Judge, slot::Slot};
+use crate::{Idempotency, captured::decode, judge::Judge, rebuilt::Rebuilt, refusal::overrule, slot::Slot};
 
 impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a

@@ -13,10 +13,8 @@ use axum::{
 use idem_core::{Effect, Operation, engine::Ending, worker};
 
 use crate::{
-    Idempotency, Rejection, ResponseBody,
-    first_mark::FirstMark,
-    refusal::refused,
-    run::{Failed, IsFinal},
+    Idempotency, Rejection, ResponseBody, first_mark::FirstMark, proof::IsFinal, refusal::refused,
+    run::Failed,
 };
 
 /// The answer of a handler that has not started yet.

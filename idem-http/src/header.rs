@@ -2,7 +2,11 @@
 
 use std::{borrow::Cow, collections::HashMap};
 
-use http::{HeaderMap, HeaderName, header::CONTENT_ENCODING, request::Parts};
+use http::{
+    HeaderMap, HeaderName,
+    header::{self, CONTENT_ENCODING},
+    request::Parts,
+};
 use idem_core::{error::Invalid, store::Key};
 use serde_json::value::RawValue;
 use sfv::{Parser, StringRef};
@@ -167,6 +171,11 @@ fn is_placeholder(text: &str) -> bool {
         || (text.starts_with('<') && text.ends_with('>') && !is_id)
         // The nil UUID.
         || (text.len() >= 32 && text.bytes().all(|byte| b"0-{}".contains(&byte)))
+}
+
+pub(crate) fn media_type(headers: &HeaderMap) -> &str {
+    let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    content_type.and_then(|full| full.split(';').next()).unwrap_or_default().trim()
 }
 
 #[cfg(test)]

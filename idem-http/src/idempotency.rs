@@ -1,5 +1,7 @@
 //! The type that wraps handlers, and its settings.
 
+mod fingerprints;
+
 use std::{
     fmt,
     sync::{Arc, Once},
@@ -11,8 +13,8 @@ use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts}
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
 use crate::{
-    IdempotencyLayer, budget::Budget, fingerprint_rule::FingerprintRule, first_mark::FirstMark,
-    header::KeyHeader, rejection::Style,
+    budget::Budget, fingerprint_rule::FingerprintRule, first_mark::FirstMark, header::KeyHeader,
+    rejection::Style,
 };
 
 /// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a 429, does not count.
@@ -140,14 +142,6 @@ impl Idempotency {
     pub(crate) fn set(mut self, change: impl FnOnce(&mut Settings)) -> Self {
         change(Arc::make_mut(&mut self.settings));
         self
-    }
-
-    /// Returns a layer with these settings. Use it when your HTTP service is a tower service and not an axum handler.
-    ///
-    /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. PUT and DELETE are idempotent
-    /// by definition. If you cover them, a retry gets the first answer again, but the requests do not become safer.
-    pub fn layer(&self) -> IdempotencyLayer {
-        IdempotencyLayer::new(self.clone())
     }
 
     /// Sets the time limits and size limits. They are checked with every request: if they contradict each other, the client gets
@@ -303,6 +297,18 @@ impl Idempotency {
     #[must_use]
     pub fn max_request(self, bytes: usize) -> Self {
         self.set(|settings| settings.max_request = bytes)
+    }
+
+    /// Limits the sum of the request bodies that are being read, wait or run, in bytes; default 256 MiB.
+    ///
+    /// A request that does not fit gets 503 before its body is read. A body without a length counts as
+    /// 1 MiB while it is read. A scope may hold only as much as is still free, so one scope gets about half
+    /// and leaves room for others. One body counts as half of the budget at most.
+    ///
+    /// The returned value and its clones share a new budget. What handlers make of a body does not count.
+    #[must_use]
+    pub fn max_buffered(self, bytes: usize) -> Self {
+        self.set(|settings| settings.budget = Arc::new(Budget::new(bytes)))
     }
 
     /// Does not run a retry that has no record. Its operation is in doubt until an operator or a look-up decides. The header

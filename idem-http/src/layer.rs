@@ -14,9 +14,10 @@ use tower::{Layer, Service};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
+    proof::Proof,
     refusal::overrule,
     run::Failed,
-    slot::{NOT_LAYERED, Proof, Slot},
+    slot::{NOT_LAYERED, Slot},
 };
 
 /// A tower layer that runs the inner service once for each key, and answers retries from the record.
@@ -33,11 +34,17 @@ pub struct IdempotencyLayer {
     is_resumable: bool,
 }
 
-impl IdempotencyLayer {
-    pub(crate) fn new(idem: Idempotency) -> Self {
-        Self { idem, is_resumable: false }
+impl Idempotency {
+    /// Returns a layer with these settings. Use it when your HTTP service is a tower service and not an axum handler.
+    ///
+    /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. PUT and DELETE are idempotent
+    /// by definition. If you cover them, a retry gets the first answer again, but the requests do not become safer.
+    pub fn layer(&self) -> IdempotencyLayer {
+        IdempotencyLayer { idem: self.clone(), is_resumable: false }
     }
+}
 
+impl IdempotencyLayer {
     /// Use this for a service that records what it does. After a crash or a 5xx, the next request with the key runs it again.
     #[must_use]
     pub fn resumable(self) -> Self {

@@ -99,6 +99,7 @@
 
 #[cfg(feature = "actix")]
 pub mod actix;
+mod admit;
 mod body;
 mod budget;
 mod buffer;
@@ -114,10 +115,12 @@ mod fuzz;
 mod handler;
 mod header;
 mod idempotency;
+mod judge;
 mod keep;
 mod layer;
 mod openapi;
 mod problem;
+mod proof;
 mod rebuilt;
 mod refusal;
 mod rejection;

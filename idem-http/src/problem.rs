@@ -1,5 +1,7 @@
 //! Errors as problem documents.
 
+mod rejections;
+
 use std::{borrow::Cow, error::Error as StdError, fmt, time::Duration};
 
 use bytes::Bytes;
@@ -11,7 +13,7 @@ use idem_core::{
 };
 use serde_json::json;
 
-use crate::{Rejection, slot::Proof};
+use crate::{Rejection, proof::Proof};
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.
 pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);

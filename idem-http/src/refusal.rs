@@ -4,7 +4,7 @@ use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
 #[cfg(any(feature = "actix", feature = "axum"))]
 use {
-    crate::{rejection::Style, slot::Proof},
+    crate::{proof::Proof, rejection::Style},
     bytes::Bytes,
     http::Response,
     idem_core::engine::Ending,

@@ -5,12 +5,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use bytes::Bytes;
-use http::{HeaderValue, Response, StatusCode, header};
+use http::{HeaderValue, StatusCode};
 use idem_core::error::{ErrorKind, Invalid};
-use metrics::counter;
-
-use crate::Problem;
 
 /// The `Retry-After` when the store did not answer, or when nothing was done.
 const STORE_RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -64,7 +60,7 @@ pub enum Rejection {
     /// 503: the store did not answer, or the engine takes no new work. The handler did not run.
     #[error("the store is unavailable, or the engine takes no new work; nothing was done")]
     StoreUnavailable,
-    /// 503: the handler returned [`Problem::not_done`], which says that it did nothing.
+    /// 503: the handler returned [`Problem::not_done`](crate::Problem::not_done), which says that it did nothing.
     #[error("the handler reported that it did nothing")]
     NotDone,
     /// 503: another service that the handler called did not accept the call. The call has no effect.
@@ -152,48 +148,6 @@ impl Rejection {
         }
     }
 
-    /// Returns the problem document for the client.
-    pub fn problem(&self) -> Problem {
-        let (title, kind) = (self.name().replace('-', " "), format!("urn:idem:problem:{}", self.name()));
-        let problem = Problem::new(self.status(), title).kind(kind).detail(self.detail()).of(self.clone());
-        match self.wait() {
-            Some(wait) => problem.retry_after(wait),
-            None => problem,
-        }
-    }
-
-    /// Counts and logs the rejection, and returns the answer with this value in its extensions.
-    pub(crate) fn response<B: From<Bytes>>(self, style: &Style) -> Response<B> {
-        self.log();
-        self.unlogged(style)
-    }
-
-    /// Like [`response`](Self::response), for a cause that the engine has logged.
-    pub(crate) fn unlogged<B: From<Bytes>>(self, style: &Style) -> Response<B> {
-        self.styled(self.problem(), style)
-    }
-
-    /// The answer to a mismatch that may come from compression alone, since gzip has a time stamp.
-    pub(crate) fn compressed_mismatch<B: From<Bytes>>(style: &Style) -> Response<B> {
-        let hint =
-            "The body was compared in its Content-Encoding, so a retry needs the same compressed bytes.";
-        let mismatch = Self::Mismatch;
-        mismatch.log();
-        mismatch.styled(mismatch.problem().detail(format!("{} {hint}", mismatch.detail())), style)
-    }
-
-    fn styled<B: From<Bytes>>(&self, mut problem: Problem, style: &Style) -> Response<B> {
-        counter!("idem_rejections_total", "cause" => self.name()).increment(1);
-        if let (Self::Mismatch, Some(status)) = (self, style.mismatch) {
-            problem = problem.with_status(status);
-        }
-        let mut response = problem.response();
-        if let Some(link) = &style.described_by {
-            response.headers_mut().insert(header::LINK, link.clone());
-        }
-        response
-    }
-
     /// Logs a configuration error as an error, because an operator has to correct it.
     pub(crate) fn log(&self) {
         if matches!(self, Self::Misconfigured(_) | Self::Corrupt) {
@@ -203,7 +157,7 @@ impl Rejection {
         }
     }
 
-    fn wait(&self) -> Option<Duration> {
+    pub(crate) fn wait(&self) -> Option<Duration> {
         if let Self::InProgress { retry_after } = self {
             return Some(*retry_after);
         }
@@ -216,7 +170,7 @@ impl Rejection {
     }
 
     /// Says what happened and what the client can do, without details of other requests or of the service.
-    fn detail(&self) -> Cow<'static, str> {
+    pub(crate) fn detail(&self) -> Cow<'static, str> {
         let detail = match self {
             Self::MissingKey => {
                 "This request needs an idempotency key. Use a new key for each operation, and the same key for its retries."
@@ -257,13 +211,6 @@ impl Rejection {
             Self::Misconfigured(_) => "The server is misconfigured.",
         };
         detail.into()
-    }
-}
-
-#[cfg(feature = "axum")]
-impl axum::response::IntoResponse for Rejection {
-    fn into_response(self) -> axum::response::Response {
-        self.response(&Style::default())
     }
 }
 

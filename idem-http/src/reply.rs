@@ -2,9 +2,11 @@
 
 use http::Response;
 use idem_core::engine::Completed;
+
+use crate::proof::Proof;
 #[cfg(feature = "axum")]
 use {
-    crate::run,
+    crate::judge,
     axum::response::IntoResponse,
     futures_util::FutureExt as _,
     http::StatusCode,
@@ -12,8 +14,6 @@ use {
     http_body_util::BodyExt as _,
     idem_core::{Error, StoredResponse, error::Invalid},
 };
-
-use crate::slot::Proof;
 
 /// The answer of a handler that has completed its operation.
 ///
@@ -71,5 +71,5 @@ pub fn stored(answer: impl IntoResponse) -> Result<StoredResponse, Error> {
     let in_memory = || Invalid::new("the answer's body", "in memory, not a stream");
     body.size_hint().exact().ok_or_else(in_memory)?;
     let body = body.collect().now_or_never().and_then(Result::ok).ok_or_else(in_memory)?.to_bytes();
-    Ok(run::stored(&parts, body)?)
+    Ok(judge::stored(&parts, body)?)
 }

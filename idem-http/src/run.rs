@@ -1,37 +1,29 @@
 //! Handles one request: checks it, and runs it or answers it from its record.
 
-use std::{mem, sync::Arc, time::Duration};
-
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, header, request, response::Parts};
+use http::{HeaderMap, HeaderValue, Request, Response, header, request};
 use http_body::Body;
 use idem_core::{
-    BoxError, KeyId, Operation, StoredResponse,
-    engine::{Answer, Ending, RunError, is_try_again},
-    error::Invalid,
+    BoxError, KeyId, Operation,
+    engine::{Answer, RunError},
 };
 use tokio::sync::oneshot;
 
 use crate::{
-    IDEMPOTENT_REPLAYED, Idempotency, Rejection,
-    body::{ResponseBody, Rest},
+    Idempotency, Rejection,
+    admit::Admitted,
+    body::ResponseBody,
     budget::Reservation,
-    buffer::{Buffered, buffer_response},
     captured::{self, capture},
-    idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
-    keep::{explains_status, is_stored},
-    refusal, replay,
+    idempotency::IDEMPOTENCY_ATTEMPT,
+    judge::Judge,
+    proof::{IsFinal, Proof},
+    replay,
     route::route,
-    slot::{Proof, Slot},
+    slot::Slot,
     upload,
 };
-
-const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
-const NO_SCOPE: &str = "the request has no scope; put authentication outside the idempotency layer, and see what `Scope::new` accepts";
-
-/// How long the body of an answer is awaited. A slower answer is sent to its caller, and is not stored.
-const BUFFER_WITHIN: Duration = Duration::from_secs(30);
 
 /// The reason why the work has no response.
 pub(crate) enum Failed<E> {
@@ -47,16 +39,6 @@ pub(crate) enum Failed<E> {
 type Call<B, C, E> = Box<
     dyn FnOnce(Option<Operation>, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send,
 >;
-
-/// The extension of a response that says that 408, 425, 429 and 5xx end the operation too.
-#[derive(Clone, Copy)]
-pub(crate) struct IsFinal;
-
-/// Decides how a response ends its operation.
-pub(crate) struct Judge {
-    settings: Arc<Settings>,
-    is_head: bool,
-}
 
 impl Idempotency {
     /// Answers a request from its record, or with the response of `call`. `call` gets no operation if the request has no key.
@@ -214,177 +196,8 @@ impl Idempotency {
     }
 }
 
-/// The decision about a request before anything is claimed.
-enum Admitted {
-    Keyed(KeyId),
-    /// A worker's request may differ from its client's.
-    Blocked(Rejection),
-    /// The request has no key or is not covered, or a layer or a worker further out has claimed it.
-    Unkeyed(Option<Operation>),
-}
-
-impl Settings {
-    /// Returns whether the request is covered. On a completable route, a worker's request always is, because it was covered
-    /// when its client sent it.
-    pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
-        (self.completable.is_some()
-            && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
-            || self.covered.as_ref().is_none_or(|covered| covered(parts))
-    }
-
-    /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
-    async fn admit<B>(
-        &self,
-        parts: &request::Parts,
-        body: &mut B,
-        reservation: &mut Option<Reservation>,
-    ) -> Result<Admitted, Rejection>
-    where
-        B: Body<Data: Send> + From<Bytes> + Send + 'static,
-        B::Error: Into<BoxError>,
-    {
-        if !self.covers(parts) {
-            return Ok(Admitted::Unkeyed(None));
-        }
-        if let Some(slot) = parts.extensions.get::<Slot>() {
-            let Ok(Some(operation)) = slot.take() else {
-                return Err(Rejection::Misconfigured(LAYERED_TWICE.into()));
-            };
-            if let Some(rebuilt) = &slot.from_worker
-                && let Some(cause) = rebuilt.difference(self, parts, operation.id().scope())
-            {
-                return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
-            }
-            if self.doubt_unseen && slot.from_worker.is_some() {
-                operation.doubt_unseen();
-            }
-            return Ok(Admitted::Unkeyed(Some(operation)));
-        }
-        if !parts.method.is_safe() && parts.headers.contains_key("early-data") {
-            return Err(Rejection::EarlyData);
-        }
-        let mut key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
-        if key.is_none() && self.key.member.is_some() {
-            // Where keys are optional, the closure need not expect the callers who send none.
-            let scope = self.required.then(|| (self.scope)(parts)).flatten();
-            let reservation = reservation.insert(self.budget.reservation(scope));
-            let sent = mem::replace(body, Bytes::new().into());
-            let whole = upload::read(parts, sent, self.max_request, reservation).await?;
-            key = self.key.read_body(&parts.headers, &whole).map_err(Rejection::MalformedKey)?;
-            *body = whole.into();
-        }
-        let Some(key) = key else {
-            if self.required {
-                return Err(Rejection::MissingKey);
-            }
-            crate::header::check_query(parts).map_err(Rejection::MalformedKey)?;
-            return Ok(Admitted::Unkeyed(None));
-        };
-        self.policy.check().map_err(|invalid| Rejection::of(&invalid.into()))?;
-        let scope = (self.scope)(parts).ok_or(Rejection::Misconfigured(NO_SCOPE.into()))?;
-        if media_type(&parts.headers).to_ascii_lowercase().starts_with("application/grpc") {
-            let remedy = "other than gRPC, because trailers are not stored; call `Engine::run` in the method";
-            return Err(Rejection::of(&Invalid::new("a keyed request", remedy).into()));
-        }
-        Ok(Admitted::Keyed(KeyId::new(scope, key)))
-    }
-}
-
-impl Judge {
-    pub(crate) fn of(idem: &Idempotency, method: &Method) -> Self {
-        Self { settings: Arc::clone(&idem.settings), is_head: *method == Method::HEAD }
-    }
-
-    /// Returns how the response ends the operation, and the response with its whole body.
-    pub(crate) async fn ending<C>(&self, response: Response<C>) -> (Ending, Response<ResponseBody<C>>)
-    where
-        C: Body<Data = Bytes> + Unpin,
-        C::Error: Into<BoxError>,
-    {
-        let (mut parts, body) = response.into_parts();
-        // Only this library may set the marker.
-        parts.headers.remove(IDEMPOTENT_REPLAYED);
-        let said = parts.extensions.remove::<Proof>().and_then(|proof| proof.take());
-        let is_final = parts.extensions.remove::<IsFinal>().is_some();
-        // The handler may return the rejection of another route.
-        let tells_to_wait =
-            matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));
-        let ending = match said {
-            Some(ending @ (Ending::Completed(_) | Ending::NotStarted)) => Some(ending),
-            // If the handler turned an error into a success of its own, the success counts like any other answer.
-            _ if parts.status.is_success() => None,
-            Some(Ending::NotDone) => Some(Ending::NotDone),
-            _ if is_final => None,
-            Some(ending) => Some(ending),
-            None => (is_try_again(parts.status.as_u16()) || tells_to_wait).then_some(Ending::Unfinished),
-        };
-        if let Some(ending) = ending {
-            return (ending, Response::from_parts(parts, ResponseBody::untouched(body)));
-        }
-        let (ending, body) = self.kept(&parts, body).await;
-        (ending, Response::from_parts(parts, body))
-    }
-
-    async fn kept<C>(&self, parts: &Parts, body: C) -> (Ending, ResponseBody<C>)
-    where
-        C: Body<Data = Bytes> + Unpin,
-        C::Error: Into<BoxError>,
-    {
-        let settings = &self.settings;
-        let not_kept = Ending::NotKept { status: parts.status.as_u16() };
-        // An event stream may never end.
-        if media_type(&parts.headers).eq_ignore_ascii_case("text/event-stream") {
-            return (not_kept, ResponseBody::untouched(body));
-        }
-        // The engine checks the size with the headers. This limit bounds the memory.
-        match buffer_response(body, settings.policy.max_response_bytes(), BUFFER_WITHIN).await {
-            Buffered::Partial(body) => (not_kept, body),
-            Buffered::Whole(bytes) if self.contradicts_its_length(parts, bytes.len()) => {
-                let broken = Rest::Broken("the length of the body differs from its content-length".into());
-                (not_kept, ResponseBody::of([bytes].into(), broken))
-            }
-            Buffered::Whole(bytes) => match stored(parts, bytes.clone()) {
-                Ok(answer) if settings.unfinished.as_ref().is_some_and(|rule| rule(&answer)) => {
-                    (Ending::Unfinished, bytes.into())
-                }
-                Ok(answer) => {
-                    let answer = answer.retain_headers(|name| {
-                        explains_status(name) || is_stored(name, &settings.kept_headers)
-                    });
-                    (Ending::Answer(answer), bytes.into())
-                }
-                // The status is not final, for example a switch of protocols.
-                Err(_) => (not_kept, bytes.into()),
-            },
-        }
-    }
-
-    /// Returns whether the body is shorter or longer than its announced length. Then something has cut it without an error.
-    fn contradicts_its_length(&self, parts: &Parts, length: usize) -> bool {
-        let has_no_body = self.is_head
-            || parts.status == StatusCode::NO_CONTENT
-            || parts.status == StatusCode::NOT_MODIFIED;
-        let announced = parts.headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok());
-        !has_no_body && announced.is_some_and(|announced| announced.parse() != Ok(length))
-    }
-}
-
-/// Returns the answer with all its headers.
-pub(crate) fn stored(parts: &Parts, body: Bytes) -> Result<StoredResponse, Invalid> {
-    let answer = StoredResponse::new(parts.status.as_u16(), body)?;
-    Ok(parts
-        .headers
-        .iter()
-        .fold(answer, |answer, (name, value)| answer.header(name, Bytes::copy_from_slice(value.as_bytes()))))
-}
-
 /// Returns whether the client says that an earlier attempt may have arrived. A missing or invalid header says nothing.
 fn is_retry(headers: &HeaderMap) -> bool {
     let attempt = headers.get(IDEMPOTENCY_ATTEMPT).and_then(|value| value.to_str().ok()?.parse().ok());
     attempt.is_some_and(|attempt: u64| attempt > 1)
-}
-
-fn media_type(headers: &HeaderMap) -> &str {
-    let content_type = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    content_type.and_then(|full| full.split(';').next()).unwrap_or_default().trim()
 }

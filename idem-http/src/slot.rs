@@ -5,8 +5,8 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-use http::{Extensions, Response};
-use idem_core::{Operation, engine::Ending};
+use http::Extensions;
+use idem_core::Operation;
 
 use crate::{Rejection, rebuilt::Rebuilt};
 
@@ -84,24 +84,5 @@ impl Slot {
             Ok(None) => Ok(None),
             Err(why) => Err(why.clone()),
         }
-    }
-}
-
-/// The extension of a response that says how the operation ends, because the status does not show it.
-#[derive(Clone, Debug)]
-pub(crate) struct Proof(Arc<Mutex<Option<Ending>>>);
-
-impl Proof {
-    pub(crate) fn of(ending: impl Into<Ending>) -> Self {
-        Self(Arc::new(Mutex::new(Some(ending.into()))))
-    }
-
-    pub(crate) fn carried_by<B>(self, mut response: Response<B>) -> Response<B> {
-        response.extensions_mut().insert(self);
-        response
-    }
-
-    pub(crate) fn take(&self) -> Option<Ending> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }

@@ -33,4 +33,5 @@ mod shard;
 mod store;
 
 pub use clock::ManualClock;
-pub use store::{MAX_RECORDS, MemoryStore};
+pub use room::MAX_RECORDS;
+pub use store::MemoryStore;

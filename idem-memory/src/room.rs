@@ -10,7 +10,8 @@ use idem_core::{
     store::{Record, State},
 };
 
-use crate::MAX_RECORDS;
+/// The default limit for the number of records: about 1 GiB with records of 1 KiB.
+pub const MAX_RECORDS: usize = 1 << 20;
 
 /// Clones share the counts.
 #[derive(Clone, Debug)]

@@ -23,9 +23,6 @@ use crate::{
     shard::Shards,
 };
 
-/// The default limit for the number of records: about 1 GiB with records of 1 KiB.
-pub const MAX_RECORDS: usize = 1 << 20;
-
 /// A store in the memory of the process. Clones share the records.
 ///
 /// A store that has reached [`max_records`](Self::max_records) or [`max_bytes`](Self::max_bytes) deletes

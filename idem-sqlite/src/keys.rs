@@ -1,12 +1,7 @@
 //! The records of keys. The pure functions of `idem_core::store::state` decide each call under the write lock.
 
 mod admin;
-mod call;
-pub(crate) mod group;
-mod leases;
 pub(crate) mod operation_tx;
-mod records;
-mod row;
 mod search;
 pub(crate) mod step;
 mod transaction;
@@ -23,8 +18,8 @@ use idem_core::{
 use crate::{
     SqliteStore,
     connection::{clock, error::told},
+    records::call::{Call, owned},
 };
-use call::{Call, owned};
 
 #[async_trait]
 impl KeyStore for SqliteStore {

@@ -23,6 +23,7 @@ mod hooks;
 mod inbox;
 mod keys;
 mod outbox;
+mod records;
 mod schema;
 mod settings;
 mod store;

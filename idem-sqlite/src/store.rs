@@ -15,7 +15,7 @@ use crate::{
         Database,
         error::{Failure, told},
     },
-    keys::group::Queue,
+    records::group::Queue,
 };
 
 /// A store in a SQLite file. Clones share its connections.

@@ -12,7 +12,7 @@ use idem_core::{BoxError, error::Invalid};
 use idem_redis_cache::{Hints, NegativeCache};
 use uuid::Uuid;
 
-use super::{Scratch, Trial, in_scratch};
+use super::{Scratch, in_scratch, postgres::Trial};
 use crate::{
     Output,
     arguments::{Bench, Database},

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header};
+use idem_core::BoxError;
 use tokio::time::timeout;
 
-use super::{Core, record::codec_failed};
-use crate::{Draft, Error, FreshConnection, SendError, journal::Entry, retry::Failed};
+use super::Core;
+use crate::{Draft, Error, ErrorKind, FreshConnection, SendError, journal::Entry, retry::Failed};
 
 /// The number of an attempt, from 1, without attempts that certainly did nothing. If the number is above 1, a server may expect
 /// to have a record of the request.
@@ -96,6 +97,10 @@ pub(super) fn is_same_origin(one: &Uri, other: &Uri) -> bool {
         |uri: &Uri| uri.port_u16().or(if uri.scheme_str() == Some("https") { Some(443) } else { Some(80) });
     let host = |uri: &Uri| uri.host().map(str::to_ascii_lowercase);
     one.scheme() == other.scheme() && host(one) == host(other) && port(one) == port(other)
+}
+
+pub(super) fn codec_failed(error: BoxError) -> Error {
+    Error::new(ErrorKind::Journal, "the codec failed; call again when it works").with_source(error)
 }
 
 #[cfg(test)]

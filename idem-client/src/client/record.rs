@@ -1,12 +1,12 @@
 //! Records a request, and finds the rules of its server.
 
 use http::Uri;
-use idem_core::{
-    BoxError,
-    error::{Invalid, StoreError, StoreErrorKind},
-};
+use idem_core::error::{Invalid, StoreError, StoreErrorKind};
 
-use super::{Core, TRIES, attempt::is_same_origin};
+use super::{
+    Core, TRIES,
+    attempt::{codec_failed, is_same_origin},
+};
 use crate::{Draft, Error, ErrorKind, Host, Intent, draft::random_key, journal::Entry};
 
 impl Core {
@@ -105,8 +105,4 @@ pub(super) fn server(authority: &str) -> String {
     let host = host.split('/').next().unwrap_or_default().to_ascii_lowercase();
     let host = host.strip_suffix(":443").or_else(|| host.strip_suffix(":80")).unwrap_or(&host);
     host.trim_end_matches('.').to_owned()
-}
-
-pub(super) fn codec_failed(error: BoxError) -> Error {
-    Error::new(ErrorKind::Journal, "the codec failed; call again when it works").with_source(error)
 }

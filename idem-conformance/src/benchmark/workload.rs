@@ -19,37 +19,12 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::Measurement;
+use super::{Measurement, Workload};
 
 const MAX_OPERATIONS: usize = 200_000;
 const CLAIMS_PER_CONTENDED_KEY: usize = 1000;
 const PATIENCE: Duration = Duration::from_mins(1);
 const RETENTION: Duration = Duration::from_hours(24);
-
-/// What one operation of a measurement is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
-pub enum Workload {
-    /// A claim of a random new key, and its completion with an answer of 200 bytes.
-    NewKeys,
-    /// A claim of one of these completed keys, in turn.
-    Replays,
-    /// One of 1,000 claims of the same new key. One gets it, and the others are told to wait.
-    Contended,
-}
-
-impl Workload {
-    pub(super) const ALL: [Self; 3] = [Self::NewKeys, Self::Replays, Self::Contended];
-
-    /// Returns the name in tables and JSON.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::NewKeys => "new_keys",
-            Self::Replays => "replays",
-            Self::Contended => "contended",
-        }
-    }
-}
 
 /// Measures each workload for `time`.
 pub(super) async fn round(

@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use super::{
     plan::{Point, Side},
-    stage::{Stage, State, Stop, Turn},
+    stage::{Entry, Stage, State, Stop, Turn},
 };
 
 /// A fake of a payment provider or another system. [`Trial::provider`](super::Trial::provider) creates one.
@@ -30,17 +30,6 @@ pub enum ProviderError {
     /// No reply came, so the caller cannot know what was done.
     #[error("the provider did not reply")]
     TimedOut,
-}
-
-/// A call that was carried out.
-#[derive(Clone)]
-pub(super) struct Entry {
-    provider: String,
-    key: String,
-    input: String,
-    id: String,
-    /// Whether the record said that an effect may have started.
-    is_marked: bool,
 }
 
 impl Provider {

@@ -11,10 +11,7 @@ use bytes::Bytes;
 use idem_core::{KeyId, store::Fence};
 use tokio::sync::watch;
 
-use super::{
-    plan::{Fault, Plan, Point, Side},
-    provider::Entry,
-};
+use super::plan::{Fault, Plan, Point, Side};
 
 /// A longer story loses its middle.
 const MAX_LINES: usize = 60;
@@ -34,6 +31,17 @@ pub(super) struct Seen {
     pub(super) stores_request: bool,
     /// How often the worker settled or finished something.
     pub(super) settled: usize,
+}
+
+/// A call that was carried out.
+#[derive(Clone)]
+pub(super) struct Entry {
+    pub(super) provider: String,
+    pub(super) key: String,
+    pub(super) input: String,
+    pub(super) id: String,
+    /// Whether the record said that an effect may have started.
+    pub(super) is_marked: bool,
 }
 
 /// Who acts. Between the turns, the test may use the engine and the providers without faults.

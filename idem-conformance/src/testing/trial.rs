@@ -1,5 +1,7 @@
 //! What a test uses during one trial.
 
+mod client;
+
 use std::{fmt, future::poll_fn, sync::OnceLock, time::Duration};
 
 use bytes::Bytes;
@@ -9,7 +11,8 @@ use http_body_util::BodyExt as _;
 use idem_core::{BoxError, Engine, worker::Worker};
 use tower::Service;
 
-use super::{Harness, Provider, client::Returned, stage::Stage, store::Watched};
+use super::{Harness, Provider, stage::Stage, store::Watched};
+use client::Returned;
 
 /// One run of a test, with an empty store and at most one fault.
 ///

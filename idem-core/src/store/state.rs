@@ -3,6 +3,7 @@
 //! The memory store calls these functions, and a store with compare-and-swap can do the same. The tests compare every other store
 //! with these functions. `now` is the time of the store.
 
+pub(crate) mod decision;
 mod encoding;
 mod record;
 #[cfg(test)]

@@ -14,14 +14,8 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Handler, Report, Worker, look_up};
-use crate::{
-    BoxError, KeyId,
-    admin::Stuck,
-    event,
-    journal::{BLOCKED, HANDLER},
-    store::OperationId,
-};
+use super::{Job, Report, Worker};
+use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 
 /// The time limit of a look-up, and the time for which a lane waits for a handler.
 const WITHIN: Duration = Duration::from_secs(30);
@@ -33,56 +27,12 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 /// settled them.
 const MOST_UNSETTLED: u32 = 8;
 
-/// The effect or the route whose lane has an operation.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum WaitsFor {
-    /// The outcome of an effect with this name.
-    Effect(String),
-    /// The outcome of any effect whose name begins with this text.
-    Prefix(String),
-    /// The outcome of a handler that runs at most once.
-    Answer(String),
-    /// A client that does not come back.
-    Client(String),
-}
-
-impl WaitsFor {
-    pub(super) fn of(stuck: &Stuck) -> Option<Self> {
-        match stuck.point.as_deref().filter(|_| stuck.in_doubt) {
-            Some(effect) if effect != HANDLER => {
-                Some(Self::Effect(effect.strip_prefix(BLOCKED).unwrap_or(effect).to_owned()))
-            }
-            Some(_) => stuck.route.clone().map(Self::Answer),
-            None => stuck.route.clone().map(Self::Client),
-        }
-    }
-}
-
-impl Worker {
-    /// The lane with exactly this name, or else the one with the longest prefix of an effect's name.
-    pub(super) fn lane_for(&self, wanted: &WaitsFor) -> Option<&WaitsFor> {
-        let fits = self.lanes.keys().filter_map(|lane| match (lane, wanted) {
-            (WaitsFor::Prefix(prefix), WaitsFor::Effect(name)) if name.starts_with(prefix) => {
-                Some((prefix.len(), lane))
-            }
-            _ => (lane == wanted).then_some((usize::MAX, lane)),
-        });
-        fits.max_by_key(|&(length, _)| length).map(|(_, lane)| lane)
-    }
-}
-
 pub(super) struct Lane {
     pub(super) job: Job,
     /// The lock is taken while the lane is busy.
     pub(super) backoff: Mutex<Backoff>,
     /// The number of operations that have failed. They are at the beginning of each list, and must not hide the others.
     pub(super) put_off: AtomicU32,
-}
-
-pub(super) enum Job {
-    LookUp(look_up::Effect),
-    LookUpAnswer(look_up::Answer),
-    Finish(Handler),
 }
 
 /// The operations that have failed, with the time of their next try and their last pause.

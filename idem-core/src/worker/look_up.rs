@@ -5,10 +5,7 @@ use std::{fmt, pin::Pin};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::{
-    Worker,
-    lane::{Job, WaitsFor},
-};
+use super::{Job, Worker, waits_for::WaitsFor};
 use crate::{
     BoxError, KeyId, Policy, StoredResponse,
     admin::{Decided, Decision, Doubt, Notes},

@@ -19,11 +19,7 @@ use tokio::sync::oneshot;
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, convert, pipe::Pipe};
-use crate::{
-    Problem,
-    refusal::refused,
-    run::{Failed, IsFinal},
-};
+use crate::{Problem, proof::IsFinal, refusal::refused, run::Failed};
 
 /// How a call of a handler has ended.
 pub(super) enum Called {

@@ -2,7 +2,8 @@
 
 use std::collections::HashSet;
 
-use http::header;
+use bytes::Bytes;
+use http::{Response, header};
 
 use super::*;
 

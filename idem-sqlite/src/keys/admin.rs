@@ -13,16 +13,16 @@ use idem_core::{
 use sqlx::{Row as _, sqlite::SqliteRow};
 use tracing::error;
 
-use super::{
-    call::Call,
-    records::Records,
-    row::{self, array, valid},
-};
 use crate::{
     SqliteStore,
     connection::{
         clock::{self, span, time},
         error::{Failure, told},
+    },
+    records::{
+        Records,
+        call::Call,
+        row::{self, array, valid},
     },
 };
 

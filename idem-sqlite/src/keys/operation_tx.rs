@@ -8,11 +8,11 @@ use std::{
 use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
 use sqlx::SqliteConnection;
 
-use super::{
-    call::{Call, owned},
-    transaction::Open,
+use super::transaction::Open;
+use crate::{
+    Message, MessageId, SqliteStore,
+    records::call::{Call, owned},
 };
-use crate::{Message, MessageId, SqliteStore};
 
 /// The transaction that ends an operation. What you write through it is committed with the answer, or not at
 /// all. Pass `&mut tx` where your code takes `&mut SqliteConnection`.

@@ -13,13 +13,11 @@ use serde_json::json;
 use sqlx::Row as _;
 use tracing::error;
 
-use super::{
-    admin::decision,
-    row::{self, Stored},
-};
+use super::admin::decision;
 use crate::{
     SqliteStore,
     connection::{Bound, clock, error::told},
+    records::row::{self, Stored},
 };
 
 const ANY: &str = "

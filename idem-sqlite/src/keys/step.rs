@@ -18,11 +18,11 @@ use idem_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::SqliteConnection;
 
-use super::{
-    call::{Call, owned},
-    transaction::Open,
+use super::transaction::Open;
+use crate::{
+    Message, MessageId, SqliteStore,
+    records::call::{Call, owned},
 };
-use crate::{Message, MessageId, SqliteStore};
 
 /// The open transaction of a step. The rules of [`OperationTx`](crate::OperationTx) apply.
 pub struct StepTx {

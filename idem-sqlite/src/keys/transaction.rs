@@ -10,10 +10,6 @@ use idem_core::{
 };
 use tokio::task::JoinSet;
 
-use super::{
-    call::{Call, owned},
-    records::Records,
-};
 use crate::{
     SqliteStore,
     connection::{
@@ -22,6 +18,10 @@ use crate::{
         write::Write,
     },
     outbox,
+    records::{
+        Records,
+        call::{Call, owned},
+    },
 };
 
 pub(super) struct Open {

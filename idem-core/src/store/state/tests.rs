@@ -8,7 +8,7 @@ use super::*;
 use crate::{
     Fingerprint, KeyId, Scope, StoredResponse,
     fingerprint::Fingerprints,
-    store::{AttemptId, Claim, RecoveryPoint, Repeat, StoredRequest, decision::Decision},
+    store::{AttemptId, Claim, RecoveryPoint, Repeat, StoredRequest, state::decision::Decision},
 };
 
 const LEASE: Duration = Duration::from_secs(30);

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::{Record, RepeatUntil, State, Transition, renewed};
+use super::{Record, RepeatUntil, State, Transition, decision::Decision, renewed};
 use crate::{
     StoredResponse,
     error::{StoreError, StoreErrorKind},
     journal::other_version,
-    store::{AttemptId, Claim, ClaimRequest, MAX_SPAN, MIN_LEASE, RecoveryPoint, Repeat, decision::Decision},
+    store::{AttemptId, Claim, ClaimRequest, MAX_SPAN, MIN_LEASE, RecoveryPoint, Repeat},
 };
 
 /// A write after the claim, with its arguments.

@@ -20,7 +20,7 @@ use sqlx::{
 use tokio::sync::OnceCell;
 use tracing::warn;
 
-use super::records::Records;
+use super::Records;
 use crate::connection::{
     Database,
     clock::{self, micros, span, stored, time},
@@ -43,20 +43,20 @@ const EXTEND: &str = "
 INSERT INTO extension VALUES ($1, $2, $3, $4) ON CONFLICT DO UPDATE SET until = max(until, $4);
 DELETE FROM extension WHERE until < $5 - 86400000000";
 
-pub(super) struct Leases {
+pub(crate) struct Leases {
     database: Arc<Database>,
     path: PathBuf,
     pool: OnceCell<SqlitePool>,
 }
 
 impl Leases {
-    pub(super) fn new(database: &Arc<Database>) -> Self {
+    pub(crate) fn new(database: &Arc<Database>) -> Self {
         let path = files::beside(database.files.path(), "-leases");
         Self { database: Arc::clone(database), path, pool: OnceCell::new() }
     }
 
     /// Gives a record the lease that it has with its extension.
-    pub(super) async fn apply(&self, record: &mut Record) -> Result<(), Failure> {
+    pub(crate) async fn apply(&self, record: &mut Record) -> Result<(), Failure> {
         if record.state == State::InProgress {
             let (operation, token) = (record.operation.to_bytes(), record.token.cast_signed());
             record.lease_until = time(self.end(operation, token, stored(record.lease_until)).await?);
@@ -65,7 +65,7 @@ impl Leases {
     }
 
     /// The end of a lease with its extension.
-    pub(super) async fn end(
+    pub(crate) async fn end(
         &self,
         operation: [u8; 16],
         token: i64,
@@ -80,14 +80,14 @@ impl Leases {
     }
 
     /// Reads a record with its extension, and without the parts of its point.
-    pub(super) async fn current(&self, id: &KeyId) -> Result<Option<Record>, Failure> {
+    pub(crate) async fn current(&self, id: &KeyId) -> Result<Option<Record>, Failure> {
         let Some(mut record) = self.row(id).await? else { return Ok(None) };
         self.apply(&mut record).await?;
         Ok(Some(record))
     }
 
     /// Runs beside a renewal, and returns only if that had to wait and an extension has replaced it.
-    pub(super) async fn renew(&self, claim: &Claim, lease: Duration) {
+    pub(crate) async fn renew(&self, claim: &Claim, lease: Duration) {
         let wait = (lease / 12).clamp(Duration::from_millis(50), MARGIN);
         pause(wait.min(self.database.settings.lock_timeout / 2)).await;
         if Box::pin(self.extend(claim, lease, lease)).await.is_none() {
@@ -96,7 +96,7 @@ impl Leases {
     }
 
     /// Keeps the lease while a write of its owner waits. The engine sends no renewal beside a write.
-    pub(super) async fn keep_during<T>(&self, claim: &Claim, write: impl Future<Output = T> + Send) -> T {
+    pub(crate) async fn keep_during<T>(&self, claim: &Claim, write: impl Future<Output = T> + Send) -> T {
         let keeping = async {
             pause(MARGIN / 8).await;
             while let Some(rest) = Box::pin(self.extend(claim, MARGIN, 2 * MARGIN)).await {

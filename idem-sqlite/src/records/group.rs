@@ -17,9 +17,9 @@ use tokio::{
 };
 
 use super::{
+    Records,
     call::{Answer, Call},
     leases::Leases,
-    records::Records,
 };
 use crate::connection::{Database, clock, error::Failure, write::Write};
 
@@ -30,7 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(10);
 
 pub(crate) struct Queue {
     database: Arc<Database>,
-    pub(super) leases: Leases,
+    pub(crate) leases: Leases,
     /// `Some` while a task serves the queue.
     jobs: Mutex<Option<VecDeque<Job>>>,
 }
@@ -59,7 +59,7 @@ impl Queue {
     }
 
     #[expect(clippy::disallowed_methods, reason = "the task ends when the queue is empty")]
-    pub(super) async fn send(self: &Arc<Self>, call: Call) -> Answer {
+    pub(crate) async fn send(self: &Arc<Self>, call: Call) -> Answer {
         let ((reply, answer), name) = (oneshot::channel(), call.name());
         let is_first = {
             let mut jobs = self.jobs();

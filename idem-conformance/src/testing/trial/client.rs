@@ -13,7 +13,11 @@ use idem_core::{
 };
 use tokio::{join, select, task::unconstrained, time::timeout};
 
-use super::{Harness, Trial, plan::Fault, stage::Turn};
+use super::Trial;
+use crate::{
+    Harness,
+    testing::{plan::Fault, stage::Turn},
+};
 
 const RETRIES: usize = 3;
 /// Turns a handler that hangs into a story.

@@ -1,5 +1,10 @@
 //! The records of one transaction: read together, decided one by one, and written together.
 
+pub(crate) mod call;
+pub(crate) mod group;
+pub(crate) mod leases;
+pub(crate) mod row;
+
 use std::{
     collections::{BTreeSet, HashMap},
     sync::{Arc, LazyLock},
@@ -8,12 +13,10 @@ use std::{
 use idem_core::KeyId;
 use sqlx::{AssertSqlSafe, SqliteConnection};
 
-use super::{
-    call::{Answer, Call},
-    leases::Leases,
-    row::{self, COLUMNS, Stored},
-};
 use crate::connection::{clock::time, error::Failure};
+use call::{Answer, Call};
+use leases::Leases;
+use row::{COLUMNS, Stored};
 
 /// Each statement is a trip to another thread, so it takes many rows. With few sizes, all stay prepared.
 const SIZES: [usize; 7] = [64, 32, 16, 8, 4, 2, 1];
@@ -58,13 +61,13 @@ fn chunks<'a, T>(statements: &Statements, mut rest: &'a [T]) -> Vec<(AssertSqlSa
 }
 
 /// A damaged row fails only the calls for its key.
-pub(super) struct Records {
+pub(crate) struct Records {
     rows: HashMap<KeyId, Result<Stored, Failure>>,
     changed: BTreeSet<KeyId>,
 }
 
 impl Records {
-    pub(super) async fn read(mut ids: Vec<&KeyId>, tx: &mut SqliteConnection) -> Result<Self, Failure> {
+    pub(crate) async fn read(mut ids: Vec<&KeyId>, tx: &mut SqliteConnection) -> Result<Self, Failure> {
         ids.sort_unstable();
         ids.dedup();
         let mut rows = HashMap::with_capacity(ids.len());
@@ -80,12 +83,12 @@ impl Records {
         Ok(Self { rows, changed: BTreeSet::new() })
     }
 
-    pub(super) fn get(&self, id: &KeyId) -> Result<Option<&Stored>, Failure> {
+    pub(crate) fn get(&self, id: &KeyId) -> Result<Option<&Stored>, Failure> {
         self.rows.get(id).map(Result::as_ref).transpose().map_err(Failure::clone)
     }
 
     /// Decides a call. Its answer counts after [`write`](Self::write) and the commit.
-    pub(super) async fn apply(
+    pub(crate) async fn apply(
         &mut self,
         call: &Call,
         now: i64,
@@ -132,7 +135,7 @@ impl Records {
     }
 
     /// Writes the changed records, and returns whether there are any.
-    pub(super) async fn write(self, tx: &mut SqliteConnection) -> Result<bool, Failure> {
+    pub(crate) async fn write(self, tx: &mut SqliteConnection) -> Result<bool, Failure> {
         let changed: Vec<&Stored> = self.changed.iter().filter_map(|id| self.get(id).ok()?).collect();
         for (sql, rows) in chunks(&WRITE, &changed) {
             let query = rows.iter().fold(sqlx::query(sql), |query, row| row.bind(query));

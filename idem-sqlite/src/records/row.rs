@@ -13,28 +13,28 @@ use crate::connection::{
 };
 
 /// The columns that a write may change, in the order of [`Stored::bind`].
-pub(super) const COLUMNS: &str = "operation, attempt, token, fingerprint, version, checkpoint, claimed_at, lease_until, repeat_until, \
+pub(crate) const COLUMNS: &str = "operation, attempt, token, fingerprint, version, checkpoint, claimed_at, lease_until, repeat_until, \
      created_at, ended_at, expires_at, status, recovery_point, recovery_offset, request_route, response_code, \
      recovery_data, request_data, response_headers, response_body";
 
 const NEVER: i64 = -1;
 
 /// A record whose recovery point lacks its first `offset` bytes.
-pub(super) struct Stored {
-    pub(super) record: Record,
-    pub(super) offset: usize,
+pub(crate) struct Stored {
+    pub(crate) record: Record,
+    pub(crate) offset: usize,
 }
 
-pub(super) fn id(row: &SqliteRow) -> Result<KeyId, Failure> {
+pub(crate) fn id(row: &SqliteRow) -> Result<KeyId, Failure> {
     let scope = valid("scope", Scope::new(row.try_get::<&str, _>("scope")?))?;
     Ok(KeyId::new(scope, valid("key", row.try_get::<&str, _>("key")?.parse())?))
 }
 
-pub(super) fn array<const N: usize>(row: &SqliteRow, column: &str) -> Result<[u8; N], Failure> {
+pub(crate) fn array<const N: usize>(row: &SqliteRow, column: &str) -> Result<[u8; N], Failure> {
     valid(column, row.try_get::<&[u8], _>(column)?.try_into())
 }
 
-pub(super) fn valid<T, E>(column: &str, value: Result<T, E>) -> Result<T, Failure> {
+pub(crate) fn valid<T, E>(column: &str, value: Result<T, E>) -> Result<T, Failure> {
     value.map_err(|_| Failure::column(column))
 }
 
@@ -43,7 +43,7 @@ fn number(value: impl TryInto<i64>) -> i64 {
 }
 
 impl Stored {
-    pub(super) fn of(id: KeyId, row: &SqliteRow) -> Result<Self, Failure> {
+    pub(crate) fn of(id: KeyId, row: &SqliteRow) -> Result<Self, Failure> {
         // sqlx would read NULL as zero, or as no bytes.
         let bytes =
             |column: &str| row.try_get::<Option<Vec<u8>>, _>(column)?.ok_or_else(|| Failure::column(column));
@@ -88,7 +88,7 @@ impl Stored {
     }
 
     /// Binds scope, key, name and [`COLUMNS`].
-    pub(super) fn bind(&self, query: Bound) -> Bound {
+    pub(crate) fn bind(&self, query: Bound) -> Bound {
         let record = &self.record;
         let (point, request) = (record.point.as_ref(), record.request.as_ref());
         let response = match &record.state {
@@ -127,7 +127,7 @@ impl Stored {
     }
 
     /// Returns the record with all data of its point. The inner error is a damaged record.
-    pub(super) async fn whole(&self, tx: &mut SqliteConnection) -> sqlx::Result<Result<Record, Failure>> {
+    pub(crate) async fn whole(&self, tx: &mut SqliteConnection) -> sqlx::Result<Result<Record, Failure>> {
         let record = self.record.clone();
         let Some(tail) = self.record.point.as_ref().filter(|_| self.offset > 0) else {
             return Ok(Ok(record));
@@ -145,7 +145,7 @@ impl Stored {
     }
 
     /// Writes the parts of the record that replaces `old`, and returns what belongs into its row.
-    pub(super) async fn split(
+    pub(crate) async fn split(
         mut record: Record,
         old: Option<&Self>,
         tx: &mut SqliteConnection,

@@ -12,7 +12,7 @@ use idem_core::{
     },
 };
 
-pub(super) enum Call {
+pub(crate) enum Call {
     Claim(ClaimRequest),
     Renew(Claim, Duration),
     Checkpoint(Claim, RecoveryPoint, Repeat),
@@ -22,14 +22,14 @@ pub(super) enum Call {
 }
 
 /// Only a claim has an outcome.
-pub(super) type Answer = Result<Option<ClaimOutcome>, StoreError>;
+pub(crate) type Answer = Result<Option<ClaimOutcome>, StoreError>;
 
-pub(super) fn owned(claim: &Claim) -> Claim {
+pub(crate) fn owned(claim: &Claim) -> Claim {
     Claim::new(claim.id().clone(), claim.fence(), claim.fingerprint(), claim.origin())
 }
 
 impl Call {
-    pub(super) fn id(&self) -> &KeyId {
+    pub(crate) fn id(&self) -> &KeyId {
         match self {
             Self::Claim(request) => &request.id,
             Self::Renew(claim, _)
@@ -40,7 +40,7 @@ impl Call {
         }
     }
 
-    pub(super) fn name(&self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Claim(_) => "claim",
             Self::Renew(..) => "renew",
@@ -52,7 +52,7 @@ impl Call {
     }
 
     /// Whether the answer can depend on the data of the recovery point, which may be long.
-    pub(super) fn reads_point(&self, record: &Record, now: SystemTime) -> bool {
+    pub(crate) fn reads_point(&self, record: &Record, now: SystemTime) -> bool {
         match self {
             Self::Claim(request) => match record.state {
                 State::InProgress => record.is_stuck(now) || record.attempt == request.attempt,
@@ -65,7 +65,7 @@ impl Call {
         }
     }
 
-    pub(super) fn decide(&self, record: Option<&Record>, now: SystemTime) -> (Option<Record>, Answer) {
+    pub(crate) fn decide(&self, record: Option<&Record>, now: SystemTime) -> (Option<Record>, Answer) {
         let command = match self {
             Self::Claim(request) => {
                 let Transition { write, answer } = state::claim(record, request, now, OperationId::random());

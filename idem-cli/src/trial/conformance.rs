@@ -1,0 +1,66 @@
+//! `idem conformance`: runs the suite on a scratch store.
+
+use std::{
+    io::{self, Write as _},
+    panic::AssertUnwindSafe,
+};
+
+use futures_util::FutureExt as _;
+use idem_conformance::{Harness, MemoryHarness, cases, run_case};
+use idem_core::BoxError;
+use idem_postgres::Distribution;
+
+use super::{SCRATCH, Scratch, execute, file, in_scratch, postgres::Trial};
+use crate::{Output, arguments::Database};
+
+/// Runs the published suite.
+pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -> Output {
+    in_scratch(std::slice::from_ref(database), by, async |scratches| {
+        let scratch = scratches.first().ok_or("the trial has no place")?;
+        SCRATCH.set(scratch.clone()).map_err(|_| "one trial at a time")?;
+        let caveat = scratch.caveat().await?;
+        let mut failed = 0;
+        for case in cases() {
+            let passes = scratch.passes(case.name).await?;
+            failed += usize::from(!passes);
+            let result = if passes { "ok    " } else { "FAILED" };
+            writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
+        }
+        let all = cases().len();
+        Ok((format!("{} of {all} promises hold.\n{caveat}", all - failed), u8::from(failed > 0)))
+    })
+    .await
+}
+
+impl Scratch {
+    /// Says what the suite will not show. Fails once, and not in every case, if tables cannot be distributed.
+    async fn caveat(&self) -> Result<&'static str, BoxError> {
+        let Self::Postgres(pool, schema, by) = self else { return Ok("") };
+        if by.is_some() {
+            return Trial::create(pool, schema, *by).await.map(|_| "");
+        }
+        let citus = sqlx::raw_sql("SELECT FROM pg_extension WHERE extname = 'citus'").fetch_all(pool).await?;
+        Ok(if citus.is_empty() {
+            ""
+        } else {
+            "These tables were not distributed. To test Citus, add --distribute.\n"
+        })
+    }
+
+    async fn passes(&self, case: &str) -> Result<bool, BoxError> {
+        match self {
+            Self::Memory => Ok(passes::<MemoryHarness>(case).await),
+            Self::Sqlite(_) => Ok(passes::<file::File>(case).await),
+            Self::Postgres(pool, schema, _) => {
+                let passes = passes::<Trial>(case).await;
+                // One transaction cannot drop the tables of all cases, because it needs a lock for each.
+                execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
+                Ok(passes)
+            }
+        }
+    }
+}
+
+async fn passes<H: Harness>(case: &str) -> bool {
+    AssertUnwindSafe(run_case::<H>(case)).catch_unwind().await.is_ok()
+}

@@ -1,0 +1,63 @@
+//! The harness of a scratch schema.
+
+use std::{sync::Arc, time::Duration};
+
+use idem_conformance::Harness;
+use idem_core::{BoxError, admin::Admin};
+use idem_postgres::{Distribution, PostgresStore, Settings};
+use sqlx::PgPool;
+use uuid::Uuid;
+
+use super::{SCRATCH, Scratch, execute};
+
+/// One table in the schema, for one case of the suite or one store of a bench.
+pub(super) struct Trial {
+    store: PostgresStore,
+    table: String,
+}
+
+impl Trial {
+    pub(super) async fn create(
+        pool: &PgPool,
+        schema: &str,
+        by: Option<Distribution>,
+    ) -> Result<Self, BoxError> {
+        let table = format!("t{}", Uuid::new_v4().simple());
+        let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
+        match by {
+            Some(by) => store.distribute(by).await?,
+            None => store.migrate().await?,
+        }
+        Ok(Self { store, table: format!("{schema}.{table}") })
+    }
+}
+
+#[idem_conformance::async_trait]
+impl Harness for Trial {
+    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
+    async fn start() -> Self {
+        let Some(Scratch::Postgres(pool, schema, by)) = SCRATCH.get() else {
+            panic!("the trial has no schema")
+        };
+        Self::create(pool, schema, *by).await.expect("a store")
+    }
+
+    #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
+    async fn emptied(self) -> Self {
+        execute(self.store.pool(), format!("TRUNCATE {}", self.table)).await.expect("an empty table");
+        self
+    }
+
+    fn store(&self) -> Arc<dyn Admin> {
+        Arc::new(self.store.clone())
+    }
+
+    async fn second(&self) -> Arc<dyn Admin> {
+        self.store()
+    }
+
+    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
+    async fn elapse(&self, by: Duration) {
+        idem_conformance::__elapse(self.store.pool(), &self.table, by).await.expect("time passes");
+    }
+}

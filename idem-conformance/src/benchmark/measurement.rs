@@ -1,0 +1,67 @@
+//! What is measured, and the figures of one round.
+
+use std::time::Duration;
+
+/// What one operation of a measurement is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum Workload {
+    /// A claim of a random new key, and its completion with an answer of 200 bytes.
+    NewKeys,
+    /// A claim of one of these completed keys, in turn.
+    Replays,
+    /// One of 1,000 claims of the same new key. One gets it, and the others are told to wait.
+    Contended,
+}
+
+impl Workload {
+    pub(super) const ALL: [Self; 3] = [Self::NewKeys, Self::Replays, Self::Contended];
+
+    /// Returns the name in tables and JSON.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NewKeys => "new_keys",
+            Self::Replays => "replays",
+            Self::Contended => "contended",
+        }
+    }
+}
+
+/// One store under one load, in the round with the median rate.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Measurement {
+    /// The name of the store.
+    pub store: String,
+    /// What an operation is.
+    pub workload: Workload,
+    /// The number of concurrent callers.
+    pub in_flight: usize,
+    /// The operations of the round. With fewer than 100, `p99` is the slowest one.
+    pub operations: usize,
+    /// Operations a second, from the first call to the last answer.
+    pub rate: f64,
+    /// The median latency.
+    pub p50: Duration,
+    /// The 99th percentile of the latency, by nearest rank.
+    pub p99: Duration,
+}
+
+impl Measurement {
+    #[expect(clippy::cast_precision_loss, reason = "a round has far fewer than 2^52 operations")]
+    pub(super) fn of(
+        store: &str,
+        workload: Workload,
+        in_flight: usize,
+        mut latencies: Vec<Duration>,
+        elapsed: Duration,
+    ) -> Self {
+        latencies.sort_unstable();
+        let operations = latencies.len();
+        let [p50, p99] = [50, 99].map(|percent| {
+            latencies.get((operations * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
+        });
+        let rate = operations as f64 / elapsed.max(Duration::from_nanos(1)).as_secs_f64();
+        Self { store: store.to_owned(), workload, in_flight, operations, rate, p50, p99 }
+    }
+}

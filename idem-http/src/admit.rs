@@ -1,0 +1,91 @@
+//! Decides whether a request has a key and may be claimed.
+
+use std::mem;
+
+use bytes::Bytes;
+use http::request;
+use http_body::Body;
+use idem_core::{BoxError, KeyId, Operation, error::Invalid};
+
+use crate::{
+    Rejection, budget::Reservation, header::media_type, idempotency::Settings, refusal, slot::Slot, upload,
+};
+
+const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
+const NO_SCOPE: &str = "the request has no scope; put authentication outside the idempotency layer, and see what `Scope::new` accepts";
+
+/// The decision about a request before anything is claimed.
+pub(crate) enum Admitted {
+    Keyed(KeyId),
+    /// A worker's request may differ from its client's.
+    Blocked(Rejection),
+    /// The request has no key or is not covered, or a layer or a worker further out has claimed it.
+    Unkeyed(Option<Operation>),
+}
+
+impl Settings {
+    /// Returns whether the request is covered. On a completable route, a worker's request always is, because it was covered
+    /// when its client sent it.
+    pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
+        (self.completable.is_some()
+            && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
+            || self.covered.as_ref().is_none_or(|covered| covered(parts))
+    }
+
+    /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
+    pub(crate) async fn admit<B>(
+        &self,
+        parts: &request::Parts,
+        body: &mut B,
+        reservation: &mut Option<Reservation>,
+    ) -> Result<Admitted, Rejection>
+    where
+        B: Body<Data: Send> + From<Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
+        if !self.covers(parts) {
+            return Ok(Admitted::Unkeyed(None));
+        }
+        if let Some(slot) = parts.extensions.get::<Slot>() {
+            let Ok(Some(operation)) = slot.take() else {
+                return Err(Rejection::Misconfigured(LAYERED_TWICE.into()));
+            };
+            if let Some(rebuilt) = &slot.from_worker
+                && let Some(cause) = rebuilt.difference(self, parts, operation.id().scope())
+            {
+                return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
+            }
+            if self.doubt_unseen && slot.from_worker.is_some() {
+                operation.doubt_unseen();
+            }
+            return Ok(Admitted::Unkeyed(Some(operation)));
+        }
+        if !parts.method.is_safe() && parts.headers.contains_key("early-data") {
+            return Err(Rejection::EarlyData);
+        }
+        let mut key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
+        if key.is_none() && self.key.member.is_some() {
+            // Where keys are optional, the closure need not expect the callers who send none.
+            let scope = self.required.then(|| (self.scope)(parts)).flatten();
+            let reservation = reservation.insert(self.budget.reservation(scope));
+            let sent = mem::replace(body, Bytes::new().into());
+            let whole = upload::read(parts, sent, self.max_request, reservation).await?;
+            key = self.key.read_body(&parts.headers, &whole).map_err(Rejection::MalformedKey)?;
+            *body = whole.into();
+        }
+        let Some(key) = key else {
+            if self.required {
+                return Err(Rejection::MissingKey);
+            }
+            crate::header::check_query(parts).map_err(Rejection::MalformedKey)?;
+            return Ok(Admitted::Unkeyed(None));
+        };
+        self.policy.check().map_err(|invalid| Rejection::of(&invalid.into()))?;
+        let scope = (self.scope)(parts).ok_or(Rejection::Misconfigured(NO_SCOPE.into()))?;
+        if media_type(&parts.headers).to_ascii_lowercase().starts_with("application/grpc") {
+            let remedy = "other than gRPC, because trailers are not stored; call `Engine::run` in the method";
+            return Err(Rejection::of(&Invalid::new("a keyed request", remedy).into()));
+        }
+        Ok(Admitted::Keyed(KeyId::new(scope, key)))
+    }
+}

@@ -1,0 +1,74 @@
+//! The settings that change fingerprints while records with the old ones exist.
+
+use super::Idempotency;
+
+impl Idempotency {
+    /// Gives new records [the revised fingerprints](idem_core::fingerprint::FingerprintBuilder::revised): the order of a form or query
+    /// counts if a name repeats, and a byte order mark before JSON does not. Default off.
+    ///
+    /// Set it unless a process of idem 0.1.0 shares the store. Records of both kinds match with and without it.
+    #[must_use]
+    pub fn revised_fingerprints(self) -> Self {
+        self.set(|settings| settings.fingerprint.is_revised = true)
+    }
+
+    /// Makes the fingerprint an HMAC with this secret. Then a reader of the table cannot find a short body by hashing guesses. A
+    /// custom [`fingerprint`](Self::fingerprint) has to use its own secret.
+    ///
+    /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
+    #[must_use]
+    pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
+        let secret = secret.into();
+        // Not refused, because records may exist that were written with it.
+        if secret.len() < 16 {
+            tracing::warn!("the pepper has fewer than 16 bytes and can be guessed; use 32 random bytes");
+        }
+        self.set(|settings| settings.fingerprint.pepper = Some(secret))
+    }
+
+    /// Also recognises retries whose record was written with this [`pepper`](Self::pepper); default none.
+    ///
+    /// To add or rotate a pepper while old and new processes run side by side, deploy three times:
+    ///
+    /// ```
+    /// # fn set(idem: idem_http::Idempotency, old: &str, new: &str) {
+    /// let first = idem.clone().pepper(old).accept_pepper(new);
+    /// let second = idem.clone().pepper(new).accept_pepper(old);
+    /// let third = idem.pepper(new); // when the records with the old pepper have ended and expired
+    /// # }
+    /// ```
+    ///
+    /// A record keeps its fingerprint, so the provider keys of open operations do not change.
+    #[must_use]
+    pub fn accept_pepper(self, secret: impl Into<Vec<u8>>) -> Self {
+        self.set(|settings| settings.fingerprint.other_peppers.push(secret.into()))
+    }
+
+    /// Also recognises retries whose record was written under the fingerprint rule of `other`; default none.
+    ///
+    /// The rule consists of [`ignore_query`](Self::ignore_query), [`fingerprint_header`](Self::fingerprint_header),
+    /// [`fingerprint`](Self::fingerprint), the pepper, and all that `other` accepts. New records get the rule of
+    /// `self`. Deploy in the same steps as for [`accept_pepper`](Self::accept_pepper). Meanwhile, two requests
+    /// may count as the same if one of the rules says so.
+    ///
+    /// ```
+    /// # fn set(old: idem_http::Idempotency) {
+    /// let new = old.clone().ignore_query(["trace"]);
+    /// let first = old.clone().accept_rule(&new);
+    /// let second = new.accept_rule(&old);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn accept_rule(self, other: &Self) -> Self {
+        let mut other = other.settings.fingerprint.clone();
+        self.set(|settings| {
+            let own = &mut settings.fingerprint;
+            own.other_peppers.extend(other.pepper.take());
+            own.other_peppers.append(&mut other.other_peppers);
+            own.other_peppers.sort();
+            own.other_peppers.dedup();
+            own.other_rules.append(&mut other.other_rules);
+            own.other_rules.push(other);
+        })
+    }
+}
