@@ -11,11 +11,13 @@ use std::{
 use async_trait::async_trait;
 use idem::{
     Effect, Engine, KeyStore, MemoryStore, Operation, Policy, StoredResponse,
+    admin::Admin,
     engine::{Answer, Completed, EffectName},
     error::StoreError,
-    store::{Claim, ClaimOutcome, ClaimRequest, RecoveryPoint, Repeat, transaction::Step},
+    store::{Claim, RecoveryPoint, Repeat, transaction::Step},
     worker::{Finding, Worker},
 };
+use idem_test_support::{Hook, Hooked};
 
 use crate::{
     gateway::{KEYED, ONCE},
@@ -76,7 +78,7 @@ impl Shop {
     /// A shop that panics at the wait with this number.
     pub(crate) fn that_panics_at(wait: usize, effect: Effect, end: End) -> Self {
         let (rig, waits) = (Rig::new(), Waits { seen: Arc::default(), panics_at: wait });
-        let store = Waiting { store: rig.store.clone(), waits: waits.clone() };
+        let store = Hooked(Waiting { store: rig.store.clone(), waits: waits.clone() });
         Self { rig, engine: Engine::new(store), effect, end, waits, books: Arc::default() }
     }
 
@@ -203,59 +205,24 @@ struct Waiting {
     waits: Waits,
 }
 
-impl Waiting {
-    async fn wait<T>(&self, call: impl Future<Output = T> + Send) -> T {
+#[async_trait]
+impl Hook for Waiting {
+    fn store(&self) -> &dyn Admin {
+        &self.store
+    }
+
+    async fn around<T: Send>(
+        &self,
+        _: &'static str,
+        call: impl Future<Output = std::result::Result<T, StoreError>> + Send,
+    ) -> std::result::Result<T, StoreError> {
         self.waits.pass().await;
         let got = call.await;
         self.waits.pass().await;
         got
     }
-}
 
-#[deny(clippy::missing_trait_methods)]
-#[async_trait]
-impl KeyStore for Waiting {
-    async fn claim(&self, request: &ClaimRequest) -> std::result::Result<ClaimOutcome, StoreError> {
-        self.wait(self.store.claim(request)).await
-    }
-    async fn look(&self, request: &ClaimRequest) -> std::result::Result<Option<ClaimOutcome>, StoreError> {
-        self.wait(self.store.look(request)).await
-    }
-    async fn renew(&self, claim: &Claim, lease: Duration) -> std::result::Result<(), StoreError> {
-        self.wait(self.store.renew(claim, lease)).await
-    }
-    async fn checkpoint(
-        &self,
-        claim: &Claim,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> std::result::Result<(), StoreError> {
-        self.wait(self.store.checkpoint(claim, point, repeat)).await
-    }
-    async fn complete(
-        &self,
-        claim: &Claim,
-        response: &StoredResponse,
-        retention: Duration,
-    ) -> std::result::Result<(), StoreError> {
-        self.wait(self.store.complete(claim, response, retention)).await
-    }
-    async fn release(&self, claim: &Claim, retention: Duration) -> std::result::Result<(), StoreError> {
-        self.wait(self.store.release(claim, retention)).await
-    }
-    fn max_recovery_data(&self) -> usize {
-        self.store.max_recovery_data()
-    }
-
-    fn identity(&self) -> Option<String> {
-        self.store.identity()
-    }
-
-    fn takes_marks(&self) -> bool {
-        false
-    }
-
-    async fn ended(&self, claim: &Claim) {
-        self.wait(self.store.ended(claim)).await;
+    async fn ended(&self, _: &Claim) {
+        let _notice = self.around("ended", async { Ok(()) }).await;
     }
 }

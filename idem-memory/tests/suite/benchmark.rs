@@ -13,12 +13,13 @@ use idem_conformance::{
     benchmark::{Benchmark, Report, Workload},
 };
 use idem_core::{
-    BoxError, KeyId, KeyStore, StoredResponse,
-    admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
+    BoxError, KeyStore as _, StoredResponse,
+    admin::Admin,
     error::StoreError,
-    store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat},
+    store::{Claim, ClaimOutcome, ClaimRequest},
 };
 use idem_memory::MemoryStore;
+use idem_test_support::{Hook, Hooked};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Defect {
@@ -35,7 +36,10 @@ struct Timed(Arc<dyn Admin>, Defect, AtomicU32);
 
 #[expect(clippy::disallowed_methods, reason = "the clock is simulated")]
 #[async_trait]
-impl KeyStore for Timed {
+impl Hook for Timed {
+    fn store(&self) -> &dyn Admin {
+        &*self.0
+    }
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         let millis = match (self.1, self.2.fetch_add(1, Ordering::Relaxed) % 20) {
             (Defect::Hangs, _) => 1 << 30,
@@ -60,50 +64,12 @@ impl KeyStore for Timed {
         tokio::time::sleep(Duration::from_millis(30)).await;
         self.0.complete(claim, answer, keep).await
     }
-    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        self.0.look(request).await
-    }
-    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
-        self.0.renew(claim, lease).await
-    }
-    async fn checkpoint(&self, claim: &Claim, at: &RecoveryPoint, repeat: Repeat) -> Result<(), StoreError> {
-        self.0.checkpoint(claim, at, repeat).await
-    }
-    async fn release(&self, claim: &Claim, keep: Duration) -> Result<(), StoreError> {
-        self.0.release(claim, keep).await
-    }
-    async fn ended(&self, _: &Claim) {}
-}
-
-#[async_trait]
-impl Admin for Timed {
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        self.0.sweep(limit).await
-    }
-    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        self.0.stuck(limit).await
-    }
-    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        self.0.find(id).await
-    }
-    async fn resolve(
-        &self,
-        seen: &Record,
-        what: &Decision,
-        by: &Decided,
-        keep: Duration,
-    ) -> Result<(), StoreError> {
-        self.0.resolve(seen, what, by, keep).await
-    }
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        self.0.decisions(id).await
-    }
 }
 
 async fn measure(defects: &[Defect]) -> Result<Report, BoxError> {
     let mut benchmark = Benchmark::new().in_flight([8, 1, 8])?;
     for &defect in defects {
-        let wrap = move |store| Arc::new(Timed(store, defect, AtomicU32::new(0))) as _;
+        let wrap = move |store| Arc::new(Hooked(Timed(store, defect, AtomicU32::new(0)))) as _;
         benchmark = benchmark.wrapped("<a>&\n", MemoryHarness::start().await, wrap);
     }
     benchmark.run().await

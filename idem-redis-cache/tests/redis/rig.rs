@@ -13,6 +13,7 @@ use idem_core::{
     store::{Claim, Fence, OperationId, Origin},
 };
 use idem_redis_cache::{Hints, NegativeCache};
+use idem_test_support::Hooked;
 
 use faults::Fault;
 use retrying::Retrying;
@@ -47,7 +48,7 @@ impl<H: Harness, F: Fault> Layered<H, F> {
         }
         let cache = NegativeCache::new(Arc::clone(&store), hints.clone());
         let lost = F::CUTS.then_some(hints);
-        if F::IS_HEALTHY { Arc::new(cache) } else { Arc::new(Retrying { cache, store, lost }) }
+        if F::IS_HEALTHY { Arc::new(cache) } else { Arc::new(Hooked(Retrying { cache, store, lost })) }
     }
 }
 

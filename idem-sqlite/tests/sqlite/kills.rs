@@ -17,6 +17,7 @@ use idem_core::{
     engine::{Answer, Completed},
 };
 use idem_sqlite::{Message, SqliteStore};
+use idem_test_support::Hooked;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     task::JoinSet,
@@ -60,7 +61,7 @@ async fn buyer() {
         }
         Ok(())
     };
-    drop(run(Watched(store.clone(), Arc::new(hook)), "k", |op| buy(op, store)).await.unwrap());
+    drop(run(Hooked(Watched(store.clone(), Arc::new(hook))), "k", |op| buy(op, store)).await.unwrap());
 }
 
 #[tokio::test]

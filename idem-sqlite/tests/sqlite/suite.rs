@@ -20,7 +20,7 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_support::rounds;
+use idem_test_support::{Hooked, rounds};
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -48,7 +48,7 @@ impl Harness for Sqlite {
             let lost = lost.lock().unwrap().take_if(|happens| write == "commit" && *happens == is_done);
             lost.map_or(Ok(()), |_| Err(StoreError::new(StoreErrorKind::Unknown, "commit")))
         };
-        Arc::new(Watched(self.rig.store.clone(), Arc::new(hook)))
+        Arc::new(Hooked(Watched(self.rig.store.clone(), Arc::new(hook))))
     }
 
     async fn second(&self) -> Arc<dyn Admin> {

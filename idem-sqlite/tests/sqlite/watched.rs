@@ -1,30 +1,23 @@
 //! A store that calls the test before and after each write, commits of transactions included.
 
-use std::{fmt, future::pending, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, future::pending, pin::Pin, sync::Arc};
 
 use async_trait::async_trait;
 use idem_core::{
-    KeyId, KeyStore, StoredResponse,
-    admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
+    KeyStore as _,
+    admin::Admin,
     error::StoreError,
-    store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat, probe::Probe},
+    store::{ClaimOutcome, ClaimRequest, probe::Probe},
 };
 use idem_sqlite::SqliteStore;
+use idem_test_support::Hook;
 
 type Result<T> = std::result::Result<T, StoreError>;
 /// Gets the name of the write, and whether it is done.
-type Hook = dyn Fn(&str, bool) -> Result<()> + Send + Sync;
+type Watcher = dyn Fn(&str, bool) -> Result<()> + Send + Sync;
 
 #[derive(Clone)]
-pub(crate) struct Watched(pub(crate) SqliteStore, pub(crate) Arc<Hook>);
-
-impl Watched {
-    async fn around<T>(&self, name: &str, write: impl Future<Output = Result<T>>) -> Result<T> {
-        self.1(name, false)?;
-        let answer = write.await;
-        self.1(name, true).and(answer)
-    }
-}
+pub(crate) struct Watched(pub(crate) SqliteStore, pub(crate) Arc<Watcher>);
 
 impl fmt::Debug for Watched {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -49,7 +42,19 @@ impl Probe for Watched {
 }
 
 #[async_trait]
-impl KeyStore for Watched {
+impl Hook for Watched {
+    fn store(&self) -> &dyn Admin {
+        &self.0
+    }
+    async fn around<T: Send>(
+        &self,
+        name: &'static str,
+        write: impl Future<Output = Result<T>> + Send,
+    ) -> Result<T> {
+        self.1(name, false)?;
+        let answer = write.await;
+        self.1(name, true).and(answer)
+    }
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome> {
         let outcome = self.around("claim", self.0.claim(request)).await?;
         let ClaimOutcome::Claimed(claim) = outcome else { return Ok(outcome) };
@@ -57,43 +62,5 @@ impl KeyStore for Watched {
     }
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>> {
         self.0.look(request).await
-    }
-    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<()> {
-        self.around("renew", self.0.renew(claim, lease)).await
-    }
-    async fn checkpoint(&self, claim: &Claim, point: &RecoveryPoint, repeat: Repeat) -> Result<()> {
-        self.around("checkpoint", self.0.checkpoint(claim, point, repeat)).await
-    }
-    async fn complete(&self, claim: &Claim, response: &StoredResponse, retention: Duration) -> Result<()> {
-        self.around("complete", self.0.complete(claim, response, retention)).await
-    }
-    async fn release(&self, claim: &Claim, retention: Duration) -> Result<()> {
-        self.around("release", self.0.release(claim, retention)).await
-    }
-    async fn ended(&self, _: &Claim) {}
-}
-
-#[async_trait]
-impl Admin for Watched {
-    async fn sweep(&self, limit: u32) -> Result<u64> {
-        self.0.sweep(limit).await
-    }
-    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>> {
-        self.0.stuck(limit).await
-    }
-    async fn find(&self, id: &KeyId) -> Result<Option<Record>> {
-        self.0.find(id).await
-    }
-    async fn resolve(
-        &self,
-        seen: &Record,
-        decision: &Decision,
-        by: &Decided,
-        retention: Duration,
-    ) -> Result<()> {
-        self.0.resolve(seen, decision, by, retention).await
-    }
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>> {
-        self.0.decisions(id).await
     }
 }

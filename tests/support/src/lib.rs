@@ -46,6 +46,7 @@ mod connection;
 mod daemon;
 mod database;
 mod frames;
+mod hooked;
 mod memory;
 mod nats;
 mod plan;
@@ -58,6 +59,7 @@ mod session;
 mod watchdog;
 
 pub use database::{Database, elapse};
+pub use hooked::{Hook, Hooked};
 pub use memory::folder_in_memory;
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};

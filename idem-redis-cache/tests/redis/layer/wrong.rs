@@ -11,8 +11,9 @@ use idem_core::{
     Fingerprint, KeyId, KeyStore, StoredResponse,
     admin::Admin,
     error::{StoreError, StoreErrorKind},
-    store::{Claim, ClaimOutcome, ClaimRequest, Fence, OperationId, Origin, RecoveryPoint, Repeat},
+    store::{Claim, ClaimOutcome, ClaimRequest, Fence, OperationId, Origin},
 };
+use idem_test_support::{Hook, Hooked};
 use redis::{AsyncConnectionConfig, RedisResult, aio::MultiplexedConnection};
 use tokio::time::timeout;
 
@@ -69,13 +70,13 @@ impl Maker for Wrong {
         let client = redis::Client::open(url).expect("a URL");
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let redis = client.get_multiplexed_async_connection_with_config(&config).await.ok();
-        Arc::new(SimpleCache {
+        Arc::new(Hooked(SimpleCache {
             wrong: self.0,
             store,
             redis,
             prefix: prefix.to_owned(),
             known: Mutex::default(),
-        })
+        }))
     }
 }
 
@@ -202,7 +203,11 @@ impl SimpleCache {
 }
 
 #[async_trait]
-impl KeyStore for SimpleCache {
+impl Hook for SimpleCache {
+    fn store(&self) -> &dyn Admin {
+        &*self.store
+    }
+
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         let busy = self.hinted(request).await?;
         if let Some(retry_after) = busy {
@@ -223,22 +228,9 @@ impl KeyStore for SimpleCache {
         Ok(outcome)
     }
 
-    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        self.store.look(request).await
-    }
-
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
         self.store.renew(claim, lease).await?;
         if lease.is_zero() { self.remove(claim).await } else { Ok(()) }
-    }
-
-    async fn checkpoint(
-        &self,
-        claim: &Claim,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> Result<(), StoreError> {
-        self.store.checkpoint(claim, point, repeat).await
     }
 
     async fn complete(

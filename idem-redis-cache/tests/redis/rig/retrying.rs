@@ -1,15 +1,16 @@
 //! A client that waits and asks again.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use idem_conformance::async_trait;
 use idem_core::{
-    KeyId, KeyStore, StoredResponse,
-    admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
+    KeyStore as _,
+    admin::Admin,
     error::StoreError,
-    store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat},
+    store::{ClaimOutcome, ClaimRequest},
 };
 use idem_redis_cache::{Hints, NegativeCache};
+use idem_test_support::Hook;
 
 use super::LONGEST;
 
@@ -25,7 +26,11 @@ pub(crate) struct Retrying {
 }
 
 #[async_trait]
-impl KeyStore for Retrying {
+impl Hook for Retrying {
+    fn store(&self) -> &dyn Admin {
+        &self.cache
+    }
+
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         // The cache itself would reconnect after two seconds, and the case is over by then.
         if let Some(hints) = &self.lost {
@@ -45,64 +50,5 @@ impl KeyStore for Retrying {
             Some(ClaimOutcome::InProgress { .. }) => self.store.look(request).await,
             seen => Ok(seen),
         }
-    }
-
-    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
-        self.cache.renew(claim, lease).await
-    }
-
-    async fn checkpoint(
-        &self,
-        claim: &Claim,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> Result<(), StoreError> {
-        self.cache.checkpoint(claim, point, repeat).await
-    }
-
-    async fn complete(
-        &self,
-        claim: &Claim,
-        response: &StoredResponse,
-        retention: Duration,
-    ) -> Result<(), StoreError> {
-        self.cache.complete(claim, response, retention).await
-    }
-
-    async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
-        self.cache.release(claim, retention).await
-    }
-
-    async fn ended(&self, claim: &Claim) {
-        self.cache.ended(claim).await;
-    }
-}
-
-#[async_trait]
-impl Admin for Retrying {
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        self.cache.sweep(limit).await
-    }
-
-    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        self.cache.stuck(limit).await
-    }
-
-    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        self.cache.find(id).await
-    }
-
-    async fn resolve(
-        &self,
-        seen: &Record,
-        decision: &Decision,
-        decided: &Decided,
-        retention: Duration,
-    ) -> Result<(), StoreError> {
-        self.cache.resolve(seen, decision, decided, retention).await
-    }
-
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        self.cache.decisions(id).await
     }
 }
