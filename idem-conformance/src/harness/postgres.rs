@@ -1,5 +1,7 @@
 //! The Postgres store in a database that exists only for one test.
 
+mod clock;
+
 use std::{env, fmt, sync::Arc, thread, time::Duration};
 
 use async_trait::async_trait;
@@ -121,17 +123,7 @@ impl fmt::Debug for PostgresHarness {
 /// # Errors
 /// The error of the server.
 pub async fn elapse(pool: &PgPool, table: &str, by: Duration) -> Result<(), sqlx::Error> {
-    // Postgres 14 reads the number in an interval's text into 32 bits, which is 35 minutes.
-    let by = format!("{} * interval '1 microsecond'", by.as_micros());
-    // Citus subtracts only from times without a zone.
-    let times = ["claimed_at", "lease_until", "repeat_until", "created_at", "ended_at", "expires_at"]
-        .map(|time| format!("{time} = timezone('UTC', timezone('UTC', {time}) - {by})"))
-        .join(", ");
-    let sql = format!(
-        "UPDATE {table} SET {times};
-         UPDATE {table}_late SET looked_until = looked_until - {by}, written_at = written_at - {by}"
-    );
-    sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.map(drop)
+    sqlx::raw_sql(AssertSqlSafe(clock::moved_back(table, clock::KEYS, by))).execute(pool).await.map(drop)
 }
 
 struct Scratch {

@@ -86,24 +86,7 @@ impl Harness for Rig {
     }
 
     async fn elapse(&self, by: Duration) {
-        let by = by.as_micros();
-        // Citus subtracts only from times without a zone.
-        let back = |time| {
-            format!("{time} = timezone('UTC', timezone('UTC', {time}) - {by} * interval '1 microsecond')")
-        };
-        let updates = [
-            ("", "claimed_at lease_until repeat_until created_at ended_at expires_at"),
-            ("_part", "expires_at"),
-            ("_inbox", "received_at expires_at"),
-            ("_outbox", "created_at due_at published_at expires_at dead_at"),
-        ]
-        .map(|(suffix, times)| {
-            format!(
-                "UPDATE idempotency_key{suffix} SET {};",
-                times.split(' ').map(back).collect::<Vec<_>>().join(", ")
-            )
-        });
-        self.sql(&updates.concat()).await;
+        idem_test_support::elapse_all(&self.direct, "idempotency_key", by).await;
     }
 }
 

@@ -11,7 +11,7 @@ use idem_core::{
     store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint},
 };
 use idem_postgres::{PostgresStore, Settings};
-use idem_test_support::{Database, Postgres, elapse, postgres};
+use idem_test_support::{Database, Postgres, elapse_all, postgres};
 use sqlx::{AssertSqlSafe, PgPool, PgTransaction, error::DatabaseError, postgres::PgPoolOptions};
 
 use super::open;
@@ -53,14 +53,7 @@ impl Rig {
 
     /// Moves every stored time of keys, messages and deliveries into the past.
     pub(crate) async fn elapse(&self, by: Duration) {
-        elapse(&self.direct, "idempotency_key", by).await;
-        let by = format!("FROM (SELECT {} * interval '1 microsecond') AS by (d)", by.as_micros());
-        self.sql(format!(
-            "UPDATE idempotency_key_outbox SET created_at = created_at - d, due_at = due_at - d,
-               published_at = published_at - d, expires_at = expires_at - d, dead_at = dead_at - d {by};
-             UPDATE idempotency_key_inbox SET received_at = received_at - d, expires_at = expires_at - d {by}"
-        ))
-        .await;
+        elapse_all(&self.direct, "idempotency_key", by).await;
     }
 
     /// Begins a transaction of the application.

@@ -81,26 +81,6 @@ impl Drop for Database {
     }
 }
 
-/// Lets `by` pass for the records in this table: moves every stored time into the past.
-///
-/// # Panics
-///
-/// Panics if the table does not contain records.
-pub async fn elapse(pool: &PgPool, table: &str, by: Duration) {
-    // Sent as one message, so that it also works through a pooler.
-    let sql = format!(
-        "UPDATE {table} SET claimed_at = claimed_at - d, lease_until = lease_until - d,
-         repeat_until = CASE WHEN isfinite(repeat_until) THEN repeat_until - d ELSE repeat_until END,
-         created_at = created_at - d, ended_at = ended_at - d, expires_at = expires_at - d
-         FROM (SELECT {micros} * interval '1 microsecond') AS by (d);
-         UPDATE {table}_late SET looked_until = looked_until - d, written_at = written_at - d
-         FROM (SELECT {micros} * interval '1 microsecond') AS by (d)",
-        micros = by.as_micros()
-    );
-    let moved = sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await;
-    moved.unwrap_or_else(|error| panic!("cannot move the times in {table}: {error}"));
-}
-
 pub(crate) async fn pool(options: PgConnectOptions, max_connections: u32) -> PgPool {
     let pool = PgPoolOptions::new().max_connections(max_connections).connect_with(options).await;
     pool.unwrap_or_else(|error| panic!("cannot connect to this test's database: {error}"))

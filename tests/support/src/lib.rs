@@ -45,6 +45,7 @@ mod background;
 mod connection;
 mod daemon;
 mod database;
+mod elapse;
 mod frames;
 mod hooked;
 mod memory;
@@ -58,7 +59,8 @@ mod server;
 mod session;
 mod watchdog;
 
-pub use database::{Database, elapse};
+pub use database::Database;
+pub use elapse::{elapse, elapse_all};
 pub use hooked::{Hook, Hooked};
 pub use memory::folder_in_memory;
 pub use nats::{Nats, nats};
