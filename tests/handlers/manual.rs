@@ -3,8 +3,14 @@
 // A copied handler that no test uses.
 #![deny(dead_code)]
 
+/// The handlers of a page, which `build.rs` has copied.
+macro_rules! handlers_of {
+    ($page:literal) => {
+        include!(concat!(env!("OUT_DIR"), "/", $page, ".rs"));
+    };
+}
+
 mod effects;
-mod pages;
 mod transactions;
 
 use std::{cell::RefCell, fmt::Display};
@@ -23,4 +29,12 @@ fn install(bank: Provider) -> Provider {
 
 async fn call(input: impl Display + Send, key: &str) -> Result<String, ProviderError> {
     BANK.with_borrow(Clone::clone).unwrap().call(key, input).await
+}
+
+#[test]
+fn every_page_with_a_handler_is_tested() {
+    let tests = [include_str!("manual/effects.rs"), include_str!("manual/transactions.rs")].concat();
+    for page in env!("PAGES").split(' ') {
+        assert!(tests.contains(&format!("handlers_of!({page:?})")), "no test includes {page}");
+    }
 }

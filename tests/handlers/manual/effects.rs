@@ -25,7 +25,7 @@ mod batches {
 
     use super::*;
 
-    include!("copies/batches.rs");
+    handlers_of!("batches");
 
     async fn pay_out(payee: &str, cents: u64, key: &str) -> Result<Option<String>, ProviderError> {
         call(format!("{payee} {cents}"), key).await.map(Some)
@@ -51,7 +51,7 @@ mod batches {
 mod charge {
     use super::{call as charge_cents, *};
 
-    include!("copies/charge.rs");
+    handlers_of!("charge");
 
     thread_local! {
         static PRICE: Cell<u64> = const { Cell::new(0) };
@@ -125,7 +125,7 @@ mod charge {
 mod delivery {
     use super::*;
 
-    include!("copies/delivery.rs");
+    handlers_of!("delivery");
 
     async fn send(text: &str) -> Result<(), ProviderError> {
         call(text, "").await.map(drop)
@@ -146,7 +146,7 @@ mod delivery {
 mod operate {
     use super::*;
 
-    include!("copies/operate.rs");
+    handlers_of!("operate");
 
     #[tokio::test]
     async fn the_worker_gives_the_answer_that_the_client_would_get() {
@@ -166,7 +166,7 @@ mod operate {
 mod queue {
     use super::{call as pay, *};
 
-    include!("copies/queue.rs");
+    handlers_of!("queue");
 
     #[tokio::test]
     async fn a_message_is_paid_once() {

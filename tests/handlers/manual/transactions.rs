@@ -27,8 +27,8 @@ const MESSAGES: &str = "SELECT count(*) FROM idempotency_key_outbox";
 mod readme {
     use super::*;
 
-    include!("copies/readme.rs");
-    include!("copies/testing.rs");
+    handlers_of!("readme");
+    handlers_of!("testing");
 
     fn shop(engine: Engine, store: SqliteStore, bank: Provider) -> Router {
         install(bank);
@@ -63,7 +63,7 @@ mod readme {
 mod readme_on_postgres {
     use super::{PostgresStore as SqliteStore, *};
 
-    include!("copies/readme.rs");
+    handlers_of!("readme");
 
     #[tokio::test]
     async fn only_the_type_of_the_store_changes() {
@@ -83,7 +83,7 @@ mod readme_on_postgres {
 mod accepted {
     use super::*;
 
-    include!("copies/accepted.rs");
+    handlers_of!("accepted");
 
     #[tokio::test]
     async fn a_payout_is_accepted_once() {
@@ -115,7 +115,7 @@ mod accepted {
 mod commits {
     use super::*;
 
-    include!("copies/commits.rs");
+    handlers_of!("commits");
 
     #[tokio::test]
     async fn a_book_is_paid_and_announced_once() {
@@ -138,7 +138,7 @@ mod commits {
 mod errors {
     use super::*;
 
-    include!("copies/errors.rs");
+    handlers_of!("errors");
 
     #[tokio::test]
     async fn a_wallet_is_debited_once_or_not_at_all() {
@@ -163,7 +163,7 @@ mod errors {
 mod migrate {
     use super::*;
 
-    include!("copies/migrate.rs");
+    handlers_of!("migrate");
 
     #[tokio::test]
     async fn only_an_old_key_gets_the_old_answer() {
@@ -189,7 +189,7 @@ mod rows {
 
     use super::*;
 
-    include!("copies/rows.rs");
+    handlers_of!("rows");
 
     #[tokio::test]
     async fn a_reservation_an_order_and_its_event_are_written_once() {
