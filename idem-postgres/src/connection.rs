@@ -2,27 +2,33 @@
 
 mod bind;
 mod call;
+mod citus;
 mod columns;
+mod driver;
 mod error;
 mod foreign;
 mod gate;
 mod guest;
 mod hosts;
+mod kind;
 mod opening;
 mod server;
 mod sessions;
 mod standby;
 mod transaction;
 
-pub(crate) use bind::{Bind, TextQuery};
-pub(crate) use call::{ATTEMPTS, Bound, Call, Connected, delete};
+pub(crate) use bind::{Bind, Bound, Texts};
+pub(crate) use call::{ATTEMPTS, Call, delete};
+pub use citus::Distribution;
 pub(crate) use columns::{Columns, bigint, micros, since_1970};
+pub use driver::{DriverError, Transaction};
 pub(crate) use error::{Failure, after_sending, answered, connecting, in_time};
 pub(crate) use foreign::Foreign;
 pub use hosts::Hosts;
-pub(crate) use server::{BACKEND, Backend};
-pub(crate) use sessions::{Session, Sessions, Turn};
-pub(crate) use standby::{MAY_CONFIRM, NEEDED, STANDBYS};
+pub(crate) use kind::{Kind, Turn};
+pub(crate) use server::Backend;
+pub(crate) use sessions::{Session, Sessions};
+pub(crate) use standby::{MAY_CONFIRM, NEEDED};
 pub(crate) use transaction::Tx;
 
 /// Counts the savepoints of a connection.

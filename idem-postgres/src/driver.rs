@@ -10,7 +10,6 @@
 //!
 //! The feature `tokio-postgres` has the adapter for that driver. `docs/guides/drivers.md` leads to others.
 
-mod error;
 mod operation;
 #[cfg(feature = "tokio-postgres")]
 mod tokio_postgres;
@@ -18,29 +17,6 @@ mod tx;
 
 #[cfg(feature = "tokio-postgres")]
 pub use self::tokio_postgres::TokioPostgres;
-pub use error::DriverError;
+pub use crate::connection::{DriverError, Transaction};
 pub use operation::OperationTx;
 pub use tx::Tx;
-
-/// An open transaction that owns its connection. It must not be a savepoint of another one.
-///
-/// The store adds the time limits, calls [`rollback`](Self::rollback) when the handler drops the transaction,
-/// and verifies the commit. If a call is dropped or fails, no other code may get the connection with the
-/// transaction still open: roll it back, or have the pool discard the connection.
-pub trait Transaction: Send + Sized + 'static {
-    /// Runs one statement. All its parameters have the type `text`. It returns no row, or one row with the
-    /// `text` column `value`.
-    ///
-    /// The statements are no stable interface. Do not log the parameters, which have keys and answers.
-    fn fetch(
-        &mut self,
-        sql: &str,
-        parameters: &[Option<String>],
-    ) -> impl Future<Output = Result<Option<String>, DriverError>> + Send;
-
-    /// Sends `COMMIT`.
-    fn commit(self) -> impl Future<Output = Result<(), DriverError>> + Send;
-
-    /// Sends `ROLLBACK`.
-    fn rollback(self) -> impl Future<Output = Result<(), DriverError>> + Send;
-}

@@ -1,12 +1,16 @@
 //! Switches for the tests of this workspace. They are no stable interface.
 
-use crate::{Distribution, PostgresStore};
+use crate::{
+    Distribution, PostgresStore,
+    sql::{Form, Statement},
+};
 
 #[doc(hidden)]
 impl PostgresStore {
     /// The name and the text of every statement, to measure and prepare them by hand.
     pub fn statements(&self) -> Vec<(&'static str, String)> {
-        self.texts()
+        let text = |it| self.sessions.catalogue().sql(it, Form::Plain).text.as_str().to_owned();
+        Statement::ALL.iter().map(|&it| (&*it.name().leak(), text(it))).collect()
     }
 
     /// Sends every call in a group that can go in one.

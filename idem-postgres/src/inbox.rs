@@ -1,7 +1,5 @@
 //! The inbox: an event that is delivered again has no second effect.
 
-mod sql;
-
 use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use idem_core::{
@@ -12,8 +10,9 @@ use idem_core::{
 use sqlx::{Postgres, Transaction};
 
 use crate::{
-    connection::{Bind, Columns, Failure, Sessions, delete, micros},
+    connection::{Bind, Columns, Failure, Sessions, micros},
     settings::Settings,
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -75,7 +74,6 @@ use crate::{
 #[derive(Clone)]
 pub struct Inbox {
     table: String,
-    pub(crate) sql: Arc<sql::Sql>,
     retention: Duration,
     lock_timeout: String,
     /// A panic leaves them usable, and the public type is unwind safe.
@@ -86,10 +84,8 @@ pub(crate) const MARK: &str = "mark the event";
 
 impl Inbox {
     pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
-        let table = settings.beside("inbox");
         Self {
-            sql: Arc::new(sql::Sql::of(&table)),
-            table,
+            table: settings.beside("inbox"),
             retention: settings.inbox_retention,
             lock_timeout: settings.lock_timeout_for(None),
             sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
@@ -146,7 +142,8 @@ impl Inbox {
         }
         let sorted: BTreeSet<&str> = events.iter().copied().collect();
         let distinct = sorted.len();
-        let marked = self.sessions.send_in(tx, &self.sql.once, |query| self.marked(query, consumer, &sorted));
+        let marked =
+            self.sessions.send_in(tx, Statement::InboxOnce, |query| self.marked(query, consumer, &sorted));
         let row =
             marked.await.map_err(explained)?.pop().ok_or(StoreError::new(StoreErrorKind::Corrupt, MARK))?;
         let first: Vec<String> = Columns::of(&row, MARK).value("fresh")?;
@@ -162,11 +159,6 @@ impl Inbox {
         let events: Vec<&str> = events.iter().copied().collect();
         query.bind(consumer).bind(events).bind(micros(self.retention)).bind(&self.lock_timeout)
     }
-
-    /// The statements by name.
-    pub(crate) fn statements(&self) -> [(&'static str, &str); 2] {
-        self.sql.each()
-    }
 }
 
 impl PostgresStore {
@@ -181,11 +173,6 @@ impl PostgresStore {
 pub(crate) fn firsts(events: &[&str], fresh: &[String]) -> Vec<bool> {
     let mut fresh: BTreeSet<&str> = fresh.iter().map(String::as_str).collect();
     events.iter().map(|event| fresh.remove(event)).collect()
-}
-
-/// Deletes at most `limit` markers whose retention is over.
-pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
-    delete(store, &store.inbox.sql.sweep, limit).await
 }
 
 /// The caller's error shows only what the store could not do, so that names the usual causes.

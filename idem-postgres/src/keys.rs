@@ -7,10 +7,10 @@ mod operation_tx;
 pub(crate) mod parts;
 mod row;
 mod search;
-pub(crate) mod sql;
 mod step;
-pub(crate) mod store;
+mod store;
 pub(crate) mod transaction;
+pub(crate) mod write;
 pub(crate) mod write_set;
 
 pub use operation_tx::OperationTx;

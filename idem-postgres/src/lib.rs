@@ -44,10 +44,10 @@ mod keys;
 mod outbox;
 mod schema;
 mod settings;
+mod sql;
 mod store;
 
-pub use citus::Distribution;
-pub use connection::Hosts;
+pub use connection::{Distribution, Hosts};
 pub use idem_core::{
     admin::Wanted,
     outbox::{

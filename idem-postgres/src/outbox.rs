@@ -3,7 +3,6 @@
 mod backlog;
 mod claim;
 mod operators;
-pub(crate) mod sql;
 mod store;
 mod wake;
 
@@ -19,8 +18,9 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bind, Sessions, delete},
+    connection::{Bind, Sessions},
     settings::Settings,
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -58,19 +58,13 @@ const RELAY: &str = "relay";
 #[derive(Clone)]
 pub struct Outbox {
     table: String,
-    pub(crate) sql: Arc<sql::Sql>,
     /// A panic leaves them usable, and the public type is unwind safe.
     sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
 impl Outbox {
     pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
-        let table = settings.beside("outbox");
-        Self {
-            sql: Arc::new(sql::Sql::of(&table)),
-            table,
-            sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
-        }
+        Self { table: settings.beside("outbox"), sessions: Arc::new(AssertUnwindSafe(sessions.clone())) }
     }
 
     /// Adds a message in this transaction, and returns its id.
@@ -119,14 +113,10 @@ impl Outbox {
         if messages.is_empty() {
             return Ok(());
         }
-        let added =
-            self.sessions.send_in(connection, &self.sql.add, |query| added(query, operation, &messages));
+        let added = self
+            .sessions
+            .send_in(connection, Statement::OutboxAdd, |query| added(query, operation, &messages));
         added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
-    }
-
-    /// The statements by name.
-    pub(crate) fn statements(&self) -> [(&'static str, &str); 13] {
-        self.sql.each()
     }
 }
 
@@ -157,11 +147,6 @@ pub(crate) fn added<Q: Bind>(
         .bind(content_types)
         .bind(headers)
         .bind(payloads)
-}
-
-/// Deletes at most `limit` published messages whose retention is over.
-pub(crate) async fn sweep(store: &PostgresStore, limit: u64) -> Result<u64, StoreError> {
-    delete(store, &store.outbox.sql.sweep, limit).await
 }
 
 /// The messages of one transaction of an operation.

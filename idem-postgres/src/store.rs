@@ -8,7 +8,7 @@ use std::{
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{
-    AssertSqlSafe, Connection as _, Postgres, Transaction,
+    Connection as _, Postgres, Transaction,
     postgres::{PgPool, PgPoolOptions},
 };
 use tokio::{
@@ -18,12 +18,13 @@ use tokio::{
 
 use crate::{
     citus::Scopes,
-    connection::{BACKEND, Connected, Failure, Hosts, STANDBYS, Sessions, Tx, connecting},
+    connection::{Call, Failure, Hosts, Kind, Sessions, Tx, connecting},
     inbox::Inbox,
-    keys::{group::Groups, parts::Parts, sql::Sql, write_set::Shared},
+    keys::{parts::Parts, write_set::Shared},
     outbox::Outbox,
     schema,
     settings::Settings,
+    sql::{Catalogue, Statement},
 };
 
 /// How long the default pool waits for a connection, and for a rollback.
@@ -40,9 +41,7 @@ pub struct PostgresStore {
     pub(crate) pool: PgPool,
     pub(crate) settings: Arc<Settings>,
     pub(crate) sessions: Sessions,
-    pub(crate) groups: Groups,
-    pub(crate) scopes: Arc<Scopes>,
-    pub(crate) sql: Arc<Sql>,
+    pub(crate) groups: Arc<Scopes>,
     pub(crate) parts: Arc<Parts>,
     pub(crate) write_sets: Arc<Shared>,
     pub(crate) inbox: Arc<Inbox>,
@@ -72,26 +71,23 @@ impl PostgresStore {
     pub async fn with(pool: PgPool, settings: Settings) -> Result<Self, StoreError> {
         let sessions = Sessions::new(&pool, &settings);
         let settings = schema::settled(&sessions, settings).await?;
-        let sql =
-            Arc::new(Sql::of(&settings.qualified(), &settings.beside("late"), &settings.beside("decision")));
+        let schema = settings.schema.clone().unwrap_or_default();
+        Ok(Self::of(pool, sessions.settled(&schema, Catalogue::of(&settings)), settings))
+    }
+
+    pub(crate) fn of(pool: PgPool, sessions: Sessions, settings: Settings) -> Self {
         let (inbox, outbox) = (Inbox::of(&settings, &sessions), Outbox::of(&settings, &sessions));
-        let groups = Groups::new(&sessions, &settings);
-        let parts = Arc::new(Parts::of(&settings, &sql));
-        let write_sets = Arc::new(Shared::of(&settings));
-        Ok(Self {
+        Self {
             pool,
             settings: Arc::new(settings),
-            sessions,
-            groups,
-            sql,
-            parts,
-            write_sets,
+            groups: Arc::new(Scopes::new(&sessions)),
+            parts: Arc::default(),
+            write_sets: Arc::default(),
             inbox: Arc::new(inbox),
             outbox: Arc::new(outbox),
-            scopes: Arc::default(),
             next_table: Arc::default(),
+            sessions,
         }
-        .with_forms())
     }
 
     /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
@@ -173,11 +169,8 @@ impl PostgresStore {
         if !tx.is_in_transaction() {
             return refused(StoreErrorKind::Unavailable, "transaction rolled back");
         }
-        let last = format!(
-            "SELECT {BACKEND}, {STANDBYS}, CASE WHEN current_setting('synchronous_commit') = 'off'
-               THEN set_config('synchronous_commit', 'on', true) END"
-        );
-        let (tx, _) = Tx::join(&self.sessions, tx, sqlx::query(AssertSqlSafe(last))).await.map_err(failed)?;
+        let joined = Tx::join(&self.sessions, tx, Statement::BeforeCommit, |query| query);
+        let (tx, _) = joined.await.map_err(failed)?;
         if tx.has_savepoint() {
             return refused(StoreErrorKind::Invalid, "a savepoint is still open");
         }
@@ -190,16 +183,8 @@ impl PostgresStore {
         &self.pool
     }
 
-    pub(crate) fn texts(&self) -> Vec<(&'static str, String)> {
-        let own = self.sql.each().into_iter().chain(self.parts.sql.each()).chain(self.groups.statements());
-        let all = own.chain(self.inbox.statements()).chain(self.outbox.statements());
-        all.map(|(name, text)| (name, text.to_owned())).collect()
-    }
-}
-
-impl Connected for PostgresStore {
-    fn sessions(&self) -> &Sessions {
-        &self.sessions
+    pub(crate) fn call(&self, kind: Kind) -> Call<'_> {
+        Call::start(&self.sessions, kind)
     }
 }
 

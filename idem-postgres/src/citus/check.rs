@@ -1,12 +1,12 @@
 //! What `check` asks of a cluster.
 
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{Connection as _, SqlSafeStr as _};
+use sqlx::Connection as _;
 
 use super::layout::Layout;
 use crate::{
     PostgresStore,
-    connection::{Call, Columns},
+    connection::{Columns, Kind},
 };
 
 /// `unknown`: the tables that this role can write and Citus does not know, except those named in `$1`, those of
@@ -33,10 +33,10 @@ SELECT ARRAY(
 
 /// Why a store, of whose tables Citus has at least one, must not be used.
 pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, StoreError> {
-    if let Some(reason) = store.lacks_citus("check").await? {
+    if let Some(reason) = store.lacks_citus(Kind::Check).await? {
         return Ok(Some(reason));
     }
-    let (layout, settings) = (Layout::read(store, "check").await?, &store.settings);
+    let (layout, settings) = (Layout::read(store, Kind::Check).await?, &store.settings);
     let (by, missing) = (layout.distribution(), layout.missing().join(", "));
     if let Some(reason) = layout.misplaced(by) {
         return Ok(Some(reason));
@@ -51,10 +51,9 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
         // A new connection tells the store.
         drop(store.sessions.connect().await.map_err(|failure| failure.into_error("check"))?.close().await);
     }
-    let rows = Call::start(store, "check")
-        .answer(&CLUSTER.into_sql_str(), |query| {
-            query.bind(&settings.unrelated_tables).bind(settings.durable_without_fsync)
-        })
+    let rows = store
+        .call(Kind::Check)
+        .inspect(CLUSTER, |query| query.bind(&settings.unrelated_tables).bind(settings.durable_without_fsync))
         .await?;
     let cluster =
         Columns::of(rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "check"))?, "check");

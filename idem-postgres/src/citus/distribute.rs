@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{AssertSqlSafe, Connection as _, Executor as _, SqlSafeStr as _};
+use sqlx::{AssertSqlSafe, Connection as _, Executor as _};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Distribution, layout::Layout};
+use super::layout::Layout;
 use crate::{
-    PostgresStore,
-    connection::{BACKEND, BEGIN, Backend, Call, Failure, after_sending, in_time},
+    Distribution, PostgresStore,
+    connection::{BEGIN, Backend, Failure, Kind, after_sending, in_time},
+    sql::BACKEND,
 };
 
 const CALL: &str = "distribute";
@@ -68,10 +69,10 @@ impl PostgresStore {
 
     async fn pending(&self, by: Distribution) -> Result<Option<String>, StoreError> {
         let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, CALL).because(reason));
-        if let Some(reason) = self.lacks_citus(CALL).await? {
+        if let Some(reason) = self.lacks_citus(Kind::Distribute).await? {
             return refused(reason);
         }
-        let layout = Layout::read(self, CALL).await?;
+        let layout = Layout::read(self, Kind::Distribute).await?;
         match layout.misplaced(by) {
             Some(reason) => refused(reason),
             None => Ok((!layout.missing().is_empty()).then(|| layout.script(by))),
@@ -79,9 +80,9 @@ impl PostgresStore {
     }
 
     /// Tables with a single shard came with Citus 12, and so did this catalog.
-    pub(super) async fn lacks_citus(&self, call: &'static str) -> Result<Option<String>, StoreError> {
-        let sql = "SELECT WHERE to_regclass('pg_catalog.pg_dist_schema') IS NOT NULL".into_sql_str();
-        let rows = Call::start(self, call).answer(&sql, |query| query).await?;
+    pub(super) async fn lacks_citus(&self, kind: Kind) -> Result<Option<String>, StoreError> {
+        let sql = "SELECT WHERE to_regclass('pg_catalog.pg_dist_schema') IS NOT NULL";
+        let rows = self.call(kind).inspect(sql, |query| query).await?;
         let reason = "distributed tables need Citus 12 or later: install it, and run CREATE EXTENSION citus";
         Ok(rows.is_empty().then(|| reason.to_owned()))
     }
@@ -89,10 +90,8 @@ impl PostgresStore {
     /// Explains the failure if it comes from schema-based sharding, where Citus reports a syntax error.
     pub(crate) async fn failed_migration(&self, failure: Failure) -> StoreError {
         if failure.has_code("42601") {
-            let sql = "SELECT FROM pg_dist_schema JOIN pg_namespace ON oid = schemaid WHERE nspname = $1"
-                .into_sql_str();
-            let found =
-                Call::start(self, "check").answer(&sql, |query| query.bind(&self.settings.schema)).await;
+            let sql = "SELECT FROM pg_dist_schema JOIN pg_namespace ON oid = schemaid WHERE nspname = $1";
+            let found = self.call(Kind::Check).inspect(sql, |query| query.bind(&self.settings.schema)).await;
             if found.is_ok_and(|rows| !rows.is_empty()) {
                 return failure.into_error("migrate").because(
                     "Citus keeps this schema on one worker: choose another, or run citus_schema_undistribute for it");

@@ -1,12 +1,10 @@
 //! Where each table belongs, and where it is.
 
 use idem_core::error::StoreError;
-use sqlx::SqlSafeStr as _;
 
-use super::Distribution;
 use crate::{
-    PostgresStore, Settings,
-    connection::{Call, Columns},
+    Distribution, PostgresStore, Settings,
+    connection::{Columns, Kind},
 };
 
 /// The tables of the schema `$1` that begin with `$2`, with their place in the words of [`Place::name`].
@@ -69,13 +67,14 @@ pub(super) struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) async fn read(store: &'a PostgresStore, call: &'static str) -> Result<Self, StoreError> {
+    pub(super) async fn read(store: &'a PostgresStore, kind: Kind) -> Result<Self, StoreError> {
         let settings = &store.settings;
-        let rows = Call::start(store, call)
-            .answer(&TABLES.into_sql_str(), |query| query.bind(&settings.schema).bind(&settings.table))
+        let rows = store
+            .call(kind)
+            .inspect(TABLES, |query| query.bind(&settings.schema).bind(&settings.table))
             .await?;
         let relations = rows.iter().map(|row| {
-            let row = Columns::of(row, call);
+            let row = Columns::of(row, kind.label());
             Ok(Relation {
                 suffix: row.value("suffix")?,
                 place: row.value("place")?,

@@ -2,10 +2,11 @@
 
 use std::fmt::Write as _;
 
-use sqlx::{Encode, Postgres, Type, TypeInfo as _};
+use sqlx::{Encode, Postgres, Type, postgres::PgArguments, query::Query};
 use uuid::Uuid;
 
-use super::Bound;
+/// A statement with its values.
+pub(crate) type Bound<'q> = Query<'q, Postgres, PgArguments>;
 
 /// A statement that takes its values in order.
 pub(crate) trait Bind {
@@ -18,46 +19,14 @@ impl Bind for Bound<'_> {
     }
 }
 
-/// A statement that takes only texts and returns at most one, so that an adapter has to know no types.
-pub(crate) struct TextQuery<'q> {
-    sql: &'q str,
-    types: Vec<String>,
-    pub(super) values: Vec<Option<String>>,
-}
+/// The values for another driver. The statement casts them to their types.
+#[derive(Default)]
+pub(crate) struct Texts(pub(super) Vec<Option<String>>);
 
-impl Bind for TextQuery<'_> {
+impl Bind for Texts {
     fn bind<'t, T: Encode<'t, Postgres> + Type<Postgres> + ToText>(mut self, value: T) -> Self {
-        self.types.push(T::type_info().name().to_owned());
-        self.values.push(value.to_text());
+        self.0.push(value.to_text());
         self
-    }
-}
-
-impl<'q> TextQuery<'q> {
-    /// If the statement returns a row, its own `SELECT` is the first one at the start of a line.
-    pub(crate) fn of(sql: &'q str) -> Self {
-        Self { sql, types: Vec::new(), values: Vec::new() }
-    }
-
-    /// Casts each parameter to its type, and turns the row into a JSON object.
-    pub(super) fn sql(&self) -> String {
-        let mut pieces = self.sql.trim_start().split('$');
-        let mut sql = pieces.next().unwrap_or_default().to_owned();
-        for piece in pieces {
-            let (number, rest) = piece.split_at(piece.bytes().take_while(u8::is_ascii_digit).count());
-            // The name of a schema may have a dollar sign.
-            let is_quoted = sql.matches('"').count() % 2 == 1;
-            match number.parse().ok().and_then(|number: usize| self.types.get(number.checked_sub(1)?)) {
-                Some(name) if !is_quoted => sql.extend(["($", number, "::text::", name, ")", rest]),
-                _ => sql.extend(["$", piece]),
-            }
-        }
-        if sql.starts_with("INSERT") {
-            return sql;
-        }
-        // A WITH that writes has to stay at the top.
-        let (with, select) = sql.split_at(sql.find("\nSELECT").unwrap_or(0));
-        format!("{with}\nSELECT to_json(answer.*)::text AS value FROM ({select}) answer")
     }
 }
 

@@ -3,35 +3,21 @@
 use std::sync::OnceLock;
 
 use idem_core::error::StoreError;
-use sqlx::{
-    Postgres, SqlStr,
-    postgres::{PgArguments, PgRow},
-    query::Query,
-};
+use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
-use crate::connection::{Columns, Failure, Sessions, Turn};
+use crate::{
+    connection::{Bound, Columns, Failure, Kind, Sessions, Turn},
+    sql::{Sql, Statement},
+};
 
 /// How often a statement is sent if it meets conflicts or its row changes. Then the caller gets an error.
 pub(crate) const ATTEMPTS: usize = 16;
 
-/// The calls that need no confirmation of a standby: an operator has to see the records while it is away, and a
-/// lost renewal or sweep does no harm.
-const UNCONFIRMED: [&str; 9] =
-    ["check", "find", "search", "stuck", "decisions", "outbox_depth", "dead_letters", "renew", "sweep"];
-
-/// A statement with its values.
-pub(crate) type Bound<'q> = Query<'q, Postgres, PgArguments>;
-
-/// What has connections of its own.
-pub(crate) trait Connected: Sync {
-    fn sessions(&self) -> &Sessions;
-}
-
 /// One call, which may send several statements.
 pub(crate) struct Call<'s> {
     sessions: &'s Sessions,
-    operation: &'static str,
+    kind: Kind,
     turn: Turn,
     since: Instant,
     /// Set when the first statement is sent.
@@ -39,14 +25,8 @@ pub(crate) struct Call<'s> {
 }
 
 impl<'s> Call<'s> {
-    pub(crate) fn start(store: &'s impl Connected, operation: &'static str) -> Self {
-        Self {
-            sessions: store.sessions(),
-            operation,
-            turn: Turn::of(operation),
-            since: Instant::now(),
-            until: OnceLock::new(),
-        }
+    pub(crate) fn start(sessions: &'s Sessions, kind: Kind) -> Self {
+        Self { sessions, kind, turn: kind.turn(), since: Instant::now(), until: OnceLock::new() }
     }
 
     /// The same call with another turn, for which it has been waiting since this moment.
@@ -55,25 +35,53 @@ impl<'s> Call<'s> {
     }
 
     /// Sends one statement, and sends it again after a conflict of transactions.
-    pub(crate) async fn answer<'q>(
+    pub(crate) fn answer<'q>(
         &self,
-        sql: &SqlStr,
+        statement: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> impl Future<Output = Result<Vec<PgRow>, StoreError>> + Send {
+        self.repeat(move || self.sessions.sql(statement), bind)
+    }
+
+    /// The same for a question about the server, its catalogs or the migrations.
+    pub(crate) async fn inspect<'q>(
+        &self,
+        question: impl Into<String> + Send,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, StoreError> {
-        for _ in 1..ATTEMPTS {
-            match self.send(sql, &bind).await {
-                Err(failure) if failure.is_passing() => tokio::task::yield_now().await,
-                answer => return answer.map_err(|failure| failure.into_error(self.operation)),
-            }
-        }
-        self.send(sql, &bind).await.map_err(|failure| failure.into_error(self.operation))
+        let sql = Sql::new(question.into(), None);
+        self.repeat(|| &sql, bind).await
     }
 
     /// Sends one statement once.
-    pub(crate) async fn send<'q>(
+    pub(crate) fn send<'q>(
         &self,
-        sql: &SqlStr,
-        bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
+        statement: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> impl Future<Output = Result<Vec<PgRow>, Failure>> + Send {
+        self.once(move || self.sessions.sql(statement), bind)
+    }
+
+    async fn repeat<'q, 't>(
+        &self,
+        sql: impl Fn() -> &'t Sql + Send + Sync,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> Result<Vec<PgRow>, StoreError> {
+        let mut left = ATTEMPTS;
+        loop {
+            left -= 1;
+            match self.once(&sql, &bind).await {
+                Err(failure) if failure.is_passing() && left > 0 => tokio::task::yield_now().await,
+                answer => return answer.map_err(|failure| failure.into_error(self.kind.label())),
+            }
+        }
+    }
+
+    /// The text is chosen after the wait for a connection, since a new one may tell of Citus.
+    async fn once<'q, 't>(
+        &self,
+        sql: impl Fn() -> &'t Sql + Send,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, Failure> {
         // A claim that has begun does not queue behind new ones again.
         let turn = if self.until.get().is_some() { self.turn.min(Turn::Other) } else { self.turn };
@@ -82,19 +90,14 @@ impl<'s> Call<'s> {
         if Instant::now() >= until {
             return Err(Failure::unsent(sqlx::Error::PoolTimedOut));
         }
-        let query = bind(sqlx::query(sql.clone()));
-        if UNCONFIRMED.contains(&self.operation) {
-            session.send(query, until).await
-        } else {
-            session.decide(query, until).await
-        }
+        session.send(self.kind, sql(), bind, until).await
     }
 }
 
 /// Sends a statement that deletes at most `$1` rows, and returns how many it deleted.
-pub(crate) async fn delete(store: &impl Connected, sql: &SqlStr, limit: u64) -> Result<u64, StoreError> {
+pub(crate) async fn delete(sessions: &Sessions, statement: Statement, limit: u64) -> Result<u64, StoreError> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    let rows = Call::start(store, "sweep").answer(sql, |query| query.bind(limit)).await?;
+    let rows = Call::start(sessions, Kind::Sweep).answer(statement, |query| query.bind(limit)).await?;
     rows.first().map_or(Ok(0), |row| {
         let swept: i64 = Columns::of(row, "sweep").value("swept")?;
         Ok(swept.unsigned_abs())

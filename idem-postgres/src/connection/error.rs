@@ -6,7 +6,8 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use tokio::time::{Instant, timeout_at};
 
-use crate::citus::LOST_COMMIT;
+/// The function in Citus that reports a worker's COMMIT without a good answer. The worker may have committed.
+const LOST_COMMIT: &str = "ErrorIfPostCommitFailedShardPlacements";
 
 /// The reason why a statement returned no rows.
 #[derive(Clone, Debug)]

@@ -13,23 +13,17 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use serde::{Deserialize, de::DeserializeOwned};
-use sqlx::{AssertSqlSafe, SqlSafeStr as _, postgres::PgRow};
+use sqlx::postgres::PgRow;
 use tokio::{
     runtime::Handle,
     time::{Instant, timeout},
 };
 
 use super::{
-    BACKEND, Backend, Call, Columns, Connected, Failure, STANDBYS, Sessions, TextQuery, Turn,
+    Backend, Call, Columns, DriverError, Failure, Kind, Sessions, Texts, Transaction, Turn,
     transaction::CONNECTIONS,
 };
-use crate::driver::{DriverError, Transaction};
-
-const IDENTITY: &str = "
-SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
-  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
-  current_setting('synchronous_standby_names') <> '' AS has_standbys,
-  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END";
+use crate::sql::Statement;
 
 const BEGINNING: &str = "begin";
 const COMMITTING: &str = "commit";
@@ -74,7 +68,7 @@ impl<T: Transaction> Foreign<T> {
             identity: Identity::default(),
             is_spoiled: false,
         };
-        tx.identity = tx.row(BEGINNING, TextQuery::of(IDENTITY)).await?;
+        tx.identity = tx.row(BEGINNING, Statement::Identity, Texts::default()).await?;
         tx.identity.check_place(sessions).await?;
         Ok(tx)
     }
@@ -82,19 +76,22 @@ impl<T: Transaction> Foreign<T> {
     /// Sends a statement that takes the server little work.
     pub(crate) async fn send<R: DeserializeOwned>(
         &mut self,
-        query: TextQuery<'_>,
+        statement: Statement,
+        values: Texts,
     ) -> Result<Option<R>, Failure> {
         let late = tokio::time::sleep_until(Instant::now() + self.sessions.call_timeout());
-        self.send_until(&query.sql(), &query.values, late).await
+        let sessions = self.sessions.clone();
+        self.send_until(sessions.catalogue().foreign(statement, sessions.form()), &values.0, late).await
     }
 
     /// Like [`send`](Self::send), for a statement that always has a row.
     pub(crate) async fn row<R: DeserializeOwned>(
         &mut self,
         call: &'static str,
-        query: TextQuery<'_>,
+        statement: Statement,
+        values: Texts,
     ) -> Result<R, StoreError> {
-        self.send(query).await.map_err(|failure| failure.into_error(call))?.ok_or_else(|| {
+        self.send(statement, values).await.map_err(|failure| failure.into_error(call))?.ok_or_else(|| {
             StoreError::new(StoreErrorKind::Invalid, call).because("the driver's adapter returned no row")
         })
     }
@@ -102,10 +99,12 @@ impl<T: Transaction> Foreign<T> {
     /// Sends a statement, and waits as long as the server is seen at work on it.
     pub(crate) async fn send_batch<R: DeserializeOwned>(
         &mut self,
-        query: TextQuery<'_>,
+        statement: Statement,
+        values: Texts,
     ) -> Result<Option<R>, Failure> {
-        let (server, sql) = (Arc::clone(self.sessions.server()), query.sql());
-        self.send_until(&sql, &query.values, Box::pin(server.not_running(&sql))).await
+        let sessions = self.sessions.clone();
+        let sql = sessions.catalogue().foreign(statement, sessions.form());
+        self.send_until(sql, &values.0, Box::pin(sessions.server().not_running(sql))).await
     }
 
     async fn send_until<R: DeserializeOwned>(
@@ -147,7 +146,7 @@ impl<T: Transaction> Foreign<T> {
 
     /// Checks that it is still the same transaction. In another, a record would be written without its rows.
     pub(crate) async fn check_open(&mut self) -> Result<(), StoreError> {
-        let now: Identity = self.row(COMMITTING, TextQuery::of(IDENTITY)).await?;
+        let now: Identity = self.row(COMMITTING, Statement::Identity, Texts::default()).await?;
         if now.xid == self.identity.xid {
             return Ok(());
         }
@@ -212,7 +211,7 @@ impl Identity {
         if server.started() == self.backend.started && known == Some(&self.database) {
             return Ok(());
         }
-        let row = ask(sessions, BEGINNING, None)
+        let row = ask(sessions, Kind::Begin, None)
             .await
             .map_err(|error| StoreError::new(StoreErrorKind::Unavailable, BEGINNING).with_source(error))?;
         let ours: String = Columns::of(&row, BEGINNING).value("database")?;
@@ -235,29 +234,19 @@ impl Identity {
     }
 
     async fn status(&self, sessions: &Sessions) -> Result<String, StoreError> {
-        let row = ask(sessions, COMMITTING, Some(&self.xid)).await?;
+        let row = ask(sessions, Kind::Commit, Some(&self.xid)).await?;
         self.check_server(&row, COMMITTING)?;
         Columns::of(&row, COMMITTING).value("status")
     }
 }
 
 /// Asks on one of the store's connections. As for every call, the standbys confirm what the server shows.
-async fn ask(sessions: &Sessions, call: &'static str, xid: Option<&str>) -> Result<PgRow, StoreError> {
-    let sql = format!(
-        "SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database, {BACKEND}, {STANDBYS}"
-    );
-    let sql = AssertSqlSafe(sql).into_sql_str();
-    let asking = Call::start(sessions, call).in_turn(Turn::End, Instant::now());
-    let rows = Box::pin(asking.answer(&sql, |query| query.bind(xid)));
+async fn ask(sessions: &Sessions, kind: Kind, xid: Option<&str>) -> Result<PgRow, StoreError> {
+    let (asking, call) = (Call::start(sessions, kind), kind.label());
+    let rows = Box::pin(asking.answer(Statement::Outcome, |query| query.bind(xid)));
     let rows = timeout(sessions.patience(Turn::Other), rows).await;
     let mut rows = rows.map_err(|_| Failure::timed_out().into_error(call))??;
     rows.pop().ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, call))
-}
-
-impl Connected for Sessions {
-    fn sessions(&self) -> &Sessions {
-        self
-    }
 }
 
 impl<T: Transaction> Drop for Foreign<T> {

@@ -4,13 +4,14 @@ use std::io;
 
 use futures_util::FutureExt as _;
 use sqlx::{
-    Connection as _, SqlSafeStr as _, SqlStr,
+    Connection as _, SqlSafeStr as _,
     postgres::{PgConnection, PgRow},
 };
 use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
 use super::{Backend, Bound, Failure, Manager, Sessions, Turn, after_sending};
+use crate::sql::Statement;
 
 /// The role that has logged in may always end its own session.
 const END: &str = "BEGIN; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())";
@@ -20,10 +21,10 @@ impl Sessions {
     pub(crate) async fn send_in<'q>(
         &self,
         connection: &mut PgConnection,
-        sql: &SqlStr,
+        statement: Statement,
         bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
     ) -> Result<Vec<PgRow>, Failure> {
-        let sql = self.citus().form(sql);
+        let sql = &self.sql(statement).text;
         let query = bind(sqlx::query(sql.clone())).persistent(self.has_names());
         let sent = tokio::select! {
             biased;
@@ -40,7 +41,7 @@ impl Sessions {
     }
 
     /// Confirms that the synchronous standbys have what a statement in an open transaction has seen. Its row has
-    /// the columns [`BACKEND`](super::BACKEND) and [`STANDBYS`](super::STANDBYS).
+    /// the columns [`BACKEND`](crate::sql::BACKEND) and [`STANDBYS`](crate::sql::STANDBYS).
     pub(crate) async fn confirm_seen(
         &self,
         connection: &mut PgConnection,

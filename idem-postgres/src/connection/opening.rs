@@ -16,10 +16,14 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::{BACKEND, Backend, Failure, MAY_CONFIRM, STANDBYS, server::Server};
-use crate::{
+use super::{
+    Backend, Failure, MAY_CONFIRM,
     citus::{Citus, INSTALLED},
+    server::Server,
+};
+use crate::{
     settings::Settings,
+    sql::{self, BACKEND, STANDBYS},
 };
 
 /// The connections that may be opened at once, each before the one that it replaces is closed.
@@ -79,7 +83,7 @@ impl Opener {
         all.push(("statement_timeout", format!("{}ms", (settings.call_timeout * 9 / 10).as_millis().max(1))));
         Self {
             server: Arc::new(Server::new(application, settings.call_timeout)),
-            citus: Citus::new(&settings.table),
+            citus: Citus::new(sql::distributed(&settings.table)),
             own,
             settings: all,
             is_pooled: AtomicBool::new(false),

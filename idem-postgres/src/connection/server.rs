@@ -24,10 +24,6 @@ use tracing::warn;
 
 use super::standby::Standby;
 
-/// The columns from which [`Backend::of`] reads.
-pub(crate) const BACKEND: &str =
-    "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
-
 const SIGHT: &str = "
 SELECT NOT pg_is_in_recovery(), current_setting('transaction_read_only') = 'off',
   count(*) FILTER (WHERE wait_event = 'SyncRep' AND state_change < now() - interval '100 ms') > 0,

@@ -17,12 +17,16 @@ use tokio::{
 };
 
 use super::{
-    Failure,
+    Failure, Turn,
+    citus::Citus,
     gate::Gate,
     opening::{Opener, Own},
     server::Server,
 };
-use crate::{citus::Citus, settings::Settings};
+use crate::{
+    settings::Settings,
+    sql::{Catalogue, Form, Sql, Statement},
+};
 pub(crate) use session::Session;
 
 /// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
@@ -32,35 +36,11 @@ const USUAL: usize = 2;
 /// them is closed in each of these spans, and its place goes to the next in the pool's queue.
 const STRAIN: Duration = Duration::from_millis(100);
 
-/// The order of the calls that wait for a connection.
-///
-/// The end of an operation comes before a mark in its middle, and a mark before a claim. So an overloaded database records what was
-/// done, and begins nothing that it cannot record. Claims cannot starve, because each end needs a claim before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Turn {
-    End,
-    Mark,
-    Other,
-    /// A claim that its group could not answer. Claims also wait while transactions wait long for the pool.
-    Ungrouped,
-    Claim,
-}
-
-impl Turn {
-    pub(crate) fn of(operation: &str) -> Self {
-        match operation {
-            "complete" | "release" | "renew" | "resolve" => Self::End,
-            "checkpoint" => Self::Mark,
-            _ => Self::Other,
-        }
-    }
-}
-
 /// The connections that only this store uses. Each takes a place of the application's pool.
 ///
 /// A connection of the application may carry an open transaction, a setting or another role. A claim must not meet them.
 #[derive(Clone)]
-pub(crate) struct Sessions(Arc<Shared>);
+pub(crate) struct Sessions(Arc<Shared>, Arc<Catalogue>);
 
 struct Shared {
     opener: Opener,
@@ -93,10 +73,10 @@ struct State {
 }
 
 impl Sessions {
-    /// Opens no connection yet. Call it within a runtime.
+    /// Opens no connection yet. Call it within a runtime, and [`settled`](Self::settled) once the schema is known.
     pub(crate) fn new(pool: &PgPool, settings: &Settings) -> Self {
         let opener = Opener::new(pool, settings);
-        let sessions = Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             gate: Gate::new(opener.server.moment().min(Duration::from_secs(1))),
             opener,
             runtime: Handle::current(),
@@ -105,7 +85,8 @@ impl Sessions {
             #[cfg(feature = "__test")]
             always_grouped: false.into(),
             state: Mutex::default(),
-        }));
+        });
+        let sessions = Self(shared, Arc::new(Catalogue::of(settings)));
         // The application's pool closes when all places are returned.
         let (closed, shared) = (pool.close_event(), Arc::downgrade(&sessions.0));
         Handle::current().spawn(async move {
@@ -118,6 +99,25 @@ impl Sessions {
             }
         });
         sessions
+    }
+
+    /// The same connections, for the tables in this schema.
+    pub(crate) fn settled(self, schema: &str, catalogue: Catalogue) -> Self {
+        self.citus().settle(schema);
+        Self(self.0, Arc::new(catalogue))
+    }
+
+    pub(crate) fn catalogue(&self) -> &Catalogue {
+        &self.1
+    }
+
+    /// Ask it for each statement, since the tables can be distributed under a running process.
+    pub(crate) fn form(&self) -> Form {
+        if self.citus().is_distributed() { Form::Citus } else { Form::Plain }
+    }
+
+    pub(crate) fn sql(&self, statement: Statement) -> &Sql {
+        self.catalogue().sql(statement, self.form())
     }
 
     /// Whether a call that can go to the server in a group should do so. Alone it is faster if it gets a connection at once, or if no

@@ -21,9 +21,6 @@ use tokio::time::{Instant, timeout_at};
 
 use super::{Failure, micros};
 
-/// The column from which [`Standby::note`] reads. A reload changes the setting while connections live.
-pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') AS standbys";
-
 /// The number of standbys that a commit waits for.
 pub(crate) const NEEDED: &str = "
 CASE WHEN current_setting('synchronous_standby_names') = '' THEN 0 ELSE coalesce(
@@ -81,7 +78,7 @@ impl Standby {
         Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest }
     }
 
-    /// Learns from a row that has the column [`STANDBYS`].
+    /// Learns from a row that has the column [`STANDBYS`](crate::sql::STANDBYS).
     pub(super) fn note(&self, row: &PgRow) {
         if let Ok(names) = row.try_get::<&str, _>("standbys") {
             self.is_named.store(!names.is_empty(), Relaxed);

@@ -17,6 +17,7 @@ use tokio::{
 };
 
 use super::{BEGIN, Backend, Bound, Failure, Manager, Sessions, guest::end_session, in_time, server::Server};
+use crate::sql::Statement;
 
 /// How many connections are tried, besides those that other code has spoiled.
 pub(super) const CONNECTIONS: u32 = 4;
@@ -37,18 +38,19 @@ enum Held {
 
 impl Tx {
     /// Begins a transaction and sends its first statement, which has the columns `has_written`,
-    /// [`BACKEND`](super::BACKEND) and [`STANDBYS`](super::STANDBYS).
+    /// [`BACKEND`](crate::sql::BACKEND) and [`STANDBYS`](crate::sql::STANDBYS).
     ///
     /// Other code uses these connections too, and may have left a transaction open or a setting that spoils this
     /// one. Nothing is done before the commit, so the connection is closed, and the next one is tried.
     pub(crate) async fn begin<'q>(
         sessions: &Sessions,
-        first: impl Fn() -> Bound<'q> + Send + Sync,
+        first: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<(Self, PgRow), Failure> {
         let (server, since) = (sessions.server(), Instant::now());
         let (mut failed, mut spoiled) = (0, 0);
         loop {
-            let failure = match Self::begun(sessions, first(), since, failed == 0).await {
+            let failure = match Self::begun(sessions, first, &bind, since, failed == 0).await {
                 begun @ (Ok(_) | Err(Failure::Locked(_))) => {
                     sessions.gate().set_failed(false);
                     return begun;
@@ -70,9 +72,10 @@ impl Tx {
         }
     }
 
-    async fn begun(
+    async fn begun<'q>(
         sessions: &Sessions,
-        first: Bound<'_>,
+        first: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
         since: Instant,
         is_hasty: bool,
     ) -> Result<(Self, PgRow), Failure> {
@@ -93,7 +96,7 @@ impl Tx {
             in_time(Instant::now() + within, Manager::begin(&mut tx, Some(BEGIN.into_sql_str()))).await;
         drop(queued);
         begun.map_err(|failure| tx.spoiled(failure.not_done()))?;
-        match tx.first(sessions, first).await {
+        match tx.first(sessions, first, bind).await {
             Ok(row) if row.try_get("has_written").unwrap_or(true) => {
                 let stray = "other code has left a transaction open on a connection of the pool";
                 Err(tx.spoiled(Failure::Outdated(Arc::new(sqlx::Error::Protocol(stray.to_owned())))))
@@ -105,13 +108,14 @@ impl Tx {
     }
 
     /// Takes a transaction of the application over, and sends the store's first statement in it.
-    pub(crate) async fn join(
+    pub(crate) async fn join<'q>(
         sessions: &Sessions,
         transaction: Transaction<'static, Postgres>,
-        first: Bound<'_>,
+        first: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<(Self, PgRow), Failure> {
         let mut tx = Self::of(sessions, Held::Theirs(transaction));
-        let row = tx.first(sessions, first).await?;
+        let row = tx.first(sessions, first, bind).await?;
         Ok((tx, row))
     }
 
@@ -119,8 +123,14 @@ impl Tx {
         Self { held, server: Arc::clone(sessions.server()), backend: Backend::default() }
     }
 
-    async fn first(&mut self, sessions: &Sessions, query: Bound<'_>) -> Result<PgRow, Failure> {
-        let mut rows = self.send(sessions, query, Instant::now() + self.server.call_timeout).await?;
+    async fn first<'q>(
+        &mut self,
+        sessions: &Sessions,
+        statement: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> Result<PgRow, Failure> {
+        let mut rows =
+            self.send(sessions, statement, bind, Instant::now() + self.server.call_timeout).await?;
         let row = rows.pop().ok_or_else(|| Failure::unsent(sqlx::Error::RowNotFound))?;
         self.backend = Backend::of(&row).map_err(Failure::unsent)?;
         self.server.standby.note(&row);
@@ -128,13 +138,14 @@ impl Tx {
     }
 
     /// Sends a statement. After any failure, nothing of the transaction was done.
-    pub(crate) async fn send(
+    pub(crate) async fn send<'q>(
         &mut self,
         sessions: &Sessions,
-        query: Bound<'_>,
+        statement: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
         until: Instant,
     ) -> Result<Vec<PgRow>, Failure> {
-        let (query, _) = sessions.citus().adapt(query)?;
+        let query = bind(sqlx::query(sessions.sql(statement).text.clone()));
         let rows = in_time(until, query.persistent(sessions.has_names()).fetch_all(&mut **self)).await;
         rows.map_err(|it| if it.spares_connection() { it } else { self.spoiled(it.not_done()) })
     }

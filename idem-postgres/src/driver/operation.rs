@@ -18,18 +18,17 @@ use idem_core::{
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use sqlx::SqlStr;
 use tokio::task::JoinSet;
 
 use super::{Transaction, Tx};
 use crate::{
     PostgresStore,
-    connection::{Foreign, TextQuery},
+    connection::Texts,
     keys::{
-        parts::Split,
-        store::{checkpointed, completed, fenced},
         transaction::{judge_fence, when_lost},
+        write::{Write, fenced},
     },
+    sql::Statement,
 };
 
 /// The transaction of your driver that ends an operation. It dereferences to a [`Tx`], and so to your
@@ -115,15 +114,11 @@ impl PostgresStore {
         step: &str,
     ) -> Result<Tx<T>, StoreError> {
         let mut tx = self.transaction_with(Box::pin(begin)).await?;
-        let fence: Fence = tx.foreign.row("begin", self.fenced_text(&self.sql.fence, claim)).await?;
+        let values = fenced(Texts::default(), claim, &self.settings.lock_timeout_for(None));
+        let fence: Fence = tx.foreign.row("begin", Statement::Fence, values).await?;
         judge_fence(fence.read_committed, fence.held)?;
         tx.messages = Some(MessageCounter::new(claim, step));
         Ok(tx)
-    }
-
-    fn fenced_text<'q>(&'q self, sql: &'q SqlStr, claim: &Claim) -> TextQuery<'q> {
-        let sql = self.sessions.citus().form(sql);
-        fenced(TextQuery::of(sql.as_str()), claim, &self.settings.lock_timeout_for(None))
     }
 }
 
@@ -136,14 +131,11 @@ impl<T: Transaction> OperationTx<T> {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { watch, tx: Tx { mut foreign, store, .. }, operation } = self;
+        let Self { watch, tx, operation } = self;
         drop(watch);
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let commit = |kept: StoredResponse| async move {
-            foreign.check_open().await?;
-            let query = completed(store.fenced_text(&store.sql.complete, &claim), &kept, retention);
-            let verdict = write(&mut foreign, query).await?;
-            commit(foreign, &verdict).await
+            commit(tx, &claim, &[Write::Complete(&kept, retention)]).await
         };
         Box::pin(operation.complete(response, commit)).await
     }
@@ -171,23 +163,8 @@ impl<T: Transaction> StepTransaction for Tx<T> {
         point: RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        let Self { mut foreign, store, .. } = self;
-        foreign.check_open().await?;
-        let mut verdict = String::new();
-        if store.splits("checkpoint", &point).await? {
-            for start in Split::starts(&point) {
-                let query = store.fenced_text(&store.parts.sql.checkpoint, &claim);
-                verdict =
-                    write(&mut foreign, Split::of(&point, &claim, start).bind(query, &point, repeat)).await?;
-                if verdict != "gap" {
-                    break;
-                }
-            }
-        } else {
-            let query = store.fenced_text(&store.sql.checkpoint, &claim);
-            verdict = write(&mut foreign, checkpointed(query, &point, point.data(), repeat)).await?;
-        }
-        commit(foreign, &verdict).await
+        let writes = self.store.checkpoints(&point, repeat).await?;
+        commit(self, &claim, &writes).await
     }
 
     async fn roll_back_step(self) {
@@ -195,17 +172,24 @@ impl<T: Transaction> StepTransaction for Tx<T> {
     }
 }
 
-/// Writes the record, and returns the verdict.
-async fn write<T: Transaction>(foreign: &mut Foreign<T>, query: TextQuery<'_>) -> Result<String, StoreError> {
-    let row: Option<Written> = foreign.send(query).await.map_err(|failure| failure.into_error("commit"))?;
-    Ok(row.map(|row| row.verdict).unwrap_or_default())
-}
-
-async fn commit<T: Transaction>(foreign: Foreign<T>, verdict: &str) -> Result<(), StoreError> {
-    if verdict != "written" {
-        return Err(StoreError::new(StoreErrorKind::ClaimLost, "commit"));
+/// Writes the record and commits. After the verdict `gap`, it tries the next write.
+async fn commit<T: Transaction>(
+    Tx { mut foreign, store, .. }: Tx<T>,
+    claim: &Claim,
+    writes: &[Write<'_>],
+) -> Result<(), StoreError> {
+    foreign.check_open().await?;
+    for write in writes {
+        let sent =
+            foreign.send(write.statement(), write.bind(Texts::default(), claim, &store.settings)).await;
+        let row: Option<Written> = sent.map_err(|failure| failure.into_error("commit"))?;
+        match row.as_ref().map(|row| row.verdict.as_str()) {
+            Some("written") => return foreign.commit().await,
+            Some("gap") => {}
+            _ => break,
+        }
     }
-    foreign.commit().await
+    Err(StoreError::new(StoreErrorKind::ClaimLost, "commit"))
 }
 
 impl<T: Transaction> Deref for OperationTx<T> {

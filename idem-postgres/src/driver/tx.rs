@@ -16,8 +16,9 @@ use serde::{Deserialize, de::IgnoredAny};
 use super::Transaction;
 use crate::{
     PostgresStore,
-    connection::{Foreign, TextQuery},
+    connection::{Foreign, Texts},
     inbox, outbox,
+    sql::Statement,
 };
 
 /// A transaction of your driver, with the store's outbox and inbox. It dereferences to your [`Transaction`].
@@ -89,8 +90,8 @@ impl<T: Transaction> Tx<T> {
 
     async fn insert(&mut self, messages: &[(MessageId, Message)]) -> Result<(), StoreError> {
         let operation = self.messages.as_ref().map(MessageCounter::operation);
-        let query = outbox::added(TextQuery::of(self.store.outbox.sql.add.as_str()), operation, messages);
-        let added = self.foreign.send_batch::<IgnoredAny>(query).await;
+        let values = outbox::added(Texts::default(), operation, messages);
+        let added = self.foreign.send_batch::<IgnoredAny>(Statement::OutboxAdd, values).await;
         added.map(drop).map_err(|failure| failure.into_error(outbox::ADD))
     }
 
@@ -109,9 +110,8 @@ impl<T: Transaction> Tx<T> {
     pub async fn once_each(&mut self, consumer: &str, events: &[&str]) -> Result<Vec<bool>, Error> {
         check_delivery(consumer, events)?;
         let (inbox, sorted): (_, BTreeSet<_>) = (&self.store.inbox, events.iter().copied().collect());
-        let sql = self.store.sessions.citus().form(&inbox.sql.once);
-        let query = inbox.marked(TextQuery::of(sql.as_str()), consumer, &sorted);
-        let marked = self.foreign.send_batch(query).await.map_err(inbox::explained)?;
+        let values = inbox.marked(Texts::default(), consumer, &sorted);
+        let marked = self.foreign.send_batch(Statement::InboxOnce, values).await.map_err(inbox::explained)?;
         let Marked { fresh } = marked.ok_or(StoreError::new(StoreErrorKind::Corrupt, inbox::MARK))?;
         // The caller acknowledges a duplicate, perhaps without a commit.
         if fresh.len() < sorted.len() {

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use idem_core::{
     KeyId,
     admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
-    error::StoreError,
+    error::{StoreError, StoreErrorKind},
     store::{AttemptId, Record, state::check_resolve},
 };
 use metrics::counter;
@@ -14,10 +14,9 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    connection::{Call, Columns, bigint, delete, micros},
-    inbox,
+    connection::{Columns, Kind, bigint, delete, micros},
     keys::parts::Split,
-    outbox,
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -26,14 +25,6 @@ const LATE_AFTER: Duration = Duration::from_mins(1);
 /// The records that one statement reads to find them, and the number of statements in one sweep.
 const STEP: i64 = 10_000;
 const STEPS: usize = 1000;
-
-/// The tables that a sweep cleans.
-#[derive(Clone, Copy)]
-enum Swept {
-    Keys,
-    Inbox,
-    Outbox,
-}
 
 #[async_trait]
 impl Admin for PostgresStore {
@@ -44,22 +35,17 @@ impl Admin for PostgresStore {
     /// the operations that take long, for [`stuck`](Admin::stuck).
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
         let limit = u64::from(limit);
-        let mut tables = [Swept::Keys, Swept::Inbox, Swept::Outbox];
+        let mut tables = [Statement::Sweep, Statement::InboxSweep, Statement::OutboxSweep];
         let first = self.next_table.fetch_add(1, Ordering::Relaxed) % tables.len();
         tables.rotate_left(first);
         let mut swept = 0;
         for table in tables {
             let left = limit.saturating_sub(swept);
             if left > 0 {
-                swept += match table {
-                    Swept::Keys => {
-                        let deleted = delete(self, &self.sql.sweep, left).await?;
-                        flag_late(self).await?;
-                        deleted
-                    }
-                    Swept::Inbox => inbox::sweep(self, left).await?,
-                    Swept::Outbox => outbox::sweep(self, left).await?,
-                };
+                swept += delete(&self.sessions, table, left).await?;
+                if table == Statement::Sweep {
+                    flag_late(self).await?;
+                }
             }
         }
         swept += self.sweep_parts(limit.saturating_sub(swept)).await?;
@@ -74,7 +60,7 @@ impl Admin for PostgresStore {
     /// is fast while a [`Worker`](idem_core::worker::Worker) runs, and reads the whole table without one.
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
         let rows =
-            Call::start(self, "stuck").answer(&self.sql.stuck, |query| query.bind(i64::from(limit))).await?;
+            self.call(Kind::Stuck).answer(Statement::Stuck, |query| query.bind(i64::from(limit))).await?;
         let stuck = |row| {
             let columns = Columns::of(row, "stuck");
             Ok::<_, StoreError>(Stuck {
@@ -100,13 +86,14 @@ impl Admin for PostgresStore {
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = Call::start(self, "find")
-            .answer(&self.sql.find, |query| {
+        let rows = self
+            .call(Kind::Find)
+            .answer(Statement::Find, |query| {
                 query.bind(id.scope().as_str().to_owned()).bind(id.key().as_str().to_owned())
             })
             .await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        self.whole_record("find", Columns::of(row, "find").record()?).await
+        self.whole_record(Kind::Find, Columns::of(row, "find").record()?).await
     }
 
     async fn resolve(
@@ -125,14 +112,14 @@ impl Admin for PostgresStore {
         // Every attempt of this call uses the same id, so that a repeated statement writes the same.
         let fresh = Uuid::from_bytes(AttemptId::random().to_bytes());
         let wait = self.settings.lock_timeout_for(None);
-        let (sql, split) = match point {
-            Some(point) if self.splits("resolve", point).await? => {
-                (&self.parts.sql.resolve, Some(Split::whole(point)))
+        let (statement, split) = match point {
+            Some(point) if self.splits(Kind::Resolve, point).await? => {
+                (Statement::ResolveParts, Some(Split::whole(point)))
             }
-            _ => (&self.sql.resolve, None),
+            _ => (Statement::Resolve, None),
         };
         let data = split.as_ref().map(|split| &*split.head).or(point.map(|point| &**point.data()));
-        self.write("resolve", sql, |query| {
+        let written = self.verdict(Kind::Resolve, statement, |query| {
             let query = query
                 .bind(seen.id.scope().as_str().to_owned())
                 .bind(seen.id.key().as_str().to_owned())
@@ -153,13 +140,14 @@ impl Admin for PostgresStore {
                 .bind(decided.by().to_owned())
                 .bind(decided.reason().to_owned());
             if let Some(split) = &split { query.bind(&*split.part) } else { query }
-        })
-        .await
+        });
+        written.await?.then_some(()).ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "resolve"))
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        let rows = Call::start(self, "decisions")
-            .answer(&self.sql.decisions, |query| {
+        let rows = self
+            .call(Kind::Decisions)
+            .answer(Statement::Decisions, |query| {
                 query.bind(id.scope().as_str().to_owned()).bind(id.key().as_str().to_owned())
             })
             .await?;
@@ -171,8 +159,8 @@ impl Admin for PostgresStore {
 async fn flag_late(store: &PostgresStore) -> Result<(), StoreError> {
     let late_after = LATE_AFTER + store.settings.lock_timeout;
     for _ in 0..STEPS {
-        let call = Call::start(store, "sweep");
-        let rows = call.answer(&store.sql.flag, |query| query.bind(STEP).bind(micros(late_after))).await?;
+        let call = store.call(Kind::Sweep);
+        let rows = call.answer(Statement::Flag, |query| query.bind(STEP).bind(micros(late_after))).await?;
         let there_are_more = rows.first().map(|row| Columns::of(row, "sweep").value("there_are_more"));
         if there_are_more.transpose()? != Some(true) {
             break;

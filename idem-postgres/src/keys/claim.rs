@@ -7,13 +7,14 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
     store::{ClaimOutcome, ClaimRequest, Fence, Origin, RecoveryPoint, Repeat},
 };
-use sqlx::{SqlStr, postgres::PgRow};
+use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Call, Columns, Failure, Turn, bigint, micros},
+    connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Turn, bigint, micros},
     keys::transaction::Open,
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -72,17 +73,17 @@ pub(crate) async fn claim(
     turn: Turn,
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let (call, bound) = (Call::start(store, "claim").in_turn(turn, since), Values::of(store, request));
+    let (call, bound) = (store.call(Kind::Claim).in_turn(turn, since), Values::of(store, request));
     let (name, mark) = (request.id.name(), FirstMark::of(store, request));
     let bind = |query| {
         bound.asked(bound.first(query)).bind(&name).bind(mark.name()).bind(mark.data()).bind(mark.window)
     };
     for _ in 0..ATTEMPTS {
-        let judged = match call.send(&store.sql.claim, bind).await {
+        let judged = match call.send(Statement::Claim, bind).await {
             Ok(rows) => first(&rows, request)?,
             Err(failure) if failure.is_passing() => Found::Again,
             // Another insert of this key or a long transaction on its row is under way. Read the row without waiting.
-            Err(Failure::Locked(error)) => match first(&bound.look(store, &call).await?, request)? {
+            Err(Failure::Locked(error)) => match first(&bound.look(&call).await?, request)? {
                 Found::Answer(outcome) => Found::Answer(outcome),
                 Found::Write(..) | Found::Again => return Err(Failure::Locked(error).into_error("claim")),
             },
@@ -106,7 +107,7 @@ pub(crate) async fn at_gate(
     store: &PostgresStore,
     request: &ClaimRequest,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
-    let rows = Values::of(store, request).look(store, &Call::start(store, "claim")).await?;
+    let rows = Values::of(store, request).look(&store.call(Kind::Claim)).await?;
     match first(&rows, request)? {
         Found::Answer(outcome) => Ok(Some(outcome)),
         Found::Write(Write::Reissue, _) => claim(store, request, Turn::End, Instant::now()).await.map(Some),
@@ -124,7 +125,7 @@ pub(crate) async fn look(
     store: &PostgresStore,
     request: &ClaimRequest,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
-    let rows = Values::of(store, request).look(store, &Call::start(store, "look")).await?;
+    let rows = Values::of(store, request).look(&store.call(Kind::Look)).await?;
     Ok(match first(&rows, request)? {
         Found::Answer(outcome) => Some(outcome),
         Found::Write(..) | Found::Again => None,
@@ -211,8 +212,8 @@ impl Values {
         query.bind(&self.route).bind(&self.data)
     }
 
-    async fn look(&self, store: &PostgresStore, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
-        call.answer(&store.sql.look, |query| self.first(query)).await
+    async fn look(&self, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
+        call.answer(Statement::Look, |query| self.first(query)).await
     }
 
     /// Writes the row if it still has the fence that was seen. Returns `None` if the row has changed.
@@ -224,13 +225,13 @@ impl Values {
         seen: Fence,
         request: &ClaimRequest,
     ) -> Result<Option<ClaimOutcome>, StoreError> {
-        let sql: &SqlStr = match write {
-            Write::Wipe => &store.sql.wipe,
-            Write::Reissue => &store.sql.reissue,
-            Write::Take => &store.sql.take,
+        let statement = match write {
+            Write::Wipe => Statement::Wipe,
+            Write::Reissue => Statement::Reissue,
+            Write::Take => Statement::Take,
         };
         let sent = call
-            .send(sql, |query| {
+            .send(statement, |query| {
                 let query = self.named(query);
                 let query = match write {
                     Write::Wipe => query.bind(&self.current).bind(self.lease).bind(self.retention),

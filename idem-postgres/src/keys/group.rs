@@ -1,11 +1,10 @@
 //! Groups: calls that wait for a connection together go to the server in one statement, with one commit.
 //!
-//! A group answers only what is certain and common. For every other call, the caller sends today's single statement, which judges
-//! everything. So no rule of the state machine is written twice.
+//! A group answers only what is certain and common. For every other call, the caller sends the single statement, which judges
+//! everything.
 
 mod rows;
 mod size;
-mod sql;
 
 use std::{
     collections::VecDeque,
@@ -15,7 +14,7 @@ use std::{
 
 use futures_util::future::OptionFuture;
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{SqlStr, postgres::PgRow};
+use sqlx::postgres::PgRow;
 use tokio::{
     runtime::Handle,
     sync::{Semaphore, oneshot},
@@ -23,8 +22,8 @@ use tokio::{
 };
 
 use crate::{
-    connection::{Bound, Failure, Session, Sessions, Turn},
-    settings::Settings,
+    connection::{Bound, Failure, Kind, Session, Sessions, Turn},
+    sql::{Form, Statement},
 };
 pub(crate) use rows::{End, Mark, Seek, repetition};
 use size::Size;
@@ -36,6 +35,8 @@ const MOST_BYTES: usize = 1 << 20;
 pub(crate) trait Row: Sized + Send + Sync + 'static {
     type Answer: Send;
 
+    const STATEMENT: Statement;
+
     fn bytes(&self) -> usize;
 
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q>;
@@ -44,8 +45,7 @@ pub(crate) trait Row: Sized + Send + Sync + 'static {
     fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Answer>>;
 }
 
-/// The groups of one store.
-#[derive(Clone)]
+/// The groups for each kind of call.
 pub(crate) struct Groups {
     pub(crate) ends: Group<End>,
     pub(crate) marks: Group<Mark>,
@@ -54,32 +54,14 @@ pub(crate) struct Groups {
 }
 
 impl Groups {
-    pub(crate) fn new(sessions: &Sessions, settings: &Settings) -> Self {
-        let table = settings.qualified();
+    /// Groups in the form for Citus take only the calls of one scope.
+    pub(crate) fn new(sessions: &Sessions, form: Form) -> Self {
         Self {
-            ends: Group::new(sessions, sql::ends(&table), Turn::End),
-            marks: Group::new(sessions, sql::marks(&table), Turn::Mark),
-            claims: Group::new(sessions, sql::seeks(&table), Turn::Claim),
-            looks: Group::new(sessions, sql::seeks(&table), Turn::Other),
+            ends: Group::new(sessions, form, Kind::Complete, Turn::End),
+            marks: Group::new(sessions, form, Kind::Checkpoint, Turn::Mark),
+            claims: Group::new(sessions, form, Kind::Claim, Turn::Claim),
+            looks: Group::new(sessions, form, Kind::Look, Turn::Other),
         }
-    }
-
-    /// Groups for the calls of one scope on Citus.
-    pub(crate) fn for_one_scope(&self, ends: &SqlStr, marks: &SqlStr, seeks: &SqlStr) -> Self {
-        Self {
-            ends: self.ends.in_lane(ends),
-            marks: self.marks.in_lane(marks),
-            claims: self.claims.in_lane(seeks),
-            looks: self.looks.in_lane(seeks),
-        }
-    }
-
-    pub(crate) fn statements(&self) -> [(&'static str, &str); 3] {
-        [
-            ("group_of_ends", self.ends.0.sql.as_str()),
-            ("group_of_marks", self.marks.0.sql.as_str()),
-            ("group_of_seeks", self.claims.0.sql.as_str()),
-        ]
     }
 }
 
@@ -88,7 +70,9 @@ pub(crate) struct Group<R: Row>(Arc<Shared<R>>);
 
 struct Shared<R: Row> {
     sessions: Sessions,
-    sql: SqlStr,
+    /// Fixed, since the form for Citus would judge the keys of other scopes by the wrong records.
+    form: Form,
+    kind: Kind,
     turn: Turn,
     waiting: Mutex<Waiting<R>>,
     /// The groups of one scope go one at a time, since free connections would keep them small.
@@ -126,15 +110,10 @@ impl<R: Row> Clone for Group<R> {
 }
 
 impl<R: Row> Group<R> {
-    fn new(sessions: &Sessions, sql: SqlStr, turn: Turn) -> Self {
+    fn new(sessions: &Sessions, form: Form, kind: Kind, turn: Turn) -> Self {
         let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
-        Self(Arc::new(Shared { sessions: sessions.clone(), sql, turn, waiting, lane: None }))
-    }
-
-    fn in_lane(&self, sql: &SqlStr) -> Self {
-        let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
-        let (sessions, lane) = (self.0.sessions.clone(), Some(Arc::new(Semaphore::new(1))));
-        Self(Arc::new(Shared { sessions, sql: sql.clone(), turn: self.0.turn, waiting, lane }))
+        let lane = (form == Form::Citus).then(|| Arc::new(Semaphore::new(1)));
+        Self(Arc::new(Shared { sessions: sessions.clone(), form, kind, turn, waiting, lane }))
     }
 
     /// Sends the call in a group if it would have to wait for a connection. Otherwise, and if the group cannot answer it, sends it
@@ -144,7 +123,6 @@ impl<R: Row> Group<R> {
     /// A claim that is dropped before its group is sent does nothing. An end and a mark are sent all the same.
     pub(crate) async fn send<F: Future<Output = Result<R::Answer, StoreError>> + Send>(
         &self,
-        operation: &'static str,
         row: impl FnOnce() -> R + Send,
         alone: impl FnOnce() -> F + Send,
     ) -> Result<R::Answer, StoreError> {
@@ -153,6 +131,7 @@ impl<R: Row> Group<R> {
         if self.0.lane.is_none() && !self.0.sessions.prefer_groups() {
             return alone().await;
         }
+        let operation = self.0.kind.label();
         match self.join(row()).await {
             Reply::Done(answer) => Ok(answer),
             Reply::Alone => alone().await,
@@ -212,8 +191,9 @@ impl<R: Row> Group<R> {
             return;
         }
         let began = Instant::now();
-        let query = R::bind(&rows, sqlx::query(self.0.sql.clone()));
-        let sent = session.decide(query, began + self.0.sessions.call_timeout()).await;
+        let Shared { sessions, form, kind, .. } = &*self.0;
+        let (sql, until) = (sessions.catalogue().sql(R::STATEMENT, *form), began + sessions.call_timeout());
+        let sent = session.send(*kind, sql, |query| R::bind(&rows, query), until).await;
         self.waiting().size.learn(rows.len(), began.elapsed(), sent.is_ok());
         let answers = sent.as_ref().map_or_else(|_| Vec::new(), |found| R::answers(&rows, found));
         let is_lost = matches!(sent, Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _)));

@@ -12,10 +12,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Message, MessageId,
-    keys::{
-        store::{completed, fenced},
-        transaction::Open,
-    },
+    keys::{transaction::Open, write::Write},
     outbox::MessageCounter,
     store::PostgresStore,
 };
@@ -167,9 +164,7 @@ impl OperationTx {
         let deferred = operation.deferred().cloned();
         let commit = |kept: StoredResponse| async move {
             open.record(&store, &claim, deferred.as_ref()).await?;
-            let wait = store.settings.lock_timeout_for(None);
-            let bind = |query| completed(fenced(query, &claim, &wait), &kept, retention);
-            open.commit(&store, &store.sql.complete, [bind]).await
+            open.commit(&store, &claim, &[Write::Complete(&kept, retention)]).await
         };
         operation.complete(response, commit).await
     }

@@ -4,46 +4,34 @@
 //! the writer, and the length of all parts, as big-endian `u64`s. Code that knows no parts finds it corrupt,
 //! and runs nothing.
 
-mod sql;
-
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use bytes::Bytes;
 use idem_core::{
     KeyId,
     error::{StoreError, StoreErrorKind},
-    store::{Claim, Record, RecoveryPoint, Repeat},
+    store::{Claim, Record, RecoveryPoint},
 };
 use sha2::{Digest as _, Sha256};
-use sqlx::SqlSafeStr as _;
 use tracing::warn;
 
 use crate::{
-    connection::{Bind, Call, Columns, delete},
-    keys::{sql::Sql, store::checkpointed},
-    settings::Settings,
+    connection::{Columns, Kind, delete},
+    sql::Statement,
     store::PostgresStore,
 };
-use sql::{ALLOWED, PartSql};
 
 const MAGIC: &[u8] = b"\0idem parts 1\0";
 const HEADER: usize = MAGIC.len() + 16;
 
+#[derive(Default)]
 pub(crate) struct Parts {
-    pub(crate) table: String,
-    pub(crate) sql: PartSql,
     is_usable: AtomicBool,
     /// The last long point was written whole, because the table or a right on it was missing.
     is_missed: AtomicBool,
 }
 
 impl Parts {
-    pub(crate) fn of(settings: &Settings, sql: &Sql) -> Self {
-        let table = settings.beside("part");
-        let sql = PartSql::of(sql, &settings.qualified(), &table);
-        Self { table, sql, is_usable: false.into(), is_missed: false.into() }
-    }
-
     pub(crate) fn max_data(&self) -> usize {
         if self.is_missed.load(Relaxed) { RecoveryPoint::MAX_DATA } else { RecoveryPoint::MAX_LONG_DATA }
     }
@@ -55,15 +43,10 @@ pub(crate) struct Split {
     pub(crate) head: Vec<u8>,
     pub(crate) part: Bytes,
     /// The header that the record must have. `None` for a first part.
-    after: Option<Vec<u8>>,
+    pub(crate) after: Option<Vec<u8>>,
 }
 
 impl Split {
-    /// Where to start, and where after the verdict `gap`: at what is new, and then at the beginning.
-    pub(crate) fn starts(point: &RecoveryPoint) -> [usize; 2] {
-        [point.stable().start, 0]
-    }
-
     pub(crate) fn of(point: &RecoveryPoint, claim: &Claim, start: usize) -> Self {
         let (stable, token) = (point.stable(), claim.fence().token);
         let mut part = point.data_from(start);
@@ -81,11 +64,6 @@ impl Split {
         let digest = Sha256::digest(point.data()).first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         Self { head: header(digest | (1 << 63), point.data().len()), part: point.data().clone(), after: None }
     }
-
-    /// Binds the values of a checkpoint, `$6` to `$12`.
-    pub(crate) fn bind<Q: Bind>(&self, query: Q, point: &RecoveryPoint, repeat: Repeat) -> Q {
-        checkpointed(query, point, &self.head, repeat).bind(&*self.part).bind(&self.after)
-    }
 }
 
 fn header(token: u64, length: usize) -> Vec<u8> {
@@ -100,17 +78,17 @@ fn head(point: Option<&RecoveryPoint>) -> Option<(u64, &[u8])> {
 
 impl PostgresStore {
     /// Returns whether the table of parts exists, and this role has these rights on it.
-    pub(crate) async fn parts_allow(&self, call: &'static str, rights: &[&str]) -> Result<bool, StoreError> {
-        let sql = ALLOWED.into_sql_str();
+    pub(crate) async fn parts_allow(&self, kind: Kind, rights: &[&str]) -> Result<bool, StoreError> {
+        let table = self.settings.beside("part");
         let rows =
-            Call::start(self, call).answer(&sql, |query| query.bind(&self.parts.table).bind(rights)).await?;
-        rows.first().map_or(Ok(false), |row| Columns::of(row, call).value("allowed"))
+            self.call(kind).answer(Statement::Privileges, |query| query.bind(&table).bind(rights)).await?;
+        rows.first().map_or(Ok(false), |row| Columns::of(row, kind.label()).value("allowed"))
     }
 
     /// The migration may come while this process runs, so only a yes is remembered.
-    async fn has_parts(&self, call: &'static str) -> Result<bool, StoreError> {
+    async fn has_parts(&self, kind: Kind) -> Result<bool, StoreError> {
         if !self.parts.is_usable.load(Relaxed)
-            && self.parts_allow(call, &["SELECT", "INSERT", "DELETE"]).await?
+            && self.parts_allow(kind, &["SELECT", "INSERT", "DELETE"]).await?
         {
             self.parts.is_usable.store(true, Relaxed);
             self.parts.is_missed.store(false, Relaxed);
@@ -119,17 +97,17 @@ impl PostgresStore {
     }
 
     /// Returns whether this point is written in parts.
-    pub(crate) async fn splits(&self, call: &'static str, point: &RecoveryPoint) -> Result<bool, StoreError> {
+    pub(crate) async fn splits(&self, kind: Kind, point: &RecoveryPoint) -> Result<bool, StoreError> {
         if point.stable().end == 0
             && point.data().len() <= RecoveryPoint::MAX_DATA
             && head(Some(point)).is_none()
         {
             return Ok(false);
         }
-        let has_parts = Box::pin(self.has_parts(call)).await?;
+        let has_parts = Box::pin(self.has_parts(kind)).await?;
         if !self.parts.is_missed.swap(!has_parts, Relaxed) && !has_parts {
             warn!(
-                table = self.parts.table,
+                table = self.settings.beside("part"),
                 "long journals are slow and limited to 1 MiB: migrate, and grant SELECT, INSERT and DELETE on this table"
             );
         }
@@ -139,13 +117,13 @@ impl PostgresStore {
     /// Returns the record with its whole recovery point. A long one is read again, and may be gone by then.
     pub(crate) async fn whole_record(
         &self,
-        call: &'static str,
+        kind: Kind,
         record: Record,
     ) -> Result<Option<Record>, StoreError> {
         if head(record.point.as_ref()).is_none() {
             return Ok(Some(record));
         }
-        self.find_whole(call, &record.id).await
+        self.find_whole(kind, &record.id).await
     }
 
     /// Returns the claim with its whole recovery point, or `None` if another owner has the key by now.
@@ -153,7 +131,7 @@ impl PostgresStore {
         if head(claim.point()).is_none() {
             return Ok(Some(claim));
         }
-        let record = match self.find_whole("claim", claim.id()).await {
+        let record = match self.find_whole(Kind::Claim, claim.id()).await {
             // The claim is committed, so its caller must not hear that nothing was done.
             Err(error) if error.kind() == StoreErrorKind::Unavailable => {
                 return Err(StoreError::new(StoreErrorKind::Unknown, "claim").with_source(error));
@@ -163,11 +141,12 @@ impl PostgresStore {
         Ok(record.map(|record| claim.resumed_at(record.checkpoint, record.point)))
     }
 
-    async fn find_whole(&self, call: &'static str, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = Call::start(self, call)
-            .answer(&self.parts.sql.find, |query| query.bind(id.scope().as_str()).bind(id.key().as_str()))
+    async fn find_whole(&self, kind: Kind, id: &KeyId) -> Result<Option<Record>, StoreError> {
+        let rows = self
+            .call(kind)
+            .answer(Statement::FindParts, |query| query.bind(id.scope().as_str()).bind(id.key().as_str()))
             .await?;
-        let Some(columns) = rows.first().map(|row| Columns::of(row, call)) else { return Ok(None) };
+        let Some(columns) = rows.first().map(|row| Columns::of(row, kind.label())) else { return Ok(None) };
         let mut record = columns.record()?;
         if let (Some(point), Some((length, rest))) = (&record.point, head(record.point.as_ref())) {
             let parts = columns.value::<Option<&[u8]>>("parts")?.filter(|parts| parts.len() as u64 == length);
@@ -180,9 +159,9 @@ impl PostgresStore {
 
     /// Deletes at most `limit` parts whose records are gone.
     pub(crate) async fn sweep_parts(&self, limit: u64) -> Result<u64, StoreError> {
-        if limit == 0 || !self.has_parts("sweep").await? {
+        if limit == 0 || !self.has_parts(Kind::Sweep).await? {
             return Ok(0);
         }
-        delete(self, &self.parts.sql.sweep, limit).await
+        delete(&self.sessions, Statement::SweepParts, limit).await
     }
 }

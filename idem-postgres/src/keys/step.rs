@@ -18,16 +18,7 @@ use idem_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::postgres::PgConnection;
 
-use crate::{
-    Message, MessageId,
-    keys::{
-        parts::Split,
-        store::{checkpointed, fenced},
-        transaction::Open,
-    },
-    outbox::MessageCounter,
-    store::PostgresStore,
-};
+use crate::{Message, MessageId, keys::transaction::Open, outbox::MessageCounter, store::PostgresStore};
 
 /// The open transaction of a step. It is a connection that cannot commit and cannot end the operation.
 ///
@@ -144,17 +135,8 @@ impl StepTransaction for StepTx {
         point: RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        let Self { open, store, .. } = self;
-        let wait = store.settings.lock_timeout_for(None);
-        let (claim, point, wait) = (&*claim, &point, &wait);
-        if store.splits("checkpoint", point).await? {
-            let binds = Split::starts(point).map(|start| {
-                move |query| Split::of(point, claim, start).bind(fenced(query, claim, wait), point, repeat)
-            });
-            return open.commit(&store, &store.parts.sql.checkpoint, binds).await;
-        }
-        let bind = |query| checkpointed(fenced(query, claim, wait), point, point.data(), repeat);
-        open.commit(&store, &store.sql.checkpoint, [bind]).await
+        let writes = self.store.checkpoints(&point, repeat).await?;
+        self.open.commit(&self.store, &claim, &writes).await
     }
 
     async fn roll_back_step(self) {

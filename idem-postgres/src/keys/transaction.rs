@@ -5,7 +5,7 @@ use idem_core::{
     store::{Claim, RecoveryPoint, Repeat},
 };
 use sqlx::{
-    Connection as _, Postgres, SqlStr, Transaction,
+    Connection as _, Postgres, Transaction,
     postgres::{PgConnection, PgRow},
 };
 use tokio::time::{Instant, timeout};
@@ -13,7 +13,8 @@ use uuid::Uuid;
 
 use crate::{
     connection::{Bound, Columns, Failure, Tx},
-    keys::store::{checkpointed, fenced},
+    keys::write::{Write, fenced},
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -27,7 +28,7 @@ pub(crate) struct Open(Tx);
 impl Open {
     /// Begins a transaction on a connection of the application's pool, with the fence as its first statement.
     pub(crate) async fn begin(store: &PostgresStore, claim: &Claim) -> Result<Self, StoreError> {
-        let begun = Tx::begin(&store.sessions, || fence(store, claim)).await;
+        let begun = Tx::begin(&store.sessions, Statement::Fence, fence(store, claim)).await;
         let (tx, fence) = begun.map_err(|failure| failure.into_error(BEGINNING))?;
         Self(tx).judged(&fence)
     }
@@ -38,7 +39,7 @@ impl Open {
         claim: &Claim,
         transaction: Transaction<'static, Postgres>,
     ) -> Result<Self, StoreError> {
-        let joined = Tx::join(&store.sessions, transaction, fence(store, claim)).await;
+        let joined = Tx::join(&store.sessions, transaction, Statement::Fence, fence(store, claim)).await;
         let (tx, fence) = joined.map_err(|failure| failure.into_error(BEGINNING))?;
         Self(tx).judged(&fence)
     }
@@ -46,10 +47,9 @@ impl Open {
     /// Finds out whether a transaction can begin, with the fence of a record that cannot exist.
     pub(crate) async fn trial(store: &PostgresStore) -> Result<(), Failure> {
         let wait = store.settings.lock_timeout_for(None);
-        let fence = || {
-            sqlx::query(store.sql.fence.clone()).bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&wait)
-        };
-        let begun = timeout(store.settings.call_timeout, Tx::begin(&store.sessions, fence)).await;
+        let fence = |query: Bound<'static>| query.bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&wait);
+        let begun =
+            timeout(store.settings.call_timeout, Tx::begin(&store.sessions, Statement::Fence, fence)).await;
         begun.map_err(|_| Failure::unsent(sqlx::Error::PoolTimedOut))?.map(drop)
     }
 
@@ -80,21 +80,32 @@ impl Open {
         deferred: Option<&RecoveryPoint>,
     ) -> Result<(), StoreError> {
         let Some(point) = deferred else { return Ok(()) };
-        let query =
-            fenced(sqlx::query(store.sql.checkpoint.clone()), claim, &store.settings.lock_timeout_for(None));
-        let query = checkpointed(query, point, point.data(), Repeat::Always);
-        let written = self.0.send(&store.sessions, query, Instant::now() + store.settings.call_timeout).await;
-        written.map(drop).map_err(|failure| failure.into_error(COMMITTING))
+        let until = Instant::now() + store.settings.call_timeout;
+        self.write(store, claim, Write::Checkpoint(point, Repeat::Always), until).await.map(drop)
     }
 
-    /// Writes the record and commits. After the verdict `gap`, it tries the next values.
+    /// Returns the verdict, or `None` if the fence is not current.
+    async fn write(
+        &mut self,
+        store: &PostgresStore,
+        claim: &Claim,
+        write: Write<'_>,
+        until: Instant,
+    ) -> Result<Option<String>, StoreError> {
+        let bind = |query: Bound<'static>| write.bind(query, claim, &store.settings);
+        let written = self.0.send(&store.sessions, write.statement(), bind, until).await;
+        let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
+        rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()
+    }
+
+    /// Writes the record and commits. After the verdict `gap`, it tries the next write.
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
-    pub(crate) async fn commit<'q, const N: usize>(
+    pub(crate) async fn commit(
         mut self,
         store: &PostgresStore,
-        sql: &SqlStr,
-        binds: [impl FnOnce(Bound<'q>) -> Bound<'q> + Send; N],
+        claim: &Claim,
+        writes: &[Write<'_>],
     ) -> Result<(), StoreError> {
         let until = Instant::now() + store.settings.call_timeout;
         // Its session was ended after a statement that got no answer. The record must not be written alone.
@@ -104,10 +115,8 @@ impl Open {
             );
         }
         let mut verdict: Option<String> = None;
-        for bind in binds {
-            let written = self.0.send(&store.sessions, bind(sqlx::query(sql.clone())), until).await;
-            let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
-            verdict = rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()?;
+        for &write in writes {
+            verdict = self.write(store, claim, write, until).await?;
             if verdict.as_deref() != Some("gap") {
                 break;
             }
@@ -128,8 +137,9 @@ impl Open {
     }
 }
 
-fn fence(store: &PostgresStore, claim: &Claim) -> Bound<'static> {
-    fenced(sqlx::query(store.sql.fence.clone()), claim, &store.settings.lock_timeout_for(None))
+fn fence(store: &PostgresStore, claim: &Claim) -> impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync {
+    let wait = store.settings.lock_timeout_for(None);
+    move |query| fenced(query, claim, &wait)
 }
 
 pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreError> {

@@ -2,7 +2,6 @@
 
 mod group;
 mod sharable;
-mod sql;
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -21,10 +20,7 @@ use sqlx::{
 use crate::{
     Message, MessageId,
     connection::after_sending,
-    keys::{
-        store::{completed, fenced},
-        transaction::Open,
-    },
+    keys::{transaction::Open, write::Write},
     store::PostgresStore,
 };
 pub(crate) use group::Shared;
@@ -182,9 +178,7 @@ impl Writes {
             error = lost => return Err(error),
         }
         open.record(store, &self.claim, self.deferred.as_ref()).await?;
-        let wait = store.settings.lock_timeout_for(None);
-        let bind = |query| completed(fenced(query, &self.claim, &wait), &self.response, self.retention);
-        open.commit(store, &store.sql.complete, [bind]).await
+        open.commit(store, &self.claim, &[Write::Complete(&self.response, self.retention)]).await
     }
 }
 

@@ -13,7 +13,8 @@ use uuid::Uuid;
 use super::RELAY;
 use crate::{
     MessageId, PostgresStore,
-    connection::{Bound, Call, Columns, bigint},
+    connection::{Bound, Columns, Kind, bigint},
+    sql::Statement,
 };
 
 /// A key is listed after so many claimed messages.
@@ -50,7 +51,7 @@ impl Backlogs {
             if is_short(it) && it.claimed >= it.listed_at + BUSY {
                 let limit = bigint(8 * it.claimed);
                 let bind = |query: Bound<'static>| query.bind(key).bind(limit);
-                let rows = Call::start(store, RELAY).answer(&store.outbox.sql.backlog, bind).await?;
+                let rows = store.call(Kind::Relay).answer(Statement::OutboxBacklog, bind).await?;
                 let rows = rows.iter().map(|row| Columns::of(row, RELAY));
                 let listed = rows.map(|row| Ok((row.value("seq")?, row.value::<Uuid>("id")?.into())));
                 (it.listed, it.listed_at) = (listed.collect::<Result<_, StoreError>>()?, it.claimed);

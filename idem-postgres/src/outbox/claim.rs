@@ -11,7 +11,8 @@ use uuid::Uuid;
 use super::{RELAY, backlog::Backlogs};
 use crate::{
     Outgoing, PostgresStore,
-    connection::{Bound, Call, Columns, micros},
+    connection::{Bound, Columns, Kind, micros},
+    sql::Statement,
 };
 
 /// A pass looks at all due messages again after so many batches.
@@ -89,7 +90,7 @@ impl Place {
                 .bind(&floors)
         };
         let mut batch = Batch::default();
-        for row in Call::start(store, RELAY).answer(&store.outbox.sql.claim, bind).await? {
+        for row in store.call(Kind::Relay).answer(Statement::OutboxClaim, bind).await? {
             let columns = Columns::of(&row, RELAY);
             batch.due_until = batch.due_until.max(Some(columns.value::<i64>("due_at")?));
             if columns.value("claimed")? {

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use idem_core::{error::StoreError, store::OperationId};
-use sqlx::SqlStr;
 use uuid::Uuid;
 
 use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
-    connection::{Call, Columns},
+    connection::{Columns, Kind},
+    sql::Statement,
 };
 
 /// [`PostgresStore::outbox_depth`] counts up to this number.
@@ -20,8 +20,8 @@ impl PostgresStore {
     /// # Errors
     /// As for every read of the store.
     pub async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        let call = Call::start(self, "outbox_depth");
-        let rows = call.answer(&self.outbox.sql.depth, |query| query.bind(COUNTED)).await?;
+        let call = self.call(Kind::OutboxDepth);
+        let rows = call.answer(Statement::OutboxDepth, |query| query.bind(COUNTED)).await?;
         let row = rows.first().map(|row| Columns::of(row, "outbox_depth"));
         row.map_or(Ok(Depth { waiting: 0, dead: 0, oldest: Duration::ZERO }), |row| {
             Ok(Depth {
@@ -37,8 +37,8 @@ impl PostgresStore {
     /// # Errors
     /// As for every read of the store.
     pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        let call = Call::start(self, "dead_letters");
-        let rows = call.answer(&self.outbox.sql.dead, |query| query.bind(i64::from(limit))).await?;
+        let call = self.call(Kind::DeadLetters);
+        let rows = call.answer(Statement::DeadLetters, |query| query.bind(i64::from(limit))).await?;
         rows.iter()
             .map(|row| {
                 let row = Columns::of(row, "dead_letters");
@@ -62,7 +62,7 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(&self.outbox.sql.again, "emit_again", ids).await
+        self.change(Statement::OutboxAgain, Kind::EmitAgain, ids).await
     }
 
     /// Publishes dead letters again. Other messages do not change. Returns how many it published again.
@@ -70,7 +70,7 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(&self.outbox.sql.retry, "retry_dead_letters", ids).await
+        self.change(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
     }
 
     /// Deletes dead letters, so that later messages of their order keys can be published. Returns how many it deleted.
@@ -78,12 +78,13 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(&self.outbox.sql.discard, "discard_dead_letters", ids).await
+        self.change(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
     }
 
-    async fn change(&self, sql: &SqlStr, name: &'static str, ids: &[MessageId]) -> Result<u64, StoreError> {
+    async fn change(&self, statement: Statement, kind: Kind, ids: &[MessageId]) -> Result<u64, StoreError> {
         let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
-        let rows = Call::start(self, name).answer(sql, |query| query.bind(ids.clone())).await?;
-        rows.first().map_or(Ok(0), |row| Ok(Columns::of(row, name).value::<i64>("messages")?.unsigned_abs()))
+        let rows = self.call(kind).answer(statement, |query| query.bind(ids.clone())).await?;
+        rows.first()
+            .map_or(Ok(0), |row| Ok(Columns::of(row, kind.label()).value::<i64>("messages")?.unsigned_abs()))
     }
 }

@@ -7,13 +7,13 @@ use idem_core::{
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, OutboxStore},
 };
-use sqlx::SqlStr;
 use uuid::Uuid;
 
 use super::{RELAY, claim::Place, wake};
 use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
-    connection::{Bound, Call, Columns, micros},
+    connection::{Bound, Columns, Kind, micros},
+    sql::Statement,
 };
 
 #[async_trait]
@@ -33,9 +33,9 @@ impl OutboxStore for PostgresStore {
         keep: Duration,
     ) -> Result<u64, StoreError> {
         if keep.is_zero() {
-            return settle(self, &self.outbox.sql.remove, token, ids, |query| query).await;
+            return settle(self, Statement::OutboxRemove, token, ids, |query| query).await;
         }
-        settle(self, &self.outbox.sql.mark, token, ids, |query| query.bind(micros(keep))).await
+        settle(self, Statement::OutboxMark, token, ids, |query| query.bind(micros(keep))).await
     }
 
     async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
@@ -47,12 +47,12 @@ impl OutboxStore for PostgresStore {
         let bind = |query: Bound<'static>| {
             query.bind(token).bind(&ids).bind(&errors).bind(&tries).bind(&pauses).bind(&dead)
         };
-        let rows = Call::start(self, RELAY).answer(&self.outbox.sql.fail, bind).await?;
+        let rows = self.call(Kind::Relay).answer(Statement::OutboxFail, bind).await?;
         rows.iter().map(|row| Ok(Columns::of(row, RELAY).value::<Uuid>("id")?.into())).collect()
     }
 
     async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
-        settle(self, &self.outbox.sql.give_back, token, ids, |query| query).await
+        settle(self, Statement::OutboxGiveBack, token, ids, |query| query).await
     }
 
     async fn wait_for_messages(&self, cursor: &mut Cursor) {
@@ -82,12 +82,12 @@ impl OutboxStore for PostgresStore {
 
 async fn settle(
     store: &PostgresStore,
-    sql: &SqlStr,
+    statement: Statement,
     token: Uuid,
     ids: &[MessageId],
     bind: impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync,
 ) -> Result<u64, StoreError> {
     let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
-    let rows = Call::start(store, RELAY).answer(sql, |query| bind(query.bind(token).bind(&ids))).await?;
+    let rows = store.call(Kind::Relay).answer(statement, |query| bind(query.bind(token).bind(&ids))).await?;
     rows.first().map_or(Ok(0), |row| Columns::of(row, RELAY).count("settled"))
 }

@@ -1,11 +1,10 @@
 //! Checks that the server keeps the writes that it acknowledges, and that this role can see and write every row.
 
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 
 use crate::{
-    citus::{self, Distribution},
-    connection::{Call, Columns, after_sending},
+    Distribution, citus,
+    connection::{Columns, Kind, after_sending},
     schema::{
         migrate::{Applied, VERSION, unlisted},
         replication::{Replication, examine},
@@ -122,10 +121,8 @@ impl PostgresStore {
     /// [`Settings::durable_without_fsync`]: crate::Settings::durable_without_fsync
     /// [`Settings::schema`]: crate::Settings::schema
     pub async fn check(&self) -> Result<Checked, StoreError> {
-        let (call, settings) = (Call::start(self, "check"), &self.settings);
-        let rows = call
-            .answer(&SERVER.into_sql_str(), |query| query.bind(&settings.schema).bind(&settings.table))
-            .await?;
+        let (call, settings) = (self.call(Kind::Check), &self.settings);
+        let rows = call.inspect(SERVER, |query| query.bind(&settings.schema).bind(&settings.table)).await?;
         let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "check"))?;
         let server = Columns::of(row, "check");
         let is = |name| server.value::<bool>(name);
@@ -138,8 +135,7 @@ impl PostgresStore {
         }
         let applied = match server.value::<Option<String>>("log")? {
             Some(log) if grants.is_empty() => {
-                let rows =
-                    call.answer(&AssertSqlSafe(Applied::sql(&log)).into_sql_str(), |query| query).await?;
+                let rows = call.inspect(Applied::sql(&log), |query| query).await?;
                 let applied = rows.first().map(Applied::of).transpose();
                 applied.map_err(|error| after_sending(error).into_error("check"))?.unwrap_or_default()
             }

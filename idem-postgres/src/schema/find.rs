@@ -5,9 +5,10 @@ use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
 use crate::{
-    connection::{Columns, Failure, Sessions, Turn},
+    connection::{Columns, Failure, Kind, Sessions, Turn},
     schema::migrate::LOG,
     settings::Settings,
+    sql::Sql,
 };
 
 /// `$1` is the name of the log of migrations. It is in every schema that has tables of a store.
@@ -49,5 +50,6 @@ pub(crate) async fn settled(sessions: &Sessions, settings: Settings) -> Result<S
 async fn found(sessions: &Sessions, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
     let log = format!("{}_{LOG}", settings.table);
     let mut session = sessions.enter(Turn::Other, Instant::now()).await?;
-    session.send(sqlx::query(FIND).bind(log), Instant::now() + settings.call_timeout).await
+    let (sql, until) = (Sql::new(FIND.to_owned(), None), Instant::now() + settings.call_timeout);
+    session.send(Kind::Check, &sql, |query| query.bind(&log), until).await
 }

@@ -10,8 +10,9 @@ use sqlx::{
 use tokio::time::Instant;
 
 use crate::{
-    connection::{BACKEND, BEGIN, Backend, Failure, after_sending, in_time},
+    connection::{BEGIN, Backend, Failure, after_sending, in_time},
     settings::Settings,
+    sql::BACKEND,
     store::PostgresStore,
 };
 

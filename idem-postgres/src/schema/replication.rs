@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{AssertSqlSafe, SqlSafeStr as _};
 use tokio::time::Instant;
 
 use super::Warning;
 use crate::{
-    connection::{Call, Columns, MAY_CONFIRM, NEEDED, STANDBYS, Turn},
+    connection::{Columns, Kind, MAY_CONFIRM, NEEDED, Turn},
+    sql::STANDBYS,
     store::PostgresStore,
 };
 
@@ -35,8 +35,7 @@ const WITHIN: Duration = Duration::from_secs(5);
 
 pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Option<Warning>), StoreError> {
     let row = |sql: String| async move {
-        let sql = AssertSqlSafe(sql).into_sql_str();
-        let mut rows = Call::start(store, "check").answer(&sql, |query| query).await?;
+        let mut rows = store.call(Kind::Check).inspect(sql, |query| query).await?;
         rows.pop().ok_or(StoreError::new(StoreErrorKind::Corrupt, "check"))
     };
     let server = row(format!(

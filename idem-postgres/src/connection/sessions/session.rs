@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::Sessions;
 use crate::{
-    citus,
-    connection::{Bound, Failure, in_time, opening::Own},
+    connection::{Bound, Failure, Kind, citus, in_time, opening::Own},
+    sql::Sql,
 };
 
 /// A connection that was idle for this long is tested before it is used.
@@ -25,23 +25,28 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Sends one statement.
-    pub(crate) async fn send(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
-        let is_distributed = self.sessions.citus().is_distributed();
-        let (query, otherwise) = self.sessions.citus().adapt(query)?;
-        let rows = self.exchange(query, until, is_distributed).await?;
-        match otherwise {
-            Some(query) if rows.is_empty() => self.exchange(query, until, is_distributed).await,
-            _ => Ok(rows),
+    /// Sends one statement. If its rows decide something, it returns them once they would survive a failover.
+    pub(crate) async fn send<'q>(
+        &mut self,
+        kind: Kind,
+        sql: &Sql,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send,
+        until: Instant,
+    ) -> Result<Vec<PgRow>, Failure> {
+        let mut rows = Vec::new();
+        for text in [Some(&sql.text), sql.otherwise.as_ref()].into_iter().flatten() {
+            if rows.is_empty() {
+                rows = self.exchange(bind(sqlx::query(text.clone())), until).await?;
+            }
         }
+        if kind.needs_standby() && !rows.is_empty() {
+            self.confirm(until).await?;
+        }
+        Ok(rows)
     }
 
-    async fn exchange(
-        &mut self,
-        query: Bound<'_>,
-        until: Instant,
-        is_distributed: bool,
-    ) -> Result<Vec<PgRow>, Failure> {
+    async fn exchange(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
+        let is_distributed = self.sessions.citus().is_distributed();
         let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
         let is_new = mem::replace(&mut own.is_new, false);
         (own.is_ready, own.is_awaited) = (false, true);
@@ -75,15 +80,6 @@ impl Session {
         }
         // Another connection would not be better than a new one.
         Err(if is_new { failure.lasting() } else { failure })
-    }
-
-    /// Sends a statement whose rows decide something, and returns them once they would survive a failover.
-    pub(crate) async fn decide(&mut self, query: Bound<'_>, until: Instant) -> Result<Vec<PgRow>, Failure> {
-        let rows = self.send(query, until).await?;
-        if !rows.is_empty() {
-            self.confirm(until).await?;
-        }
-        Ok(rows)
     }
 
     /// Confirms that the synchronous standbys have everything that is visible on this server.

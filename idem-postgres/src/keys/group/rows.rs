@@ -13,6 +13,7 @@ use super::Row;
 use crate::{
     connection::{Bound, Columns, bigint, micros},
     keys::claim::{FirstMark, Found, judge},
+    sql::Statement,
 };
 
 /// The size of a row without its texts and bytes.
@@ -34,6 +35,8 @@ impl End {
 
 impl Row for End {
     type Answer = ();
+
+    const STATEMENT: Statement = Statement::GroupOfEnds;
 
     fn bytes(&self) -> usize {
         ROW + self.response.body().len()
@@ -68,6 +71,8 @@ impl Mark {
 
 impl Row for Mark {
     type Answer = ();
+
+    const STATEMENT: Statement = Statement::GroupOfMarks;
 
     fn bytes(&self) -> usize {
         ROW + self.point.data().len()
@@ -133,6 +138,8 @@ impl Seek {
 impl Row for Seek {
     /// `None` if the call is a look, and a claim would write.
     type Answer = Option<ClaimOutcome>;
+
+    const STATEMENT: Statement = Statement::GroupOfSeeks;
 
     fn bytes(&self) -> usize {
         ROW + self.request.as_ref().map_or(0, |request| request.data().len())

@@ -9,7 +9,7 @@ use std::{
 };
 
 use idem_core::{error::StoreErrorKind, store::RecoveryPoint};
-use sqlx::{Row as _, SqlStr};
+use sqlx::Row as _;
 use tokio::{
     runtime::Handle,
     sync::oneshot,
@@ -17,10 +17,10 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use super::{Writes, sharable::Verdicts, sql};
+use super::{Writes, sharable::Verdicts};
 use crate::{
     connection::{Bound, Failure, Tx, bigint, micros},
-    settings::Settings,
+    sql::Statement,
     store::PostgresStore,
 };
 
@@ -36,8 +36,8 @@ const LONGEST: Duration = Duration::from_secs(1);
 type Outcome = Option<Result<(), Failure>>;
 
 /// What the write sets of one store share.
+#[derive(Default)]
 pub(crate) struct Shared {
-    ends: SqlStr,
     verdicts: Verdicts,
     queue: Mutex<Queue>,
 }
@@ -51,14 +51,6 @@ struct Queue {
 }
 
 impl Shared {
-    pub(crate) fn of(settings: &Settings) -> Self {
-        Self {
-            ends: sql::ends(&settings.qualified()),
-            verdicts: Verdicts::default(),
-            queue: Mutex::default(),
-        }
-    }
-
     fn queue(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -116,11 +108,11 @@ fn start_if(store: &PostgresStore, is_due: &dyn Fn(&Queue) -> bool) {
 }
 
 async fn deliver(store: &PostgresStore, members: &[Arc<Writes>]) -> Outcome {
-    let first = || bind(sqlx::query(store.write_sets.ends.clone()), members);
-    let (mut tx, row) = match Tx::begin(&store.sessions, first).await {
-        Ok(begun) => begun,
-        Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
-    };
+    let (mut tx, row) =
+        match Tx::begin(&store.sessions, Statement::GroupOfWriteSets, |query| bind(query, members)).await {
+            Ok(begun) => begun,
+            Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
+        };
     let send = async {
         // Otherwise one of them has lost its key.
         row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;

@@ -6,11 +6,10 @@ use std::{
     time::Duration,
 };
 
-use sqlx::{Row as _, SqlSafeStr as _};
+use sqlx::Row as _;
 use tokio::time::Instant;
 
-use super::sql::SHARABLE;
-use crate::{connection::Call, store::PostgresStore};
+use crate::{connection::Kind, sql::Statement, store::PostgresStore};
 
 /// A new trigger or function is noticed within this time. After half of it, the server is asked again.
 const VALID_FOR: Duration = Duration::from_secs(5);
@@ -65,7 +64,7 @@ async fn ask(store: &PostgresStore, sql: &str) -> bool {
         return false;
     }
     let names: Vec<&str> = words(&lower).chain(sql.split('"')).collect();
-    let rows = Call::start(store, "check").answer(&SHARABLE.into_sql_str(), |query| query.bind(&names)).await;
+    let rows = store.call(Kind::Check).answer(Statement::Sharable, |query| query.bind(&names)).await;
     rows.is_ok_and(|rows| rows.first().is_some_and(|row| row.try_get("is_sharable").unwrap_or(false)))
 }
 

@@ -1,0 +1,119 @@
+//! Finds out whether Citus has distributed the tables, and judges the errors of its coordinator.
+//!
+//! Each new connection asks, because the tables can be distributed under a running process.
+
+use std::sync::{
+    Mutex, OnceLock, PoisonError,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+use idem_core::error::StoreErrorKind::{Invalid, Unavailable, Unknown};
+use sqlx::{AssertSqlSafe, Executor as _, FromRow as _, postgres::PgConnection};
+
+use super::Failure;
+
+/// The column by which Citus spreads the keys over its shards. See
+/// [`PostgresStore::distribute`](crate::PostgresStore::distribute).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Distribution {
+    /// All keys of a scope are on one shard, so the calls of a busy scope share statements.
+    Scope,
+    /// Even the keys of one scope are spread evenly. Each call has its own statement.
+    Key,
+}
+
+impl Distribution {
+    pub(crate) fn column(self) -> &'static str {
+        match self {
+            Self::Scope => "scope",
+            Self::Key => "key",
+        }
+    }
+}
+
+/// The column that says whether the database has the extension.
+pub(crate) const INSTALLED: &str = "EXISTS (SELECT FROM pg_extension WHERE extname = 'citus') AS has_citus";
+
+/// What a store knows about the distribution of its keys.
+pub(crate) struct Citus {
+    question: String,
+    /// The schemas in which the keys are distributed, each with whether it is by scope. The first connection
+    /// asks before the store knows its schema.
+    seen: Mutex<Vec<(String, bool)>>,
+    schema: OnceLock<String>,
+    is_distributed: AtomicBool,
+    is_by_scope: AtomicBool,
+}
+
+impl Citus {
+    pub(crate) fn new(question: String) -> Self {
+        Self {
+            question,
+            seen: Mutex::default(),
+            schema: OnceLock::new(),
+            is_distributed: false.into(),
+            is_by_scope: false.into(),
+        }
+    }
+
+    pub(crate) fn is_distributed(&self) -> bool {
+        self.is_distributed.load(Relaxed)
+    }
+
+    pub(crate) fn distribution(&self) -> Option<Distribution> {
+        let by = if self.is_by_scope.load(Relaxed) { Distribution::Scope } else { Distribution::Key };
+        self.is_distributed().then_some(by)
+    }
+
+    /// Asks a new connection to a database that has the extension.
+    pub(crate) async fn greet(
+        &self,
+        connection: &mut PgConnection,
+        is_direct: bool,
+    ) -> Result<(), sqlx::Error> {
+        let rows = connection.fetch_all(AssertSqlSafe(self.question.clone())).await?;
+        self.note(Some(rows.iter().map(<(_, _)>::from_row).collect::<Result<_, _>>()?));
+        if is_direct && (self.is_distributed() || self.schema.get().is_none() && !rows.is_empty()) {
+            // Citus needs the values to choose the shard.
+            connection.execute("SET plan_cache_mode = auto").await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn note(&self, news: Option<Vec<(String, bool)>>) {
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(news) = news {
+            *seen = news;
+        }
+        let ours = self.schema.get().and_then(|schema| seen.iter().find(|(its, _)| its == schema));
+        self.is_by_scope.store(ours.is_some_and(|(_, is_by_scope)| *is_by_scope), Relaxed);
+        self.is_distributed.store(ours.is_some(), Relaxed);
+    }
+
+    pub(super) fn settle(&self, schema: &str) {
+        self.schema.get_or_init(|| schema.to_owned());
+        self.note(None);
+    }
+}
+
+/// Citus' answer on a connection that forces generic plans. It is not translated.
+const GENERIC_PLAN: &str = "could not create distributed plan";
+
+/// Judges the failure of a statement that was its own transaction.
+pub(crate) fn judged(failure: Failure, was_distributed: bool, is_new: bool) -> Failure {
+    let is_unsupported = failure.has_code("0A000") || failure.has_code("22P04");
+    let has_given_up = failure.has_code("57014") || failure.has_code("XX000");
+    match failure {
+        // The tables may have been distributed since this connection asked.
+        Failure::Is(Invalid, error)
+            if is_unsupported
+                && (!was_distributed && !is_new || error.to_string().contains(GENERIC_PLAN)) =>
+        {
+            Failure::Outdated(error)
+        }
+        // The worker commits by itself, also if the coordinator has stopped waiting for it.
+        Failure::Is(Unavailable, error) if was_distributed && has_given_up => Failure::Is(Unknown, error),
+        Failure::Again(_) | Failure::Outdated(_) | Failure::Locked(_) | Failure::Is(..) => failure,
+    }
+}

@@ -1,0 +1,149 @@
+//! The fenced writes of an owner, for the store's connections and for transactions of any driver.
+
+use std::time::Duration;
+
+use idem_core::{
+    StoredResponse,
+    error::{StoreError, StoreErrorKind},
+    store::{Claim, RecoveryPoint, Repeat},
+};
+use uuid::Uuid;
+
+use crate::{
+    connection::{ATTEMPTS, Bind, Bound, Columns, Kind, bigint, micros},
+    keys::{group::repetition, parts::Split},
+    settings::Settings,
+    sql::Statement,
+    store::PostgresStore,
+};
+
+#[derive(Clone, Copy)]
+pub(crate) enum Write<'a> {
+    Renew(Duration),
+    Checkpoint(&'a RecoveryPoint, Repeat),
+    /// The checkpoint of a long point, with its data from this position on.
+    Part(&'a RecoveryPoint, Repeat, usize),
+    Complete(&'a StoredResponse, Duration),
+    Release(Duration),
+}
+
+impl Write<'_> {
+    pub(crate) fn statement(self) -> Statement {
+        match self {
+            Self::Renew(_) => Statement::Renew,
+            Self::Checkpoint(..) => Statement::Checkpoint,
+            Self::Part(..) => Statement::CheckpointParts,
+            Self::Complete(..) => Statement::Complete,
+            Self::Release(_) => Statement::Release,
+        }
+    }
+
+    fn kind(self) -> Kind {
+        match self {
+            Self::Renew(_) => Kind::Renew,
+            Self::Checkpoint(..) | Self::Part(..) => Kind::Checkpoint,
+            Self::Complete(..) => Kind::Complete,
+            Self::Release(_) => Kind::Release,
+        }
+    }
+
+    pub(crate) fn bind<Q: Bind>(self, query: Q, claim: &Claim, settings: &Settings) -> Q {
+        let lease = if let Self::Renew(lease) = self { (!lease.is_zero()).then_some(lease) } else { None };
+        let query = fenced(query, claim, &settings.lock_timeout_for(lease));
+        match self {
+            Self::Renew(span) | Self::Release(span) => query.bind(micros(span)),
+            Self::Checkpoint(point, repeat) => checkpointed(query, point, point.data(), repeat),
+            Self::Part(point, repeat, start) => {
+                let split = Split::of(point, claim, start);
+                checkpointed(query, point, &split.head, repeat).bind(&*split.part).bind(&split.after)
+            }
+            Self::Complete(response, retention) => query
+                .bind(i16::try_from(response.status()).unwrap_or(i16::MAX))
+                .bind(response.encode_headers().to_vec())
+                .bind(&response.body()[..])
+                .bind(micros(retention)),
+        }
+    }
+}
+
+/// Binds the key and the fence of a write, `$1` to `$4`, and the lock timeout, `$5`.
+pub(crate) fn fenced<Q: Bind>(query: Q, claim: &Claim, lock_timeout: &str) -> Q {
+    query
+        .bind(claim.id().scope().as_str().to_owned())
+        .bind(claim.id().key().as_str().to_owned())
+        .bind(Uuid::from_bytes(claim.fence().operation.to_bytes()))
+        .bind(bigint(claim.fence().token))
+        .bind(lock_timeout.to_owned())
+}
+
+/// Binds the values of a checkpoint, `$6` to `$10`.
+fn checkpointed<Q: Bind>(query: Q, point: &RecoveryPoint, data: &[u8], repeat: Repeat) -> Q {
+    let (name, window) = repetition(repeat);
+    query.bind(bigint(point.checkpoint())).bind(point.name()).bind(data).bind(name).bind(micros(window))
+}
+
+impl PostgresStore {
+    /// Returns the writes of a checkpoint. The next one is sent only after the verdict `gap`: a long point is
+    /// written from what is new, and else from its beginning.
+    pub(crate) async fn checkpoints<'a>(
+        &self,
+        point: &'a RecoveryPoint,
+        repeat: Repeat,
+    ) -> Result<Vec<Write<'a>>, StoreError> {
+        if !self.splits(Kind::Checkpoint, point).await? {
+            return Ok(vec![Write::Checkpoint(point, repeat)]);
+        }
+        Ok([point.stable().start, 0].map(|start| Write::Part(point, repeat, start)).into())
+    }
+
+    /// Sends one write after the other, each as its own transaction, until one has no gap.
+    pub(super) async fn write(&self, claim: &Claim, writes: &[Write<'_>]) -> Result<(), StoreError> {
+        for write in writes {
+            let bind = |query: Bound<'static>| write.bind(query, claim, &self.settings);
+            if self.verdict(write.kind(), write.statement(), bind).await? {
+                return Ok(());
+            }
+        }
+        Err(StoreError::new(StoreErrorKind::Corrupt, "checkpoint"))
+    }
+
+    /// Sends a write and turns its verdict into a result. No row means that the fence is not current. Returns
+    /// `false` if nothing was written because a part of a long point does not follow the last one.
+    pub(super) async fn verdict<'q>(
+        &self,
+        kind: Kind,
+        statement: Statement,
+        bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+    ) -> Result<bool, StoreError> {
+        let (call, operation) = (self.call(kind), kind.label());
+        for _ in 0..ATTEMPTS {
+            let rows = call.answer(statement, &bind).await?;
+            let Some(row) = rows.first() else {
+                return Err(StoreError::new(StoreErrorKind::ClaimLost, operation));
+            };
+            match (kind, Columns::of(row, operation).value::<&str>("verdict")?) {
+                (_, "written" | "same") | (Kind::Complete, "completed") | (Kind::Release, "failed") => {
+                    return Ok(true);
+                }
+                (_, "gap") => return Ok(false),
+                (_, "too_late") => return Err(StoreError::new(StoreErrorKind::TooLate, operation)),
+                (_, "used") => {
+                    return Err(StoreError::new(StoreErrorKind::Invalid, operation)
+                        .because("the checkpoint's number is already used"));
+                }
+                (_, "open") => {
+                    return Err(StoreError::new(StoreErrorKind::Invalid, operation)
+                        .because("an effect has no recorded result"));
+                }
+                (_, "lost" | "completed" | "failed") => {
+                    return Err(StoreError::new(StoreErrorKind::ClaimLost, operation));
+                }
+                // The row changed while the statement waited for it.
+                (_, "in_progress") => tokio::task::yield_now().await,
+                _ => return Err(Columns::of(row, operation).corrupt("the record's state is unknown")),
+            }
+        }
+        Err(StoreError::new(StoreErrorKind::Unavailable, operation)
+            .because("the record changed in every attempt"))
+    }
+}

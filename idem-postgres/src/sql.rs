@@ -1,0 +1,69 @@
+//! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`].
+//!
+//! `rules.rs` has each rule once. `plain.rs` and `citus.rs` say how each statement is built from the rules, and
+//! no finished text is edited. `tests/statements.sql` shows the results.
+
+mod catalogue;
+mod citus;
+mod groups;
+mod inbox;
+mod keys;
+mod operators;
+mod outbox;
+mod parts;
+mod plain;
+mod rules;
+mod search;
+mod session;
+#[cfg(test)]
+#[cfg(feature = "__test")]
+mod tests;
+mod text;
+mod write_sets;
+
+pub(crate) use catalogue::{Catalogue, Sql};
+pub(crate) use session::{BACKEND, STANDBYS, distributed};
+
+/// The kind of tables for which a statement is written. Both forms have the same parameters and results.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    Plain,
+    Citus,
+}
+
+macro_rules! statements {
+    ($($name:ident)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Statement {
+            $($name),+
+        }
+
+        impl Statement {
+            pub(crate) const ALL: &[Self] = &[$(Self::$name),+];
+        }
+    };
+}
+
+statements! {
+    GroupOfSeeks GroupOfMarks GroupOfEnds GroupOfWriteSets Sharable
+    Claim Look Take Wipe Reissue Renew Checkpoint Complete Release Fence
+    Resolve Decisions Sweep Flag Stuck Find
+    CheckpointParts ResolveParts FindParts SweepParts Privileges
+    InboxOnce InboxSweep
+    OutboxAdd OutboxClaim OutboxBacklog OutboxMark OutboxRemove OutboxFail OutboxGiveBack
+    DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDepth OutboxSweep
+    SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
+    Identity Outcome BeforeCommit
+}
+
+#[cfg(feature = "__test")]
+impl Statement {
+    /// The name in tests, such as `group_of_ends`.
+    pub(crate) fn name(self) -> String {
+        let words = format!("{self:?}").chars().fold(String::new(), |mut words, letter| {
+            words.extend(letter.is_uppercase().then_some('_').into_iter().chain(letter.to_lowercase()));
+            words
+        });
+        words.trim_start_matches('_').to_owned()
+    }
+}

@@ -1,0 +1,63 @@
+//! The finished statements of one store. Each is built when it is first sent.
+
+use std::sync::{Arc, OnceLock};
+
+use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
+
+use super::{
+    Form, Statement, citus, plain,
+    text::{Parameters, Tables, Text},
+};
+use crate::settings::Settings;
+
+/// A finished statement.
+#[derive(Clone, Debug)]
+pub(crate) struct Sql {
+    pub(crate) text: SqlStr,
+    /// Sent with the same values if the statement returns no row.
+    pub(crate) otherwise: Option<SqlStr>,
+}
+
+impl Sql {
+    pub(crate) fn new(text: String, otherwise: Option<String>) -> Self {
+        let shared = |text: String| AssertSqlSafe(Arc::<str>::from(text)).into_sql_str();
+        Self { text: shared(text), otherwise: otherwise.map(shared) }
+    }
+}
+
+pub(crate) struct Catalogue {
+    tables: Tables,
+    /// For each statement in each form: what sqlx sends, and what other drivers send.
+    built: [[(OnceLock<Sql>, OnceLock<String>); 2]; Statement::ALL.len()],
+}
+
+#[expect(clippy::indexing_slicing, reason = "each statement has an entry for each form")]
+impl Catalogue {
+    pub(crate) fn of(settings: &Settings) -> Self {
+        Self { tables: Tables::of(settings), built: std::array::from_fn(|_| Default::default()) }
+    }
+
+    pub(crate) fn sql(&self, statement: Statement, form: Form) -> &Sql {
+        self.built[statement as usize][form as usize].0.get_or_init(|| {
+            let text = self.text(statement, form, Parameters::Typed);
+            Sql::new(text.joined(), text.otherwise)
+        })
+    }
+
+    /// The statement for another driver: it takes only texts, and returns at most one.
+    pub(crate) fn foreign(&self, statement: Statement, form: Form) -> &str {
+        let build = || self.text(statement, form, Parameters::Text).as_json();
+        self.built[statement as usize][form as usize].1.get_or_init(build)
+    }
+
+    /// Replaces a statement by a mutant.
+    #[cfg(all(test, feature = "__test"))]
+    pub(crate) fn replace(&mut self, statement: Statement, sql: Sql) {
+        self.built[statement as usize][Form::Plain as usize].0 = sql.into();
+    }
+
+    fn text(&self, statement: Statement, form: Form, parameters: Parameters) -> Text {
+        let own = if form == Form::Citus { citus::text(statement, &self.tables, parameters) } else { None };
+        own.unwrap_or_else(|| plain::text(statement, &self.tables, parameters))
+    }
+}

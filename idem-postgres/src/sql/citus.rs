@@ -1,0 +1,140 @@
+//! The forms that take the place of statements on distributed tables. Plain Postgres runs them too.
+//!
+//! Citus sends a SELECT to a worker as a whole if every part names one shard and none is an INSERT. Otherwise it
+//! runs each part of the `WITH` by itself, in their order and in one transaction. A setting or a clock then
+//! belongs to the worker only inside a part that reads the shard.
+
+mod groups;
+
+use super::{
+    BACKEND, Form, STANDBYS, Statement,
+    inbox::ONCE_TYPES,
+    keys,
+    operators::{self, RANKED},
+    rules::{self, BEGUN},
+    search,
+    session::DURABLE,
+    text::{Parameters, Tables, Text},
+};
+
+/// Returns `None` if Citus takes the plain text.
+pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters) -> Option<Text> {
+    use Statement as S;
+    let (Tables { keys: table, decision, part, inbox, .. }, form) = (tables, Form::Citus);
+    Some(match statement {
+        // The driver prepares each text once, and a claim has more parameters than a look.
+        S::Claim => Text::from(keys::look(table, form) + " -- of a claim").or_else(insert(table)),
+        S::Look => keys::look(table, form).into(),
+        S::Fence => fence(table, parameters),
+        S::CheckpointParts => keys::checkpoint(table, Some((part, form)), parameters),
+        S::Resolve => operators::resolve(table, decision, None, form).into(),
+        S::ResolveParts => operators::resolve(table, decision, Some(part), form).into(),
+        S::Sweep => operators::sweep(table, form).into(),
+        S::SweepParts => sweep_parts(table, part).into(),
+        // The index of open operations makes flags needless.
+        S::Flag => "SELECT false AS there_are_more".into(),
+        S::Stuck => stuck(table).into(),
+        S::GroupOfSeeks => groups::seeks(table).into(),
+        S::GroupOfMarks => groups::marks(table).into(),
+        S::GroupOfEnds => groups::ends(table).into(),
+        S::InboxOnce => once(inbox, parameters),
+        S::SearchAny => search::any(table, form).into(),
+        S::SearchContent => search::content(table, None, form).into(),
+        S::SearchContentParts => search::content(table, Some(part), form).into(),
+        S::SearchEffect => search::effect(table, None, form).into(),
+        S::SearchEffectParts => search::effect(table, Some(part), form).into(),
+        // Each names one key, or needs nothing that Citus lacks.
+        S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
+        | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions
+        // These tables have a single shard.
+        | S::InboxSweep | S::OutboxAdd | S::OutboxClaim | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove
+        | S::OutboxFail | S::OutboxGiveBack | S::DeadLetters | S::OutboxAgain | S::OutboxRetry
+        | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep
+        // Write sets share no transaction there, and the others name no table.
+        | S::GroupOfWriteSets | S::Sharable | S::Privileges | S::Place | S::Identity | S::Outcome
+        | S::BeforeCommit => return None,
+    })
+}
+
+/// Begins an operation after a look has found none. The primary key decides, and the loser looks again.
+///
+/// A lone INSERT cannot take a lock timeout to the worker. The look comes first, so that it waits only for a
+/// claim that is not committed yet, and a replay waits for nothing.
+fn insert(table: &str) -> String {
+    let begin =
+        rules::begin(table, "statement_timestamp()", rules::CLAIMED, |values| format!("VALUES ({values})"));
+    format!("\n{begin}\nRETURNING {BEGUN} AS judged, operation, token, fingerprint")
+}
+
+/// `w` locks the row on its worker. The rest is about the application's session, and the join with a catalog keeps
+/// it on the coordinator. The idle limit belongs there too: the worker also idles while others are written.
+fn fence(table: &str, parameters: Parameters) -> Text {
+    let locked = keys::locked_by_owner(table, parameters, "AS xid");
+    let with = format!("
+WITH w AS MATERIALIZED ({locked}
+  SELECT t.xid IS NOT NULL AS has_written, pg_postmaster_start_time() AS started,
+    h.lease_until - clock_timestamp() AS lease_left, set_config('lock_timeout', t.before, true) AS lock_timeout,
+    {DURABLE}
+  FROM t, h)");
+    let idle_timeout = keys::idle_timeout("w.lease_left", "w.lease_left");
+    let select = format!(
+        "SELECT current_setting('transaction_isolation') = 'read committed' AS read_committed,
+  w.lease_left IS NOT NULL AS held, {BACKEND}, {STANDBYS},
+  w.has_written OR w.started <> pg_postmaster_start_time() AND pg_current_xact_id_if_assigned() IS NOT NULL
+    AS has_written,
+  {DURABLE} AS durable,
+  {idle_timeout}
+FROM w, pg_am WHERE amname = 'heap'"
+    );
+    Text::query(with, select)
+}
+
+/// By primary key, since the address of a row means nothing outside its shard.
+fn sweep_parts(table: &str, part: &str) -> String {
+    format!("
+WITH o AS MATERIALIZED (
+  SELECT scope, key, operation, checkpoint FROM {part} p
+  WHERE expires_at > '-infinity' AND expires_at <= statement_timestamp()
+    AND NOT EXISTS (SELECT FROM {table} k WHERE k.scope = p.scope AND k.key = p.key AND k.operation = p.operation)
+  ORDER BY expires_at LIMIT $1),
+d AS (
+  DELETE FROM {part} p USING o
+  WHERE p.scope = o.scope AND p.key = o.key AND p.operation = o.operation AND p.checkpoint = o.checkpoint
+  RETURNING 1)
+SELECT count(*) AS swept FROM d")
+}
+
+/// Each shard reads its index of open operations, and judges them by its own clock.
+fn stuck(table: &str) -> String {
+    format!(
+        "
+WITH s AS MATERIALIZED (
+  SELECT scope, key, operation, version, lease_until, recovery_point, request_route,
+    statement_timestamp() >= repeat_until AS in_doubt,
+    (extract(epoch FROM statement_timestamp() - lease_until) * 1000000)::bigint AS stuck_for
+  FROM {table} WHERE ended_at IS NULL AND status = 'in_progress' AND lease_until <= statement_timestamp()),
+{RANKED}
+SELECT scope, key, operation, version, in_doubt, recovery_point, request_route, stuck_for
+FROM r WHERE place <= $1 ORDER BY lease_until"
+    )
+}
+
+/// `t` sets the lock timeout and `n` restores it. Both read the inbox only to be sent to its worker.
+fn once(inbox: &str, parameters: Parameters) -> Text {
+    let [consumer, events, retention, wait] = parameters.from(1, ONCE_TYPES);
+    let with = format!("
+WITH t AS MATERIALIZED (
+  SELECT current_setting('lock_timeout') AS before, set_config('lock_timeout', {wait}, true) AS lock_timeout,
+    now, now + {retention} * interval '1 microsecond' AS until, EXISTS (SELECT FROM {inbox} WHERE consumer = '' AND event = '')
+  FROM clock_timestamp() AS now),
+ins AS (
+  INSERT INTO {inbox} (consumer, event, received_at, expires_at)
+  SELECT {consumer}, e.event, t.now, t.until FROM t, unnest({events}::text[]) WITH ORDINALITY AS e (event, place) ORDER BY e.place
+  ON CONFLICT (consumer, event) DO NOTHING
+  RETURNING event),
+n AS MATERIALIZED (
+  SELECT i.fresh, set_config('lock_timeout', t.before, true), EXISTS (SELECT FROM {inbox} WHERE consumer = '' AND event = '')
+  FROM (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins) i, t)");
+    let select = format!("SELECT n.fresh, {BACKEND}, {STANDBYS} FROM n, pg_am WHERE amname = 'heap'");
+    Text::query(with, select)
+}

@@ -1,0 +1,96 @@
+//! The statements of groups.
+//!
+//! Each takes arrays, one row for each call. The planner cannot turn the `LEFT JOIN` round, so each key is looked up by the primary
+//! key, however large the table is. Rows are written in the order of their keys, so two groups cannot wait for each other. A group
+//! waits at most 50 ms for a row that another transaction holds. Then nothing was done, and each call goes alone.
+
+use super::{
+    STANDBYS,
+    rules::{self, BEGUN},
+};
+
+pub(super) const BEGIN: &str = "WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)";
+
+/// The operands of the rules in the row `r` of a group.
+pub(super) const POINT: [&str; 3] = ["r.checkpoint", "r.name", "r.data"];
+pub(super) const RESPONSE: [&str; 3] = ["r.code", "r.headers", "r.body"];
+
+pub(super) fn fence() -> String {
+    rules::fence("r.operation", "r.token")
+}
+
+/// Claims, and looks, which insert nothing. The same judgement as for a single claim.
+///
+/// Only keys that the snapshot does not show are inserted, because an insert would wait for any transaction that holds the key's row.
+/// A key that another transaction has inserted meanwhile returns no row.
+pub(super) fn seeks(table: &str) -> String {
+    let begin = rules::begin(table, "t.now", rules::claimed_in("f", "by"), |values| {
+        format!(
+            "SELECT {values}
+  FROM f, t WHERE f.status IS NULL AND f.is_claim
+  ORDER BY f.scope COLLATE \"C\", f.key COLLATE \"C\""
+        )
+    });
+    let judge = rules::judge("k.by", "ARRAY[k.print]");
+    format!("{BEGIN},
+f AS MATERIALIZED (
+  SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
+    r.point, r.journal, r.span,
+    k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
+    k.response_code, k.response_headers, k.response_body
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
+      $11::text[], $12::text[], $13::bytea[], $14::bigint[])
+    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, span, n)
+  LEFT JOIN {table} k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL),
+ins AS (
+  {begin}
+  RETURNING attempt, operation, token, fingerprint, checkpoint)
+SELECT NULL::bigint AS n, attempt, {BEGUN} AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  {STANDBYS}
+FROM ins
+UNION ALL
+SELECT k.n, NULL, {judge}, {STANDBYS}
+FROM f k, t WHERE k.status IS NOT NULL")
+}
+
+/// Marks that change no more than their own checkpoint. Returns the numbers of the rows that it wrote.
+///
+/// A window is counted from before the wait for a locked row. So it ends at most 50 ms too early, and never too late.
+pub(super) fn marks(table: &str) -> String {
+    let until =
+        rules::repeat_until("r.repeat", "k.repeat_until", "r.now + r.span * interval '1 microsecond'");
+    let (set, fence) = (rules::checkpoint(POINT, &until), fence());
+    format!("{BEGIN},
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, checkpoint, name, data, repeat, span, n)
+  LEFT JOIN {table} k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE \"C\", r.key COLLATE \"C\")
+UPDATE {table} k
+{set}
+FROM r
+WHERE k.ctid = r.at AND {fence} AND k.checkpoint < r.checkpoint
+RETURNING r.n")
+}
+
+/// Ends with an answer. Returns the numbers of the rows that it wrote.
+pub(super) fn ends(table: &str) -> String {
+    let set = rules::complete(RESPONSE, "r.now", "r.now + r.retention * interval '1 microsecond'");
+    let fence = fence();
+    format!("{BEGIN},
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, code, headers, body, retention, n)
+  LEFT JOIN {table} k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE \"C\", r.key COLLATE \"C\")
+UPDATE {table} k
+{set}
+FROM r
+WHERE k.ctid = r.at AND {fence}
+RETURNING r.n")
+}

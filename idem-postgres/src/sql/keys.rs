@@ -1,0 +1,315 @@
+//! The statements of a claim and of its owner, each with the reason why it is atomic.
+//!
+//! Each statement is one implicit transaction, at the isolation level of the database. At READ COMMITTED a write waits for
+//! the row's lock and judges the newest version. At higher levels it fails with 40001 instead: nothing was done, and it is sent
+//! again. A statement that judges a time locks the row first and reads the clock after. If a row was only locked, and not
+//! changed, Postgres does not check a condition on the clock again.
+//!
+//! `lock_timeout` is set only for the statement's own transaction. The session keeps no state, so a pooler works.
+
+use super::{
+    BACKEND, Form, STANDBYS, parts, rules,
+    session::DURABLE,
+    text::{Parameters, Text},
+};
+
+/// Rows 1, 3, 3a, 5, 6 and 9 of the claim table in one round trip.
+///
+/// Atomic because the primary key decides which insert wins. The second half reads with the statement's snapshot. If a row was
+/// committed after it, the insert does nothing and the read finds nothing. Then the result is empty, and the statement is sent
+/// again. A replay, a conflict and a mismatch write nothing: no transaction id, no WAL, no lock.
+///
+/// `$12` to `$14` are the name, the data and the window of a first mark.
+pub(super) fn claim(table: &str) -> String {
+    let begin = rules::begin(table, "now", rules::CLAIMED, |values| {
+        format!("SELECT {values}\n  FROM t WHERE lock_timeout IS NOT NULL")
+    });
+    let judge = rules::judge("$3", "$5::bytea[]");
+    format!("
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, clock_timestamp() AS now),
+ins AS (
+  {begin}
+  RETURNING operation, token, fingerprint)
+SELECT CASE WHEN $12 IS NULL THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  {STANDBYS}
+FROM ins
+UNION ALL
+SELECT {judge}, {STANDBYS}
+FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)")
+}
+
+/// Judges without an insert: for callers that only look, and for a claim whose insert waited too long for another insert.
+pub(super) fn look(table: &str, form: Form) -> String {
+    let judge = rules::judge("$3", "$5::bytea[]");
+    // A worker's standbys are not those that the store confirms.
+    let columns = if form == Form::Citus { judge } else { format!("{judge}, {STANDBYS}") };
+    format!(
+        "
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT {columns}
+FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
+  AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL"
+    )
+}
+
+/// Rows 7 and 8: a further owner takes the operation `$7` over, after the token `$8`.
+///
+/// Atomic because the row is locked first, and all conditions are judged on the locked version. The new owner gets the values of
+/// this version.
+pub(super) fn take(table: &str) -> String {
+    format!("
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT status, now, now + $5 * interval '1 microsecond' AS lease_until FROM c
+  WHERE operation = $7 AND token = $8 AND fingerprint = ANY ($4)
+    AND (status = 'failed' AND now < expires_at
+      OR status = 'in_progress' AND attempt <> $3 AND now >= lease_until AND now < repeat_until)),
+u AS (
+  UPDATE {table} k
+  SET attempt = $3, token = k.token + 1, status = 'in_progress', version = k.version + 1, ended_at = NULL,
+      claimed_at = j.now, lease_until = j.lease_until, is_late = true
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
+SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u")
+}
+
+/// Row 2: a new operation replaces an ended one whose retention is over.
+///
+/// Atomic for the same reason as [`take`].
+pub(super) fn wipe(table: &str) -> String {
+    format!("
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT gen_random_uuid() AS operation, now, now + $5 * interval '1 microsecond' AS lease_until,
+    now + ($5 + $6) * interval '1 microsecond' AS expires_at FROM c
+  WHERE operation = $8 AND token = $9 AND status IN ('completed', 'failed') AND now >= expires_at),
+u AS (
+  UPDATE {table} k
+  SET operation = j.operation, attempt = $3, token = 1, fingerprint = $4, status = 'in_progress',
+      version = k.version + 1, checkpoint = 0, recovery_point = NULL, recovery_data = NULL,
+      response_code = NULL, response_headers = NULL, response_body = NULL, request_route = $10, request_data = $11,
+      claimed_at = j.now, lease_until = j.lease_until, repeat_until = 'infinity',
+      created_at = j.now, ended_at = NULL, expires_at = j.expires_at
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.operation, k.token, k.fingerprint)
+SELECT operation, token, fingerprint FROM u")
+}
+
+/// Row 4: the reply to the caller's own claim was lost. Renews its lease.
+///
+/// This is a write and not a read, so it waits for any transaction that still holds the row, and its result is final.
+pub(super) fn reissue(table: &str) -> String {
+    format!("
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+j AS MATERIALIZED (
+  SELECT GREATEST(lease_until, clock_timestamp() + $5 * interval '1 microsecond') AS lease_until FROM l
+  WHERE operation = $7 AND token = $8 AND attempt = $3 AND fingerprint = ANY ($4) AND status = 'in_progress'),
+u AS (
+  UPDATE {table} k SET lease_until = j.lease_until, version = k.version + 1
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
+SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u")
+}
+
+/// Extends the lease from the moment when the row is locked. Zero ends it at that moment.
+pub(super) fn renew(table: &str) -> String {
+    let fence = rules::fence("$3", "$4");
+    format!("
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM {table} k, t
+  WHERE k.scope = $1 AND k.key = $2 AND {fence}
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+j AS MATERIALIZED (
+  SELECT CASE WHEN $6 = 0 THEN clock_timestamp()
+              ELSE GREATEST(lease_until, clock_timestamp() + $6 * interval '1 microsecond') END AS lease_until FROM l),
+u AS (
+  UPDATE {table} k SET lease_until = j.lease_until, version = k.version + 1
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.token)
+SELECT 'written' AS verdict FROM u")
+}
+
+/// Writes a checkpoint if its number is above the last one. Judges the time of a repeated mark on the locked row.
+/// With the table of parts, it also writes a part of a long point.
+pub(super) fn checkpoint(table: &str, part: Option<(&str, Form)>, parameters: Parameters) -> Text {
+    let Owner { key, fence, wait, .. } = &Owner::of(parameters);
+    let [number, name, data, repeat, window, new_part, after] =
+        &parameters.from(6, ["int8", "text", "bytea", "text", "int8", "bytea", "bytea"]);
+    let locked = on_shard(
+        part.map_or(Form::Plain, |(_, form)| form),
+        format!(
+            "
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', {wait}, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM {table} k, t
+  WHERE {key} AND {fence}
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l)"
+        ),
+    );
+    let until =
+        rules::repeat_until(repeat, "repeat_until", &format!("now + {window} * interval '1 microsecond'"));
+    let set = rules::checkpoint([number, name, data], "j.repeat_until");
+    let (gap, part) = part.map_or_else(Default::default, |(part, _)| {
+        (parts::gap(after), parts::written(part, parameters, [number, new_part, after]))
+    });
+    let with = format!(
+        "{locked},
+j AS MATERIALIZED (
+  SELECT
+    {until} AS repeat_until,
+    CASE WHEN {repeat} = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = {number} AND recovery_point = {name} AND recovery_data = {data} THEN 'same'
+         WHEN checkpoint >= {number} THEN 'used'
+         {gap}ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE {table} k
+  {set}
+  FROM j WHERE {key} AND j.verdict = 'written'){part}"
+    );
+    Text::query(with, "SELECT verdict FROM j")
+}
+
+/// Ends the operation with an answer. A second call with the same fence finds `completed` and writes nothing.
+///
+/// Atomic because fence and state are conditions of the one UPDATE, and are checked again on the newest version after a wait. If
+/// the UPDATE wrote nothing, the second half gives the reason from the snapshot. `in_progress` then means that the row changed
+/// while the statement waited, and it is sent again. The clock is read once, so that the retention begins exactly at the end. It
+/// is read before the wait for a locked row, so the end may be up to `lock_timeout` before the commit. Locking first would cost
+/// every completion a second write.
+pub(super) fn complete(table: &str, parameters: Parameters) -> Text {
+    let Owner { key, fence, wait, same } = Owner::of(parameters);
+    let [code, headers, body, retention] = &parameters.from(6, ["int2", "bytea", "bytea", "int8"]);
+    let set = rules::complete([code, headers, body], "t.now", "t.kept_until");
+    let with = format!("
+WITH t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', {wait}, true) AS lock_timeout, now, now + {retention} * interval '1 microsecond' AS kept_until
+  FROM clock_timestamp() AS now),
+u AS (
+  UPDATE {table} k
+  {set}
+  FROM t
+  WHERE {key} AND {fence}
+    AND t.lock_timeout IS NOT NULL
+  RETURNING k.token)");
+    let select = format!(
+        "SELECT 'written' AS verdict FROM u
+UNION ALL
+SELECT k.status FROM {table} k
+WHERE {key} AND {same} AND NOT EXISTS (SELECT FROM u)"
+    );
+    Text::query(with, select)
+}
+
+/// Ends the operation as failed, so that it may be tried again, unless an effect is open. A retention of zero frees the key: the
+/// next claim replaces the row. Atomic for the same reason as [`complete`].
+pub(super) fn release(table: &str) -> String {
+    let fence = rules::fence("$3", "$4");
+    format!("
+WITH t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, now, now + $6 * interval '1 microsecond' AS kept_until
+  FROM clock_timestamp() AS now),
+u AS (
+  UPDATE {table} k
+  SET status = 'failed', version = k.version + 1, is_late = false, ended_at = t.now, expires_at = t.kept_until
+  FROM t
+  WHERE k.scope = $1 AND k.key = $2 AND {fence}
+    AND k.repeat_until = 'infinity' AND t.lock_timeout IS NOT NULL
+  RETURNING k.token)
+SELECT 'written' AS verdict FROM u
+UNION ALL
+SELECT CASE WHEN k.status = 'in_progress' AND k.repeat_until <> 'infinity' THEN 'open' ELSE k.status END FROM {table} k
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT EXISTS (SELECT FROM u)")
+}
+
+/// The first statement of a transaction that records a step or ends an operation.
+///
+/// It locks the row under the fence until the transaction ends, so a takeover has to wait. An owner that has lost the key finds
+/// no row, and its transaction is rolled back before it writes anything. The statement locks the row and does not write it, since
+/// the insert of another claim would wait for a write.
+///
+/// If the owner is paused in the middle, the server ends the transaction when the lease is over. The owner has at least one
+/// second, since it keeps an expired lease until another run takes the key over. A shorter limit that was set before stays. The
+/// statement restores `lock_timeout` for the statements that follow. It turns `synchronous_commit` on, because the answer may leave
+/// only after a commit that lasts.
+///
+/// Above READ COMMITTED, the row may look as it did before the transaction waited for it. Then the statement locks nothing.
+pub(super) fn fence(table: &str, parameters: Parameters) -> Text {
+    let with = locked_by_owner(table, parameters, "IS NOT NULL AS has_written");
+    let idle_timeout = idle_timeout("h.lease_until", "h.lease_until - clock_timestamp()");
+    let select = format!("SELECT t.isolation = 'read committed' AS read_committed, h.lease_until IS NOT NULL AS held, t.has_written,
+  {BACKEND}, {STANDBYS},
+  set_config('lock_timeout', t.before, true) AS lock_timeout,
+  {DURABLE} AS durable,
+  {idle_timeout}
+FROM t, h");
+    Text::query(with, select)
+}
+
+/// The parts of [`fence`] that lock the row. `xid` turns the id of the transaction into a column of `t`.
+pub(super) fn locked_by_owner(table: &str, parameters: Parameters, xid: &str) -> String {
+    let Owner { key, fence, wait, .. } = Owner::of(parameters);
+    format!(
+        "
+WITH t AS MATERIALIZED (
+  SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
+    pg_current_xact_id_if_assigned() {xid}, set_config('lock_timeout', {wait}, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM {table} k, t
+  WHERE {key} AND {fence}
+    AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)"
+    )
+}
+
+/// The column of [`fence`] that limits an idle owner, unless `held` is null.
+pub(super) fn idle_timeout(held: &str, lease_left: &str) -> String {
+    format!(
+        "CASE WHEN {held} IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM {lease_left}) * 1000)))::bigint::text, true) END AS idle_timeout"
+    )
+}
+
+/// On Citus, nests the lock timeout, the lock and the clock of a write in its part `c`, so that they run on the
+/// worker. The row stays locked while the other parts judge and write.
+pub(super) fn on_shard(form: Form, locked: String) -> String {
+    match form {
+        Form::Plain => locked,
+        Form::Citus => format!("WITH c AS MATERIALIZED ({locked}\n  SELECT * FROM c)"),
+    }
+}
+
+/// What each write of an owner makes of its parameters `$1` to `$5`.
+struct Owner {
+    key: String,
+    fence: String,
+    /// The operation and the token, in any state.
+    same: String,
+    wait: String,
+}
+
+impl Owner {
+    fn of(parameters: Parameters) -> Self {
+        let [scope, key, operation, token, wait] =
+            parameters.from(1, ["text", "text", "uuid", "int8", "text"]);
+        Self {
+            key: format!("k.scope = {scope} AND k.key = {key}"),
+            fence: rules::fence(&operation, &token),
+            same: format!("k.operation = {operation} AND k.token = {token}"),
+            wait,
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The statements of long recovery points, and what the ordinary writes add for them.
+
+use super::{rules::RECORD, text::Parameters};
+
+/// The verdict of a checkpoint whose part does not follow the header that its writer expects. A failover may
+/// have lost that one.
+pub(super) fn gap(after: &str) -> String {
+    format!("WHEN {after}::bytea IS NOT NULL AND substr(recovery_data, 1, length({after}::bytea)) IS DISTINCT FROM {after}
+         THEN 'gap' ")
+}
+
+/// Writes a part under the lock, the fence and the verdict of the record, in the same commit.
+pub(super) fn written(part: &str, parameters: Parameters, [checkpoint, data, after]: [&str; 3]) -> String {
+    let [scope, key, operation] = parameters.from(1, ["text", "text", "uuid"]);
+    format!(",
+replaced AS (
+  DELETE FROM {part} WHERE scope = {scope} AND key = {key} AND {after}::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO {part} (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT {scope}, {key}, {operation}, {checkpoint}, {after}::bytea IS NULL, {data}::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND {data}::bytea <> '')")
+}
+
+/// One snapshot for the record and its parts. A write that waited for the record may have missed a part that it
+/// was to replace, so the parts count from the last first one.
+pub(super) fn find(table: &str, part: &str) -> String {
+    let own = "p.scope = $1 AND p.key = $2 AND p.operation = k.operation";
+    format!(
+        "SELECT {RECORD},
+  (SELECT string_agg(p.data, '' ORDER BY p.checkpoint) FROM {part} p WHERE {own}
+     AND p.checkpoint >= (SELECT max(p.checkpoint) FROM {part} p WHERE {own} AND p.is_first)) AS parts
+FROM {table} k WHERE k.scope = $1 AND k.key = $2"
+    )
+}
+
+/// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps the
+/// planner from reading all records, and the rows are deleted by their address for the same reason; no part is
+/// ever updated.
+pub(super) fn sweep(table: &str, part: &str) -> String {
+    format!("WITH d AS (
+  DELETE FROM {part} WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM {part} p WHERE expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())
+      AND NOT EXISTS (
+        SELECT FROM {table} k WHERE k.scope = p.scope AND k.key = p.key AND k.operation = p.operation OFFSET 0)
+    ORDER BY expires_at LIMIT $1))
+  RETURNING 1)
+SELECT count(*) AS swept FROM d")
+}
+
+/// Whether the table `$1` exists, and this role has each of the privileges `$2` on it.
+pub(super) const PRIVILEGES: &str = "SELECT coalesce(bool_and(has_table_privilege(to_regclass($1), r)), false) AS allowed FROM unnest($2::text[]) r";

@@ -1,0 +1,143 @@
+//! The rules of the state machine in SQL, each written once. The single, grouped and Citus forms pass their
+//! operands to them. The record is always `k`, and spans are in microseconds.
+
+use std::fmt::Display;
+
+/// Judges the row `k` at `t.now` by the claim table, from top to bottom. It takes the caller's attempt and its
+/// fingerprints. The caller answers from the result, or sends a second statement, which writes the row and
+/// judges everything again.
+///
+/// A row with an unknown state, or with a lease that has no end, is `impossible`: it is neither free nor over.
+pub(super) fn judge(attempt: &str, fingerprints: &str) -> String {
+    format!(
+        "
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL ({fingerprints}) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest({fingerprints}) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = {attempt} THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since"
+    )
+}
+
+/// The record still belongs to this owner. Each write of an owner has this condition.
+pub(super) fn fence(operation: &str, token: &str) -> String {
+    format!("k.operation = {operation} AND k.token = {token} AND k.status = 'in_progress'")
+}
+
+/// The operands of a new operation: scope, key, operation, attempt, fingerprint, lease, retention, the route and
+/// the data of its request, its name, and the name, the data and the window of a first mark.
+pub(super) type New<T> = [T; 13];
+
+/// The parameters of a single claim.
+pub(super) const CLAIMED: New<&str> =
+    ["$1", "$2", "gen_random_uuid()", "$3", "$4", "$6", "$7", "$9", "$10", "$11", "$12::text", "$13", "$14"];
+
+/// The columns of a group's `row`.
+pub(super) fn claimed_in(row: &str, attempt: &str) -> New<String> {
+    [
+        "scope",
+        "key",
+        "new",
+        attempt,
+        "print",
+        "lease",
+        "retention",
+        "route",
+        "data",
+        "name",
+        "point",
+        "journal",
+        "span",
+    ]
+    .map(|column| format!("{row}.{column}"))
+}
+
+/// Begins an operation, unless the key has a record: the primary key decides which insert wins. A first mark
+/// without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the list of values.
+pub(super) fn begin(
+    table: &str,
+    now: &str,
+    new: New<impl Display>,
+    rows: impl FnOnce(String) -> String,
+) -> String {
+    let [
+        scope,
+        key,
+        operation,
+        attempt,
+        fingerprint,
+        lease,
+        retention,
+        route,
+        data,
+        name,
+        point,
+        journal,
+        window,
+    ] = new;
+    let rows = rows(format!(
+        "{scope}, {key}, {operation}, {attempt}, 1, {fingerprint}, 'in_progress', 1, num_nonnulls({point}),
+    {now}, {now} + {lease} * interval '1 microsecond',
+    CASE WHEN {point} IS NULL THEN 'infinity' ELSE coalesce({now} + {window} * interval '1 microsecond', '-infinity') END,
+    {now}, {now} + ({lease} + {retention}) * interval '1 microsecond', {route}, {data}, {name}, {point}, {journal}"
+    ));
+    format!(
+        "INSERT INTO {table} (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  {rows}
+  ON CONFLICT (scope, key) DO NOTHING"
+    )
+}
+
+/// The judgement of a row that [`begin`] has inserted.
+pub(super) const BEGUN: &str = "CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END";
+
+/// Assigns a recovery point and its number.
+pub(super) fn point([number, name, data]: [&str; 3]) -> String {
+    format!("checkpoint = {number}, recovery_point = {name}, recovery_data = {data}")
+}
+
+/// Writes a checkpoint.
+pub(super) fn checkpoint(values: [&str; 3], repeat_until: &str) -> String {
+    format!("SET {}, version = k.version + 1, repeat_until = {repeat_until}", point(values))
+}
+
+/// Until when a new owner may repeat the work after a checkpoint. A window never extends the `old` time.
+pub(super) fn repeat_until(repeat: &str, old: &str, window_end: &str) -> String {
+    format!(
+        "CASE WHEN {repeat} = 'always' THEN 'infinity' WHEN {repeat} = 'never' THEN '-infinity'
+      WHEN {repeat} = 'until' THEN LEAST({old}, {window_end}) ELSE {old} END"
+    )
+}
+
+/// Ends an operation with a response. The stored request goes, and the expiry never moves back.
+pub(super) fn complete([code, headers, body]: [&str; 3], now: &str, kept_until: &str) -> String {
+    format!(
+        "SET status = 'completed', response_code = {code}, response_headers = {headers}, response_body = {body},
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = {now}, expires_at = GREATEST(k.expires_at, {kept_until})"
+    )
+}
+
+/// All columns. Times are microseconds since 1970. For an infinite `repeat_until`, `repeat_always` gives the sign.
+pub(super) const RECORD: &str = "
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at";

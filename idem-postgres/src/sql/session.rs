@@ -1,0 +1,48 @@
+//! What the store asks of a session, and sets in it.
+
+use super::text::Text;
+
+/// The columns from which `Backend::of` reads.
+pub(crate) const BACKEND: &str =
+    "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
+
+/// The column from which `Standby::note` reads. A reload changes the setting while connections live.
+pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') AS standbys";
+
+/// Makes the commit of this transaction last, whatever the session has set.
+pub(super) const DURABLE: &str = "CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END";
+
+/// The last statement of a transaction that the application has begun.
+pub(super) fn before_commit() -> String {
+    format!("SELECT {BACKEND}, {STANDBYS}, {DURABLE}")
+}
+
+/// The first and the last statement in a transaction of another driver.
+pub(super) fn identity() -> Text {
+    let select = format!(
+        "
+SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  {DURABLE}"
+    );
+    Text::query(String::new(), select)
+}
+
+/// What has become of the transaction `$1`, and where the store's own connections lead.
+pub(super) fn outcome() -> String {
+    format!(
+        "SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database, {BACKEND}, {STANDBYS}"
+    )
+}
+
+/// The schemas in which Citus has a table of this name, each with whether it is distributed by scope. The name
+/// is a plain identifier. It is no parameter, because a simple query passes any pooler.
+pub(crate) fn distributed(name: &str) -> String {
+    format!(
+        "SELECT n.nspname::text,
+  CASE WHEN p.partmethod = 'h' THEN column_to_column_name(c.oid, p.partkey) = 'scope' ELSE false END
+FROM pg_dist_partition p JOIN pg_class c ON c.oid = p.logicalrelid
+JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.relname = '{name}'"
+    )
+}

@@ -1,0 +1,92 @@
+-- The forms for Citus that are written apart from the plain ones. Plain Postgres runs them too.
+
+PREPARE it (text, text, uuid, bytea, bytea[], bigint, bigint, text, text, bytea, text, text, bytea, bigint) AS citus_claim otherwise;
+EXECUTE it ('s', 'a', id(1), '1a', '{1a}', span(1), span(5), '1s', NULL, NULL, 'N1', NULL, NULL, NULL); --
+EXECUTE it ('s', 'b', id(2), '1b', '{1b}', span(1), span(5), '1s', 'R', 'Q', 'N2', 'P', 'D', NULL); --
+EXECUTE it ('s', 'c', id(3), '1c', '{1c}', span(1), span(5), '1s', 'R', 'Q', 'N3', 'P', 'D', span(3));
+--> judged | token | fingerprint
+--> new    | 1     | 1a
+--> marked | 1     | 1b
+--> marked | 1     | 1c
+-- A second claim writes nothing.
+EXECUTE it ('s', 'a', id(4), '1a', '{1a}', span(2), span(5), '1s', NULL, NULL, 'N4', NULL, NULL, NULL);
+SELECT *, n(attempt) AS by, hours(repeat_until) AS repeat, hours(lease_until) AS lease, hours(expires_at) AS expires FROM keys ORDER BY key;
+--> key | by | checkpoint | recovery_point | recovery_data | repeat    | request_route | request_data | name | lease | expires
+--> a   | 1  | 0          | null           | null          | infinity  | null          | null         | N1   | 1     | 6
+--> b   | 2  | 1          | P              | D             | -infinity | R             | Q            | N2   | 1     | 6
+--> c   | 3  | 1          | P              | D             | 3         | R             | Q            | N3   | 1     | 6
+
+PREPARE it (text, text, uuid, bigint, text) AS citus_fence;
+INSERT INTO keys (key, status, lease_until) VALUES
+  ('a', 'in_progress', in_hours(1)), ('late', 'in_progress', in_hours(-1)), ('released', 'failed', in_hours(1));
+-- Only the owner holds the record, and only at READ COMMITTED.
+EXECUTE it ('t', 'a', id(1), 1, '1s'); EXECUTE it ('s', 'b', id(1), 1, '1s'); EXECUTE it ('s', 'a', id(2), 1, '1s'); --
+EXECUTE it ('s', 'a', id(1), 2, '1s'); EXECUTE it ('s', 'released', id(1), 1, '1s');
+--> read_committed | held | has_written | idle_timeout
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+BEGIN ISOLATION LEVEL REPEATABLE READ; EXECUTE it ('s', 'a', id(1), 1, '1s'); END;
+--> read_committed | held
+--> f              | f
+-- It locks the record, and notices what the transaction has written before.
+BEGIN; EXECUTE it ('s', 'a', id(1), 1, '1s'); EXECUTE it ('s', 'a', id(1), 1, '1s');
+--> held | has_written
+--> t    | f
+--> t    | t
+SELECT current_setting('lock_timeout') AS lock_timeout,
+  round(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) / 3600) AS idle_hours;
+--> lock_timeout | idle_hours
+--> 100ms        | 1
+/* other */ SELECT FROM keys WHERE key = 'a' FOR UPDATE NOWAIT;
+--> error 55P03
+ROLLBACK;
+-- An idle owner has at least a second, and a shorter limit of the session stays.
+EXECUTE it ('s', 'late', id(1), 1, '1s');
+--> idle_timeout
+--> 1s
+BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10min'; EXECUTE it ('s', 'a', id(1), 1, '1s'); END;
+--> idle_timeout
+--> 10min
+BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('s', 'a', id(1), 1, '1s'); SHOW synchronous_commit; END; --
+BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('s', 'a', id(1), 1, '1s'); SHOW synchronous_commit; END;
+--> synchronous_commit
+--> on
+--> remote_apply
+
+PREPARE it (bigint) AS citus_sweep;
+-- Ended and expired records go, the oldest first. Others take no place in the batch.
+CALL without_indexes();
+INSERT INTO keys (scope, key, status, expires_at) VALUES
+  ('s', 'running', 'in_progress', in_hours(-9)), ('s', 'young', 'completed', in_hours(1)),
+  ('t', 'a', 'completed', in_hours(-1)), ('s', 'b', 'failed', in_hours(-2)), ('s', 'a', 'completed', in_hours(-3));
+EXECUTE it (1);
+SELECT scope, key FROM keys WHERE key IN ('a', 'b') ORDER BY scope, key;
+--> scope | key
+--> s     | b
+--> t     | a
+EXECUTE it (10);
+--> swept
+--> 2
+-- The DELETE waits for records that claims are replacing, and judges them again.
+INSERT INTO keys (key, status, expires_at) VALUES ('retried', 'failed', in_hours(-1)), ('ended again', 'failed', in_hours(-1));
+/* other */ BEGIN; UPDATE keys SET status = 'in_progress' WHERE key = 'retried';
+/* other */ UPDATE keys SET expires_at = in_hours(1) WHERE key = 'ended again';
+SET lock_timeout = 0; EXECUTE it (10); /* other */ CALL until_waited_for(); COMMIT;
+--> swept
+--> 0
+
+PREPARE it (bigint) AS citus_stuck;
+-- The longest first, and at most so many of each kind.
+INSERT INTO keys (key, status, ended_at, lease_until, repeat_until) VALUES
+  ('third', 'in_progress', NULL, in_hours(-2), 'infinity'), ('second', 'in_progress', NULL, in_hours(-3), 'infinity'),
+  ('first', 'in_progress', NULL, in_hours(-4), 'infinity'), ('doubt', 'in_progress', NULL, in_hours(-5), '-infinity'),
+  ('live', 'in_progress', NULL, in_hours(1), '-infinity'), ('ended', 'completed', now(), in_hours(-9), 'infinity'),
+  ('impossible', 'unknown', NULL, in_hours(-9), 'infinity');
+EXECUTE it (2);
+--> key    | in_doubt
+--> doubt  | t
+--> first  | f
+--> second | f

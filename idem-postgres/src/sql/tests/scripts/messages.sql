@@ -1,0 +1,222 @@
+-- The inbox and the outbox.
+
+PREPARE it (text, text[], bigint, text) AS inbox_once | citus_inbox_once;
+INSERT INTO inbox (consumer, event) VALUES ('c', 'seen'), ('d', 'a');
+-- New events are marked in the order given, and the lock timeout of the transaction stays.
+BEGIN; EXECUTE it ('c', '{b, seen, a}', span(5), '1h');
+--> fresh
+--> {b,a}
+SHOW lock_timeout;
+--> lock_timeout
+--> 100ms
+COMMIT;
+SELECT event, hours(received_at) AS received, hours(expires_at) AS expires FROM inbox WHERE consumer = 'c' ORDER BY event;
+--> event | received | expires
+--> a     | 0        | 5
+--> b     | 0        | 5
+--> seen  | -1       | 10
+/* other */ BEGIN; INSERT INTO inbox (event) VALUES ('under way');
+SET lock_timeout = 0; SET statement_timeout = '1min';
+EXECUTE it ('c', '{under way}', span(5), '10ms');
+--> error 55P03
+
+PREPARE it (bigint) AS inbox_sweep;
+-- Expired markers go, the oldest first. A locked one is skipped.
+CALL without_indexes();
+INSERT INTO inbox (consumer, event, expires_at) VALUES ('c', 'young', in_hours(1)), ('d', 'a', in_hours(-1)),
+  ('c', 'b', in_hours(-2)), ('c', 'a', in_hours(-3)), ('c', 'locked', in_hours(-4));
+/* other */ BEGIN; SELECT FROM inbox WHERE event = 'locked' FOR UPDATE;
+EXECUTE it (1);
+SELECT consumer, event FROM inbox WHERE event IN ('a', 'b') ORDER BY consumer, event;
+--> consumer | event
+--> c        | b
+--> d        | a
+BEGIN; EXECUTE it (10);
+--> swept
+--> 2
+/* other */ SELECT event FROM inbox WHERE event = 'young' FOR UPDATE NOWAIT;
+
+PREPARE it (uuid[], uuid, text[], text[], text[], bytea[], bytea[]) AS outbox_add;
+-- A message comes after the waiting ones of its order key, also if the clock has gone back. A known id changes nothing.
+CALL without_indexes();
+INSERT INTO outbox (id, order_key, seq) VALUES
+  (id(1), 'ahead', 5e15), (id(2), 'ahead', 6e15), (id(3), 'other', 7e15), (id(4), 'behind', 1);
+INSERT INTO outbox (id, order_key, seq, published_at, expires_at) VALUES (id(5), 'ahead', 8e15, now(), now());
+EXECUTE it (ids(11, 12, 1), id(9), '{T1, T2, T}', '{ahead, behind, NULL}', '{C1, C2, C}', '{H1, H2, H}', '{P1, P2, P}');
+SELECT *, n(id) AS n, hours(created_at) AS created, hours(due_at) AS due,
+  CASE WHEN seq > 6e15 THEN (seq - 6e15)::text ELSE hours(to_timestamp(seq / 1e6)) END AS place
+FROM outbox WHERE operation = id(9) ORDER BY id;
+--> n  | topic | order_key | content_type | headers | payload | created | due | place
+--> 11 | T1    | ahead     | C1           | H1      | P1      | 0       | 0   | 1
+--> 12 | T2    | behind    | C2           | H2      | P2      | 0       | 0   | 0
+
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[]) AS outbox_claim;
+-- Due messages, the longest due first. They are returned in their order.
+CALL without_indexes();
+INSERT INTO outbox (id, seq, topic, due_at, token) VALUES (id(1), 1, 't', in_hours(-1), NULL),
+  (id(2), 3, 't', in_hours(-3), NULL), (id(3), 2, 't', in_hours(-2), id(8)), (id(4), 1, 't', in_hours(1), NULL),
+  (id(5), 1, 'paused', in_hours(-9), NULL), (id(6), 1, 't', to_timestamp(1), NULL);
+INSERT INTO outbox (id, due_at, published_at, expires_at, dead_at) VALUES
+  (id(7), in_hours(-9), now(), now(), NULL), (id(8), in_hours(-9), NULL, NULL, now());
+EXECUTE it (id(9), span(2), 2, false, '{}', 2000000, '{paused}', '{}', '{}');
+--> claimed | unsettled | tries
+--> t       | t         | 1
+--> t       | f         | 1
+SELECT n(id) AS n, tries, hours(due_at) AS due FROM outbox WHERE token = id(9) ORDER BY id;
+--> n | tries | due
+--> 2 | 1     | 2
+--> 3 | 1     | 2
+EXECUTE it (id(10), span(2), 10, false, '{}', 2000000, '{paused}', '{}', '{}');
+SELECT n(id) AS n FROM outbox WHERE token = id(10);
+--> n
+--> 1
+-- The first unpublished message of an order key holds the others back. They take no place in the batch.
+DELETE FROM outbox;
+INSERT INTO outbox (id, order_key, seq, topic, payload, due_at, dead_at, published_at, expires_at) VALUES
+  (id(2),  'waits',   2, 't',      'held',   in_hours(-1), NULL,  NULL,  NULL),
+  (id(1),  'waits',   1, 't',      'waits',  in_hours(1),  NULL,  NULL,  NULL),
+  (id(3),  'dead',    1, 't',      'dead',   in_hours(-1), now(), NULL,  NULL),
+  (id(4),  'dead',    2, 't',      'behind', in_hours(-1), NULL,  NULL,  NULL),
+  (id(5),  'paused',  1, 'paused', 'paused', in_hours(-1), NULL,  NULL,  NULL),
+  (id(6),  'paused',  2, 't',      'held',   in_hours(-1), NULL,  NULL,  NULL),
+  (id(7),  'free',    1, 't',      'done',   in_hours(1),  NULL,  now(), now()),
+  (id(8),  'free',    3, 't',      'one',    in_hours(-1), NULL,  NULL,  NULL),
+  (id(9),  'free',    4, 't',      'two',    in_hours(-1), NULL,  NULL,  NULL),
+  (id(10), 'stopped', 1, 't',      'held',   in_hours(-1), NULL,  NULL,  NULL),
+  (id(11), NULL,      5, 't',      'loose',  in_hours(-1), NULL,  NULL,  NULL);
+BEGIN; EXECUTE it (id(9), span(2), 10, false, '{stopped}', 0, '{paused}', '{}', '{}'); ROLLBACK;
+--> order_key | claimed | payload
+--> free      | t       | one
+--> free      | t       | two
+--> null      | t       | loose
+-- On request a dead letter holds nothing back. Nor does a message below the floor of its key.
+BEGIN; EXECUTE it (id(9), span(2), 10, true, '{stopped, free}', 0, '{paused}', '{waits}', '{2}'); ROLLBACK;
+--> order_key | claimed | payload
+--> waits     | t       | held
+--> dead      | t       | behind
+--> null      | t       | loose
+-- A message that another relay holds is skipped, and the later ones of its key are returned without a claim.
+DELETE FROM outbox;
+INSERT INTO outbox (id, order_key, seq, payload) VALUES (id(5), 'a', 5, 'locked'), (id(1), 'a', 1, 'before'),
+  (id(2), 'a', 2, 'locked'), (id(3), 'a', 3, 'after'), (id(4), 'b', 4, 'other key');
+/* other */ BEGIN; SELECT FROM outbox WHERE payload = 'locked' FOR UPDATE;
+EXECUTE it (id(9), span(2), 10, true, '{}', 0, '{}', '{}', '{}');
+--> order_key | claimed | payload
+--> a         | t       | before
+--> a         | f       | null
+--> b         | t       | other key
+-- So does a dead letter, if an earlier message is due again.
+/* other */ ROLLBACK;
+DELETE FROM outbox;
+INSERT INTO outbox (id, order_key, seq, dead_at) VALUES (id(1), 'a', 1, NULL), (id(2), 'a', 2, now()), (id(3), 'a', 3, NULL);
+EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{}', '{}', '{}');
+--> claimed
+--> t
+--> f
+
+PREPARE it (text, bigint) AS outbox_backlog;
+CALL without_indexes();
+INSERT INTO outbox (id, order_key, seq, published_at, expires_at) VALUES (id(1), 'a', 5, NULL, NULL),
+  (id(2), 'a', 4, NULL, NULL), (id(3), 'a', 3, NULL, NULL), (id(4), 'b', 2, NULL, NULL), (id(5), 'a', 1, now(), now());
+EXECUTE it ('a', 2);
+--> seq
+--> 3
+--> 4
+
+PREPARE it (uuid, uuid[], bigint) AS outbox_mark;
+-- A relay settles only the messages that it names and still has.
+INSERT INTO outbox (id, token, error) VALUES (id(1), id(9), 'E'), (id(2), id(8), 'E'), (id(3), id(9), 'E');
+EXECUTE it (id(9), ids(1, 2), span(5));
+--> settled
+--> 1
+SELECT n(id) AS n, token, error, hours(published_at) AS published, hours(expires_at) AS expires FROM outbox WHERE published_at IS NOT NULL;
+--> n | token | error | published | expires
+--> 1 | null  | null  | 0         | 5
+
+PREPARE it (uuid, uuid[]) AS outbox_remove;
+INSERT INTO outbox (id, token) VALUES (id(1), id(9)), (id(2), id(8)), (id(3), id(9));
+EXECUTE it (id(9), ids(1, 2));
+SELECT n(id) AS n FROM outbox ORDER BY id;
+--> n
+--> 2
+--> 3
+
+PREPARE it (uuid, uuid[]) AS outbox_give_back;
+INSERT INTO outbox (id, token, tries) VALUES (id(1), id(9), 2), (id(2), id(8), 2), (id(3), id(9), 2);
+EXECUTE it (id(9), ids(1, 2));
+SELECT n(id) AS n, tries, hours(due_at) AS due FROM outbox WHERE token IS NULL;
+--> n | tries | due
+--> 1 | 1     | 0
+
+PREPARE it (uuid, uuid[], text[], bigint[], bigint[], bool[]) AS outbox_fail;
+INSERT INTO outbox (id, token) VALUES (id(1), id(9)), (id(2), id(9)), (id(3), id(8)), (id(4), id(9));
+EXECUTE it (id(9), ids(1, 2, 3), '{E1, E2, E3}', '{4, 5, 6}', times(3, span(2)), '{f, t, f}');
+SELECT n(id) AS n, error, tries, hours(due_at) AS due, hours(dead_at) AS dead FROM outbox WHERE token IS NULL ORDER BY id;
+--> n | error | tries | due | dead
+--> 1 | E1    | 4     | 2   | null
+--> 2 | E2    | 5     | 2   | 0
+
+PREPARE it (bigint) AS dead_letters;
+CALL without_indexes();
+INSERT INTO outbox (id, topic, dead_at) VALUES (id(1), 'waits', NULL), (id(2), 'new', in_hours(-1)), (id(3), 'old', in_hours(-2));
+EXECUTE it (1); EXECUTE it (10);
+--> topic
+--> old
+--> old
+--> new
+
+PREPARE it (uuid[]) AS outbox_again;
+-- Published messages and dead letters wait again. One that a relay has claimed stays as it is.
+INSERT INTO outbox (id, tries, error, published_at, expires_at, dead_at, token) VALUES
+  (id(1), 3, NULL, now(), now(), NULL, NULL), (id(2), 3, 'E', NULL, NULL, now(), NULL),
+  (id(3), 3, NULL, NULL, NULL, NULL, id(9)), (id(4), 3, 'E', NULL, NULL, now(), NULL);
+EXECUTE it (ids(1, 2, 3, 5));
+--> messages
+--> 3
+SELECT *, n(id) AS n, hours(due_at) AS due FROM outbox WHERE tries = 0 ORDER BY id;
+--> n | published_at | expires_at | dead_at | error | due
+--> 1 | null         | null       | null    | null  | 0
+--> 2 | null         | null       | null    | null  | 0
+
+PREPARE it (uuid[]) AS outbox_retry;
+INSERT INTO outbox (id, tries, error, dead_at) VALUES (id(1), 3, 'E', now()), (id(2), 3, 'E', NULL), (id(3), 3, 'E', now());
+EXECUTE it (ids(1, 2));
+SELECT *, n(id) AS n, hours(due_at) AS due FROM outbox WHERE tries = 0;
+--> n | dead_at | error | due
+--> 1 | null    | null  | 0
+
+PREPARE it (uuid[]) AS outbox_discard;
+INSERT INTO outbox (id, dead_at) VALUES (id(1), now()), (id(2), NULL), (id(3), now());
+EXECUTE it (ids(1, 2));
+SELECT n(id) AS n FROM outbox ORDER BY id;
+--> n
+--> 2
+--> 3
+
+PREPARE it (bigint) AS outbox_depth;
+-- The oldest waiting message is from the future, so its age shows whether another was read.
+INSERT INTO outbox (id, created_at, published_at, expires_at, dead_at) VALUES
+  (id(1), in_hours(1), NULL, NULL, NULL), (id(2), in_hours(1), NULL, NULL, NULL), (id(3), in_hours(-1), now(), now(), NULL),
+  (id(4), in_hours(-1), NULL, NULL, now()), (id(5), in_hours(-1), NULL, NULL, now());
+EXECUTE it (1); EXECUTE it (10);
+--> waiting | dead
+--> 1       | 1
+--> 2       | 2
+BEGIN; CREATE TEMP TABLE depth AS EXECUTE it (10); SELECT round(oldest / 3.6e9) AS hours FROM depth;
+--> hours
+--> -1
+
+PREPARE it (bigint) AS outbox_sweep;
+-- Expired messages go, the oldest first. A locked one is skipped, and no other one is locked.
+CALL without_indexes();
+INSERT INTO outbox (id, published_at, expires_at) VALUES (id(1), NULL, NULL), (id(2), now(), in_hours(1)),
+  (id(3), now(), in_hours(-1)), (id(4), now(), in_hours(-2)), (id(5), now(), in_hours(-3));
+/* other */ BEGIN; SELECT FROM outbox WHERE id = id(5) FOR UPDATE;
+EXECUTE it (1);
+SELECT n(id) AS n FROM outbox WHERE id IN (id(3), id(4));
+--> n
+--> 3
+BEGIN; EXECUTE it (10);
+--> swept
+--> 1
+/* other */ SELECT FROM outbox WHERE id < id(3) FOR UPDATE NOWAIT;

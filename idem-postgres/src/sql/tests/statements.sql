@@ -1,0 +1,1457 @@
+-- before_commit
+SELECT pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys, CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
+;
+
+-- checkpoint
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
+      WHEN $9 = 'until' THEN LEAST(repeat_until, now + $10 * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN $9 = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = $6 AND recovery_point = $7 AND recovery_data = $8 THEN 'same'
+         WHEN checkpoint >= $6 THEN 'used'
+         ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written')
+SELECT verdict FROM j
+;
+
+-- checkpoint as text
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN ($9::text::TEXT) = 'always' THEN 'infinity' WHEN ($9::text::TEXT) = 'never' THEN '-infinity'
+      WHEN ($9::text::TEXT) = 'until' THEN LEAST(repeat_until, now + ($10::text::INT8) * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN ($9::text::TEXT) = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = ($6::text::INT8) AND recovery_point = ($7::text::TEXT) AND recovery_data = ($8::text::BYTEA) THEN 'same'
+         WHEN checkpoint >= ($6::text::INT8) THEN 'used'
+         ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = ($6::text::INT8), recovery_point = ($7::text::TEXT), recovery_data = ($8::text::BYTEA), version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND j.verdict = 'written')
+SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
+;
+
+-- checkpoint_parts
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
+      WHEN $9 = 'until' THEN LEAST(repeat_until, now + $10 * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN $9 = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = $6 AND recovery_point = $7 AND recovery_data = $8 THEN 'same'
+         WHEN checkpoint >= $6 THEN 'used'
+         WHEN $12::bytea IS NOT NULL AND substr(recovery_data, 1, length($12::bytea)) IS DISTINCT FROM $12
+         THEN 'gap' ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = $1 AND key = $2 AND $12::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT $1, $2, $3, $6, $12::bytea IS NULL, $11::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND $11::bytea <> '')
+SELECT verdict FROM j
+;
+
+-- checkpoint_parts as text
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN ($9::text::TEXT) = 'always' THEN 'infinity' WHEN ($9::text::TEXT) = 'never' THEN '-infinity'
+      WHEN ($9::text::TEXT) = 'until' THEN LEAST(repeat_until, now + ($10::text::INT8) * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN ($9::text::TEXT) = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = ($6::text::INT8) AND recovery_point = ($7::text::TEXT) AND recovery_data = ($8::text::BYTEA) THEN 'same'
+         WHEN checkpoint >= ($6::text::INT8) THEN 'used'
+         WHEN ($12::text::BYTEA)::bytea IS NOT NULL AND substr(recovery_data, 1, length(($12::text::BYTEA)::bytea)) IS DISTINCT FROM ($12::text::BYTEA)
+         THEN 'gap' ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = ($6::text::INT8), recovery_point = ($7::text::TEXT), recovery_data = ($8::text::BYTEA), version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND j.verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = ($1::text::TEXT) AND key = ($2::text::TEXT) AND ($12::text::BYTEA)::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT ($1::text::TEXT), ($2::text::TEXT), ($3::text::UUID), ($6::text::INT8), ($12::text::BYTEA)::bytea IS NULL, ($11::text::BYTEA)::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND ($11::text::BYTEA)::bytea <> '')
+SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
+;
+
+-- citus_checkpoint_parts
+WITH c AS MATERIALIZED (
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l)
+  SELECT * FROM c),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
+      WHEN $9 = 'until' THEN LEAST(repeat_until, now + $10 * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN $9 = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = $6 AND recovery_point = $7 AND recovery_data = $8 THEN 'same'
+         WHEN checkpoint >= $6 THEN 'used'
+         WHEN $12::bytea IS NOT NULL AND substr(recovery_data, 1, length($12::bytea)) IS DISTINCT FROM $12
+         THEN 'gap' ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = $1 AND key = $2 AND $12::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT $1, $2, $3, $6, $12::bytea IS NULL, $11::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND $11::bytea <> '')
+SELECT verdict FROM j
+;
+
+-- citus_checkpoint_parts as text
+WITH c AS MATERIALIZED (
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.checkpoint, k.recovery_point, k.recovery_data, k.repeat_until, k.expires_at FROM "public"."idempotency_key" k, t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l)
+  SELECT * FROM c),
+j AS MATERIALIZED (
+  SELECT
+    CASE WHEN ($9::text::TEXT) = 'always' THEN 'infinity' WHEN ($9::text::TEXT) = 'never' THEN '-infinity'
+      WHEN ($9::text::TEXT) = 'until' THEN LEAST(repeat_until, now + ($10::text::INT8) * interval '1 microsecond') ELSE repeat_until END AS repeat_until,
+    CASE WHEN ($9::text::TEXT) = 'again' AND now >= repeat_until THEN 'too_late'
+         WHEN checkpoint = ($6::text::INT8) AND recovery_point = ($7::text::TEXT) AND recovery_data = ($8::text::BYTEA) THEN 'same'
+         WHEN checkpoint >= ($6::text::INT8) THEN 'used'
+         WHEN ($12::text::BYTEA)::bytea IS NOT NULL AND substr(recovery_data, 1, length(($12::text::BYTEA)::bytea)) IS DISTINCT FROM ($12::text::BYTEA)
+         THEN 'gap' ELSE 'written' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = ($6::text::INT8), recovery_point = ($7::text::TEXT), recovery_data = ($8::text::BYTEA), version = k.version + 1, repeat_until = j.repeat_until
+  FROM j WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND j.verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = ($1::text::TEXT) AND key = ($2::text::TEXT) AND ($12::text::BYTEA)::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT ($1::text::TEXT), ($2::text::TEXT), ($3::text::UUID), ($6::text::INT8), ($12::text::BYTEA)::bytea IS NULL, ($11::text::BYTEA)::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND ($11::text::BYTEA)::bytea <> '')
+SELECT to_json(answer.*)::text AS value FROM (SELECT verdict FROM j) answer
+;
+
+-- citus_claim
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL ($5::bytea[]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest($5::bytea[]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = $3 THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since
+FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
+  AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL -- of a claim
+;
+
+-- citus_claim otherwise
+INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  VALUES ($1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
+    statement_timestamp(), statement_timestamp() + $6 * interval '1 microsecond',
+    CASE WHEN $12::text IS NULL THEN 'infinity' ELSE coalesce(statement_timestamp() + $14 * interval '1 microsecond', '-infinity') END,
+    statement_timestamp(), statement_timestamp() + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13)
+  ON CONFLICT (scope, key) DO NOTHING
+RETURNING CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged, operation, token, fingerprint
+;
+
+-- citus_fence
+WITH w AS MATERIALIZED (
+WITH t AS MATERIALIZED (
+  SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
+    pg_current_xact_id_if_assigned() AS xid, set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)
+  SELECT t.xid IS NOT NULL AS has_written, pg_postmaster_start_time() AS started,
+    h.lease_until - clock_timestamp() AS lease_left, set_config('lock_timeout', t.before, true) AS lock_timeout,
+    CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
+  FROM t, h)
+SELECT current_setting('transaction_isolation') = 'read committed' AS read_committed,
+  w.lease_left IS NOT NULL AS held, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
+  w.has_written OR w.started <> pg_postmaster_start_time() AND pg_current_xact_id_if_assigned() IS NOT NULL
+    AS has_written,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
+  CASE WHEN w.lease_left IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM w.lease_left) * 1000)))::bigint::text, true) END AS idle_timeout
+FROM w, pg_am WHERE amname = 'heap'
+;
+
+-- citus_fence as text
+WITH w AS MATERIALIZED (
+WITH t AS MATERIALIZED (
+  SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
+    pg_current_xact_id_if_assigned() AS xid, set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM "public"."idempotency_key" k, t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)
+  SELECT t.xid IS NOT NULL AS has_written, pg_postmaster_start_time() AS started,
+    h.lease_until - clock_timestamp() AS lease_left, set_config('lock_timeout', t.before, true) AS lock_timeout,
+    CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
+  FROM t, h)
+SELECT to_json(answer.*)::text AS value FROM (SELECT current_setting('transaction_isolation') = 'read committed' AS read_committed,
+  w.lease_left IS NOT NULL AS held, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
+  w.has_written OR w.started <> pg_postmaster_start_time() AND pg_current_xact_id_if_assigned() IS NOT NULL
+    AS has_written,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
+  CASE WHEN w.lease_left IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM w.lease_left) * 1000)))::bigint::text, true) END AS idle_timeout
+FROM w, pg_am WHERE amname = 'heap') answer
+;
+
+-- citus_flag
+SELECT false AS there_are_more
+;
+
+-- citus_group_of_ends
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, t.now + r.retention * interval '1 microsecond' AS kept_until
+  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
+    WITH ORDINALITY AS r (key, operation, token, code, headers, body, retention, n)
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.kept_until)
+  FROM r
+  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+  RETURNING r.n)
+SELECT n FROM u
+;
+
+-- citus_group_of_marks
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now + r.span * interval '1 microsecond' AS until
+  FROM t, unnest($2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
+    WITH ORDINALITY AS r (key, operation, token, checkpoint, name, data, repeat, span, n)
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.key COLLATE "C"),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
+      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.until) ELSE k.repeat_until END
+  FROM r
+  WHERE k.scope = ($1::text[])[1] AND k.key = ANY ($2) AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
+  RETURNING r.n)
+SELECT n FROM u
+;
+
+-- citus_group_of_seeks
+WITH f AS MATERIALIZED (
+  WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)
+  SELECT r.n, t.now, k.status IS NULL AS is_free, 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL (ARRAY[r.print]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[r.print]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = r.attempt THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since
+  FROM t CROSS JOIN unnest($2::text[], $4::uuid[], $5::bytea[]) WITH ORDINALITY AS r (key, attempt, print, n)
+  LEFT JOIN LATERAL (SELECT * FROM "public"."idempotency_key" WHERE scope = ($1::text[])[1] AND key = r.key LIMIT 1) k ON true WHERE t.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  SELECT r.scope, r.key, r.new, r.attempt, 1, r.print, 'in_progress', 1, num_nonnulls(r.point),
+    f.now, f.now + r.lease * interval '1 microsecond',
+    CASE WHEN r.point IS NULL THEN 'infinity' ELSE coalesce(f.now + r.span * interval '1 microsecond', '-infinity') END,
+    f.now, f.now + (r.lease + r.retention) * interval '1 microsecond', r.route, r.data, r.name, r.point, r.journal
+  FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
+      $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bigint[]) WITH ORDINALITY
+    AS r (scope, key, new, attempt, print, lease, retention, route, data, is_claim, name, point, journal, span, n) USING (n)
+  WHERE f.is_free AND r.is_claim ORDER BY r.key COLLATE "C"
+  ON CONFLICT (scope, key) DO NOTHING
+  RETURNING attempt, operation, token, fingerprint, checkpoint)
+SELECT n, NULL::uuid AS attempt, judged, operation, token, fingerprint, response_code, response_headers, response_body,
+  lease_left, since
+FROM f WHERE NOT is_free
+UNION ALL
+SELECT NULL, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END, operation, token, fingerprint,
+  NULL, NULL, NULL, NULL, NULL FROM ins
+;
+
+-- citus_inbox_once
+WITH t AS MATERIALIZED (
+  SELECT current_setting('lock_timeout') AS before, set_config('lock_timeout', $4, true) AS lock_timeout,
+    now, now + $3 * interval '1 microsecond' AS until, EXISTS (SELECT FROM "public"."idempotency_key_inbox" WHERE consumer = '' AND event = '')
+  FROM clock_timestamp() AS now),
+ins AS (
+  INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
+  SELECT $1, e.event, t.now, t.until FROM t, unnest($2::text[]) WITH ORDINALITY AS e (event, place) ORDER BY e.place
+  ON CONFLICT (consumer, event) DO NOTHING
+  RETURNING event),
+n AS MATERIALIZED (
+  SELECT i.fresh, set_config('lock_timeout', t.before, true), EXISTS (SELECT FROM "public"."idempotency_key_inbox" WHERE consumer = '' AND event = '')
+  FROM (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins) i, t)
+SELECT n.fresh, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM n, pg_am WHERE amname = 'heap'
+;
+
+-- citus_inbox_once as text
+WITH t AS MATERIALIZED (
+  SELECT current_setting('lock_timeout') AS before, set_config('lock_timeout', ($4::text::TEXT), true) AS lock_timeout,
+    now, now + ($3::text::INT8) * interval '1 microsecond' AS until, EXISTS (SELECT FROM "public"."idempotency_key_inbox" WHERE consumer = '' AND event = '')
+  FROM clock_timestamp() AS now),
+ins AS (
+  INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
+  SELECT ($1::text::TEXT), e.event, t.now, t.until FROM t, unnest(($2::text::TEXT[])::text[]) WITH ORDINALITY AS e (event, place) ORDER BY e.place
+  ON CONFLICT (consumer, event) DO NOTHING
+  RETURNING event),
+n AS MATERIALIZED (
+  SELECT i.fresh, set_config('lock_timeout', t.before, true), EXISTS (SELECT FROM "public"."idempotency_key_inbox" WHERE consumer = '' AND event = '')
+  FROM (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins) i, t)
+SELECT to_json(answer.*)::text AS value FROM (SELECT n.fresh, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM n, pg_am WHERE amname = 'heap') answer
+;
+
+-- citus_look
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL ($5::bytea[]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest($5::bytea[]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = $3 THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since
+FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
+  AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL
+;
+
+-- citus_resolve
+WITH c AS MATERIALIZED (
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l)
+  SELECT * FROM c),
+j AS MATERIALIZED (
+  SELECT now,
+    CASE WHEN $7 <> 'in_progress' THEN GREATEST(expires_at, now + $9 * interval '1 microsecond')
+         ELSE expires_at END AS expires_at,
+    CASE WHEN version = $6 + 1 AND token = $4 + 1
+          AND CASE $7 WHEN 'completed' THEN status = 'completed' AND response_code = $10 AND response_headers = $11
+                        AND response_body = $12
+                      WHEN 'failed' THEN status = 'failed' AND recovery_point IS NULL
+                      ELSE status = 'in_progress' AND checkpoint = $13 AND recovery_point = $14
+                        AND recovery_data = $15 END THEN 'same'
+         WHEN version = $6 AND status = 'in_progress' AND now >= lease_until THEN 'written'
+         ELSE 'lost' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET token = k.token + 1, attempt = $8, version = k.version + 1, repeat_until = 'infinity', status = $7,
+      is_late = $7 = 'in_progress', ended_at = CASE WHEN $7 <> 'in_progress' THEN j.now END, expires_at = j.expires_at,
+      response_code = $10, response_headers = $11, response_body = $12,
+      checkpoint = CASE WHEN $7 = 'in_progress' THEN $13 ELSE k.checkpoint END,
+      recovery_point = CASE WHEN $7 = 'completed' THEN k.recovery_point ELSE $14 END,
+      recovery_data = CASE WHEN $7 = 'completed' THEN k.recovery_data ELSE $15 END,
+      request_route = CASE WHEN $7 <> 'completed' THEN k.request_route END,
+      request_data = CASE WHEN $7 <> 'completed' THEN k.request_data END
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+d AS (
+  INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1, $2, $3, $4, $16, $17, $18, now FROM j WHERE verdict = 'written')
+SELECT verdict FROM j
+;
+
+-- citus_resolve_parts
+WITH c AS MATERIALIZED (
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l)
+  SELECT * FROM c),
+j AS MATERIALIZED (
+  SELECT now,
+    CASE WHEN $7 <> 'in_progress' THEN GREATEST(expires_at, now + $9 * interval '1 microsecond')
+         ELSE expires_at END AS expires_at,
+    CASE WHEN version = $6 + 1 AND token = $4 + 1
+          AND CASE $7 WHEN 'completed' THEN status = 'completed' AND response_code = $10 AND response_headers = $11
+                        AND response_body = $12
+                      WHEN 'failed' THEN status = 'failed' AND recovery_point IS NULL
+                      ELSE status = 'in_progress' AND checkpoint = $13 AND recovery_point = $14
+                        AND recovery_data = $15 END THEN 'same'
+         WHEN version = $6 AND status = 'in_progress' AND now >= lease_until THEN 'written'
+         ELSE 'lost' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET token = k.token + 1, attempt = $8, version = k.version + 1, repeat_until = 'infinity', status = $7,
+      is_late = $7 = 'in_progress', ended_at = CASE WHEN $7 <> 'in_progress' THEN j.now END, expires_at = j.expires_at,
+      response_code = $10, response_headers = $11, response_body = $12,
+      checkpoint = CASE WHEN $7 = 'in_progress' THEN $13 ELSE k.checkpoint END,
+      recovery_point = CASE WHEN $7 = 'completed' THEN k.recovery_point ELSE $14 END,
+      recovery_data = CASE WHEN $7 = 'completed' THEN k.recovery_data ELSE $15 END,
+      request_route = CASE WHEN $7 <> 'completed' THEN k.request_route END,
+      request_data = CASE WHEN $7 <> 'completed' THEN k.request_data END
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+d AS (
+  INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1, $2, $3, $4, $16, $17, $18, now FROM j WHERE verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = $1 AND key = $2 AND NULL::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT $1, $2, $3, $13, NULL::bytea IS NULL, $19::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND $19::bytea <> '')
+SELECT verdict FROM j
+;
+
+-- citus_search_any
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM "public"."idempotency_key" f JOIN "public"."idempotency_key" k ON k.scope = f.scope AND k.key = f.key
+  WHERE f.name = ANY ($1) OR f.operation = ANY ($2) OR f.key = ANY ($3) ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- citus_search_content
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" WHERE created_at < 'infinity' AND created_at >= (
+  SELECT min(created_at) FROM (SELECT created_at FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) w)) k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR position(convert_to($1, 'UTF8') IN k.response_body) > 0 ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- citus_search_content_parts
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" WHERE created_at < 'infinity' AND created_at >= (
+  SELECT min(created_at) FROM (SELECT created_at FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) w)) k WHERE (position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($1, 'UTF8') IN p.data) > 0)) OR position(convert_to($1, 'UTF8') IN k.response_body) > 0 ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- citus_search_effect
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" WHERE created_at < 'infinity' AND created_at >= (
+  SELECT min(created_at) FROM (SELECT created_at FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) w)) k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 AND (position(convert_to($2, 'UTF8') IN k.recovery_data) > 0 OR position(convert_to($3, 'UTF8') IN k.recovery_data) > 0) ORDER BY k.created_at DESC LIMIT 5
+;
+
+-- citus_search_effect_parts
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" WHERE created_at < 'infinity' AND created_at >= (
+  SELECT min(created_at) FROM (SELECT created_at FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) w)) k WHERE (position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($1, 'UTF8') IN p.data) > 0)) AND ((position(convert_to($2, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($2, 'UTF8') IN p.data) > 0)) OR (position(convert_to($3, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($3, 'UTF8') IN p.data) > 0))) ORDER BY k.created_at DESC LIMIT 5
+;
+
+-- citus_stuck
+WITH s AS MATERIALIZED (
+  SELECT scope, key, operation, version, lease_until, recovery_point, request_route,
+    statement_timestamp() >= repeat_until AS in_doubt,
+    (extract(epoch FROM statement_timestamp() - lease_until) * 1000000)::bigint AS stuck_for
+  FROM "public"."idempotency_key" WHERE ended_at IS NULL AND status = 'in_progress' AND lease_until <= statement_timestamp()),
+r AS (
+  SELECT s.*, row_number() OVER (PARTITION BY in_doubt, recovery_point, request_route ORDER BY lease_until) AS place FROM s)
+SELECT scope, key, operation, version, in_doubt, recovery_point, request_route, stuck_for
+FROM r WHERE place <= $1 ORDER BY lease_until
+;
+
+-- citus_sweep
+WITH p AS MATERIALIZED (
+  SELECT scope, key FROM "public"."idempotency_key"
+  WHERE status IN ('completed', 'failed') AND expires_at > '-infinity' AND expires_at <= statement_timestamp()
+  ORDER BY expires_at LIMIT $1),
+d AS (
+  DELETE FROM "public"."idempotency_key" k USING p WHERE k.scope = p.scope AND k.key = p.key
+    AND k.status <> 'in_progress' AND k.expires_at <= statement_timestamp()
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- citus_sweep_parts
+WITH o AS MATERIALIZED (
+  SELECT scope, key, operation, checkpoint FROM "public"."idempotency_key_part" p
+  WHERE expires_at > '-infinity' AND expires_at <= statement_timestamp()
+    AND NOT EXISTS (SELECT FROM "public"."idempotency_key" k WHERE k.scope = p.scope AND k.key = p.key AND k.operation = p.operation)
+  ORDER BY expires_at LIMIT $1),
+d AS (
+  DELETE FROM "public"."idempotency_key_part" p USING o
+  WHERE p.scope = o.scope AND p.key = o.key AND p.operation = o.operation AND p.checkpoint = o.checkpoint
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- claim
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, clock_timestamp() AS now),
+ins AS (
+  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  SELECT $1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
+    now, now + $6 * interval '1 microsecond',
+    CASE WHEN $12::text IS NULL THEN 'infinity' ELSE coalesce(now + $14 * interval '1 microsecond', '-infinity') END,
+    now, now + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13
+  FROM t WHERE lock_timeout IS NOT NULL
+  ON CONFLICT (scope, key) DO NOTHING
+  RETURNING operation, token, fingerprint)
+SELECT CASE WHEN $12 IS NULL THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  current_setting('synchronous_standby_names') AS standbys
+FROM ins
+UNION ALL
+SELECT 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL ($5::bytea[]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest($5::bytea[]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = $3 THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since, current_setting('synchronous_standby_names') AS standbys
+FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)
+;
+
+-- complete
+WITH t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, now, now + $9 * interval '1 microsecond' AS kept_until
+  FROM clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = $6, response_headers = $7, response_body = $8,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = t.now, expires_at = GREATEST(k.expires_at, t.kept_until)
+  FROM t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL
+  RETURNING k.token)
+SELECT 'written' AS verdict FROM u
+UNION ALL
+SELECT k.status FROM "public"."idempotency_key" k
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT EXISTS (SELECT FROM u)
+;
+
+-- complete as text
+WITH t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout, now, now + ($9::text::INT8) * interval '1 microsecond' AS kept_until
+  FROM clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = ($6::text::INT2), response_headers = ($7::text::BYTEA), response_body = ($8::text::BYTEA),
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = t.now, expires_at = GREATEST(k.expires_at, t.kept_until)
+  FROM t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL
+  RETURNING k.token)
+SELECT to_json(answer.*)::text AS value FROM (SELECT 'written' AS verdict FROM u
+UNION ALL
+SELECT k.status FROM "public"."idempotency_key" k
+WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND NOT EXISTS (SELECT FROM u)) answer
+;
+
+-- dead_letters
+SELECT id, topic, operation, tries, coalesce(error, '') AS error,
+  (extract(epoch FROM clock_timestamp() - dead_at) * 1000000)::bigint AS dead_for
+FROM "public"."idempotency_key_outbox" WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1
+;
+
+-- decisions
+SELECT operation, decision, decided_by, reason, (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at
+FROM "public"."idempotency_key_decision" WHERE scope = $1 AND key = $2 ORDER BY "public"."idempotency_key_decision".decided_at, token
+;
+
+-- fence
+WITH t AS MATERIALIZED (
+  SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
+    pg_current_xact_id_if_assigned() IS NOT NULL AS has_written, set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)
+SELECT t.isolation = 'read committed' AS read_committed, h.lease_until IS NOT NULL AS held, t.has_written,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
+  set_config('lock_timeout', t.before, true) AS lock_timeout,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
+  CASE WHEN h.lease_until IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM h.lease_until - clock_timestamp()) * 1000)))::bigint::text, true) END AS idle_timeout
+FROM t, h
+;
+
+-- fence as text
+WITH t AS MATERIALIZED (
+  SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
+    pg_current_xact_id_if_assigned() IS NOT NULL AS has_written, set_config('lock_timeout', ($5::text::TEXT), true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM "public"."idempotency_key" k, t
+  WHERE k.scope = ($1::text::TEXT) AND k.key = ($2::text::TEXT) AND k.operation = ($3::text::UUID) AND k.token = ($4::text::INT8) AND k.status = 'in_progress'
+    AND t.isolation = 'read committed' AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+h AS MATERIALIZED (SELECT max(lease_until) AS lease_until FROM l)
+SELECT to_json(answer.*)::text AS value FROM (SELECT t.isolation = 'read committed' AS read_committed, h.lease_until IS NOT NULL AS held, t.has_written,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
+  set_config('lock_timeout', t.before, true) AS lock_timeout,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
+  CASE WHEN h.lease_until IS NOT NULL THEN set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM h.lease_until - clock_timestamp()) * 1000)))::bigint::text, true) END AS idle_timeout
+FROM t, h) answer
+;
+
+-- find
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM "public"."idempotency_key" k WHERE k.scope = $1 AND k.key = $2
+;
+
+-- find_parts
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at,
+  (SELECT string_agg(p.data, '' ORDER BY p.checkpoint) FROM "public"."idempotency_key_part" p WHERE p.scope = $1 AND p.key = $2 AND p.operation = k.operation
+     AND p.checkpoint >= (SELECT max(p.checkpoint) FROM "public"."idempotency_key_part" p WHERE p.scope = $1 AND p.key = $2 AND p.operation = k.operation AND p.is_first)) AS parts
+FROM "public"."idempotency_key" k WHERE k.scope = $1 AND k.key = $2
+;
+
+-- flag
+WITH s AS (
+  SELECT looked_until, CASE WHEN written_by < pg_snapshot_xmin(pg_current_snapshot())
+                            THEN written_at - $2 * interval '1 microsecond' END AS until
+  FROM "public"."idempotency_key_late"
+  WHERE written_by < pg_snapshot_xmin(pg_current_snapshot()) OR written_by >= pg_snapshot_xmax(pg_current_snapshot())
+  FOR UPDATE SKIP LOCKED),
+r AS (
+  SELECT scope, key, created_at, status = 'in_progress' AND NOT is_late AS is_new FROM "public"."idempotency_key"
+  WHERE created_at >= (SELECT looked_until FROM s) AND created_at < (SELECT until FROM s)
+  ORDER BY created_at FETCH FIRST ($1) ROWS WITH TIES),
+l AS (
+  SELECT k.scope, k.key FROM r, "public"."idempotency_key" k WHERE r.is_new AND k.scope = r.scope AND k.key = r.key
+  FOR NO KEY UPDATE OF k SKIP LOCKED),
+u AS (UPDATE "public"."idempotency_key" k SET is_late = k.status = 'in_progress' FROM l WHERE k.scope = l.scope AND k.key = l.key),
+n AS (
+  SELECT count(*) >= $1 AS is_full, max(created_at) + interval '1 microsecond' AS read_until,
+    count(CASE WHEN is_new THEN 1 END) = (SELECT count(*) FROM l) AS is_flagged
+  FROM r),
+w AS (
+  UPDATE "public"."idempotency_key_late" k
+  SET looked_until = CASE WHEN NOT n.is_flagged THEN k.looked_until WHEN n.is_full THEN n.read_until
+                          ELSE coalesce(s.until, k.looked_until) END,
+      written_by = CASE WHEN n.is_full THEN k.written_by ELSE pg_current_xact_id() END,
+      written_at = CASE WHEN n.is_full THEN k.written_at ELSE statement_timestamp() END
+  FROM n, s
+  RETURNING n.is_full AND n.is_flagged AS there_are_more)
+SELECT there_are_more FROM w
+;
+
+-- group_of_ends
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[], $8::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, code, headers, body, retention, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
+UPDATE "public"."idempotency_key" k
+SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = r.now, expires_at = GREATEST(k.expires_at, r.now + r.retention * interval '1 microsecond')
+FROM r
+WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+RETURNING r.n
+;
+
+-- group_of_marks
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+r AS MATERIALIZED (
+  SELECT r.*, t.now, k.ctid AS at
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::bigint[], $6::text[], $7::bytea[], $8::text[], $9::bigint[])
+    WITH ORDINALITY AS r (scope, key, operation, token, checkpoint, name, data, repeat, span, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL ORDER BY r.scope COLLATE "C", r.key COLLATE "C")
+UPDATE "public"."idempotency_key" k
+SET checkpoint = r.checkpoint, recovery_point = r.name, recovery_data = r.data, version = k.version + 1, repeat_until = CASE WHEN r.repeat = 'always' THEN 'infinity' WHEN r.repeat = 'never' THEN '-infinity'
+      WHEN r.repeat = 'until' THEN LEAST(k.repeat_until, r.now + r.span * interval '1 microsecond') ELSE k.repeat_until END
+FROM r
+WHERE k.ctid = r.at AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress' AND k.checkpoint < r.checkpoint
+RETURNING r.n
+;
+
+-- group_of_seeks
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now),
+f AS MATERIALIZED (
+  SELECT r.n, r.is_claim, r.scope, r.key, r.new, r.attempt AS by, r.fingerprint AS print, r.lease, r.retention, r.route, r.data, r.name,
+    r.point, r.journal, r.span,
+    k.status, k.operation, k.attempt, k.token, k.fingerprint, k.lease_until, k.repeat_until, k.expires_at,
+    k.response_code, k.response_headers, k.response_body
+  FROM t CROSS JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[], $9::bytea[], $10::bool[],
+      $11::text[], $12::text[], $13::bytea[], $14::bigint[])
+    WITH ORDINALITY AS r (scope, key, new, attempt, fingerprint, lease, retention, route, data, is_claim, name, point, journal, span, n)
+  LEFT JOIN "public"."idempotency_key" k ON k.scope = r.scope AND k.key = r.key
+  WHERE t.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,
+    claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
+  SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point),
+    t.now, t.now + f.lease * interval '1 microsecond',
+    CASE WHEN f.point IS NULL THEN 'infinity' ELSE coalesce(t.now + f.span * interval '1 microsecond', '-infinity') END,
+    t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
+  FROM f, t WHERE f.status IS NULL AND f.is_claim
+  ORDER BY f.scope COLLATE "C", f.key COLLATE "C"
+  ON CONFLICT (scope, key) DO NOTHING
+  RETURNING attempt, operation, token, fingerprint, checkpoint)
+SELECT NULL::bigint AS n, attempt, CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged,
+  operation, token, fingerprint, NULL::smallint AS response_code,
+  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
+  current_setting('synchronous_standby_names') AS standbys
+FROM ins
+UNION ALL
+SELECT k.n, NULL, 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL (ARRAY[k.print]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest(ARRAY[k.print]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = k.by THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since, current_setting('synchronous_standby_names') AS standbys
+FROM f k, t WHERE k.status IS NOT NULL
+;
+
+-- group_of_write_sets
+WITH t AS MATERIALIZED (
+  SELECT pg_current_xact_id_if_assigned() IS NOT NULL AS has_written, clock_timestamp() AS now,
+    set_config('lock_timeout', '50ms', true), set_config('statement_timeout', '250ms', true),
+    set_config('idle_in_transaction_session_timeout', '1s', true),
+    CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'completed', response_code = r.code, response_headers = r.headers, response_body = r.body,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = t.now, expires_at = GREATEST(k.expires_at, t.now + r.retention * interval '1 microsecond'),
+      checkpoint = coalesce(r.checkpoint, k.checkpoint), recovery_point = coalesce(r.point, k.recovery_point), recovery_data = coalesce(r.data, k.recovery_data),
+      repeat_until = CASE WHEN r.checkpoint IS NULL THEN k.repeat_until ELSE 'infinity' END
+  FROM t, unnest($1::text[], $2::text[], $3::uuid[], $4::bigint[], $5::smallint[], $6::bytea[], $7::bytea[],
+      $8::bigint[], $9::bigint[], $10::text[], $11::bytea[])
+    AS r (scope, key, operation, token, code, headers, body, retention, checkpoint, point, data)
+  WHERE r.retention + 0 = r.retention
+    AND k.scope = r.scope AND k.key = r.key AND k.operation = r.operation AND k.token = r.token AND k.status = 'in_progress'
+  RETURNING 1)
+SELECT has_written, (SELECT count(*) FROM u) AS ended, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM t
+;
+
+-- identity
+SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
+;
+
+-- identity as text
+SELECT to_json(answer.*)::text AS value FROM (
+SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END) answer
+;
+
+-- inbox_once
+WITH was AS MATERIALIZED (SELECT current_setting('lock_timeout') AS lock_timeout),
+t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', $4, true) AS lock_timeout, clock_timestamp() AS now
+  FROM was WHERE was.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
+  SELECT $1, e.event, t.now, t.now + $3 * interval '1 microsecond'
+  FROM t, unnest($2::text[]) WITH ORDINALITY AS e (event, place)
+  WHERE t.lock_timeout IS NOT NULL
+  ORDER BY e.place
+  ON CONFLICT (consumer, event) DO NOTHING
+  RETURNING event),
+n AS MATERIALIZED (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins)
+SELECT n.fresh, set_config('lock_timeout', was.lock_timeout, true) AS lock_timeout, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM n, was
+;
+
+-- inbox_once as text
+WITH was AS MATERIALIZED (SELECT current_setting('lock_timeout') AS lock_timeout),
+t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', ($4::text::TEXT), true) AS lock_timeout, clock_timestamp() AS now
+  FROM was WHERE was.lock_timeout IS NOT NULL),
+ins AS (
+  INSERT INTO "public"."idempotency_key_inbox" (consumer, event, received_at, expires_at)
+  SELECT ($1::text::TEXT), e.event, t.now, t.now + ($3::text::INT8) * interval '1 microsecond'
+  FROM t, unnest(($2::text::TEXT[])::text[]) WITH ORDINALITY AS e (event, place)
+  WHERE t.lock_timeout IS NOT NULL
+  ORDER BY e.place
+  ON CONFLICT (consumer, event) DO NOTHING
+  RETURNING event),
+n AS MATERIALIZED (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh FROM ins)
+SELECT to_json(answer.*)::text AS value FROM (SELECT n.fresh, set_config('lock_timeout', was.lock_timeout, true) AS lock_timeout, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys FROM n, was) answer
+;
+
+-- inbox_sweep
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
+p AS MATERIALIZED (
+  SELECT consumer, event FROM "public"."idempotency_key_inbox"
+  WHERE expires_at > '-infinity' AND expires_at <= (SELECT now FROM t)
+  ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED),
+d AS (
+  DELETE FROM "public"."idempotency_key_inbox" i USING p, t
+  WHERE i.consumer = p.consumer AND i.event = p.event AND i.expires_at <= t.now
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- latest_decisions
+SELECT scope, key, operation, decision, decided_by, reason,
+  (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at
+FROM "public"."idempotency_key_decision" d ORDER BY d.decided_at DESC, token DESC LIMIT 100
+;
+
+-- look
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT 
+  CASE WHEN k.status IN ('completed', 'failed') AND t.now >= k.expires_at THEN 'expired'
+       WHEN k.fingerprint <> ALL ($5::bytea[]) THEN
+         CASE WHEN substr(k.fingerprint, 1, 1) IN (SELECT substr(f, 1, 1) FROM unnest($5::bytea[]) f)
+              THEN 'mismatch' ELSE 'not_comparable' END
+       WHEN k.status = 'in_progress' AND k.attempt = $3 THEN 'mine'
+       WHEN k.status = 'completed' THEN 'completed'
+       WHEN k.status = 'in_progress' AND t.now < k.lease_until THEN 'live'
+       WHEN k.status = 'failed' THEN 'failed'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now < k.repeat_until THEN 'stale'
+       WHEN k.status = 'in_progress' AND t.now >= k.lease_until AND t.now >= k.repeat_until THEN 'in_doubt'
+       ELSE 'impossible' END AS judged,
+  k.operation, k.token, k.fingerprint, k.response_code, k.response_headers, k.response_body,
+  (extract(epoch FROM k.lease_until - t.now) * 1000000)::bigint AS lease_left,
+  (extract(epoch FROM CASE WHEN isfinite(k.repeat_until) THEN GREATEST(k.lease_until, k.repeat_until)
+                           ELSE k.lease_until END) * 1000000)::bigint AS since, current_setting('synchronous_standby_names') AS standbys
+FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
+  AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL
+;
+
+-- outbox_add
+INSERT INTO "public"."idempotency_key_outbox" (id, operation, topic, order_key, content_type, headers, payload, seq, created_at, due_at)
+SELECT m.id, $2, m.topic, m.order_key, m.content_type, m.headers, m.payload,
+  m.place + coalesce((
+    SELECT e.seq FROM "public"."idempotency_key_outbox" e WHERE e.order_key = m.order_key AND e.published_at IS NULL AND e.seq > t.seq
+    ORDER BY e.seq DESC LIMIT 1), t.seq),
+  t.now, t.now
+FROM (SELECT now, (extract(epoch FROM now) * 1000000)::bigint AS seq FROM clock_timestamp() AS now) t,
+  unnest($1::uuid[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[])
+  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, place)
+ORDER BY m.place
+ON CONFLICT (id) DO NOTHING
+;
+
+-- outbox_add as text
+INSERT INTO "public"."idempotency_key_outbox" (id, operation, topic, order_key, content_type, headers, payload, seq, created_at, due_at)
+SELECT m.id, ($2::text::UUID), m.topic, m.order_key, m.content_type, m.headers, m.payload,
+  m.place + coalesce((
+    SELECT e.seq FROM "public"."idempotency_key_outbox" e WHERE e.order_key = m.order_key AND e.published_at IS NULL AND e.seq > t.seq
+    ORDER BY e.seq DESC LIMIT 1), t.seq),
+  t.now, t.now
+FROM (SELECT now, (extract(epoch FROM now) * 1000000)::bigint AS seq FROM clock_timestamp() AS now) t,
+  unnest(($1::text::UUID[])::uuid[], ($3::text::TEXT[])::text[], ($4::text::TEXT[])::text[], ($5::text::TEXT[])::text[], ($6::text::BYTEA[])::bytea[], ($7::text::BYTEA[])::bytea[])
+  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, place)
+ORDER BY m.place
+ON CONFLICT (id) DO NOTHING
+;
+
+-- outbox_again
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m
+  SET published_at = NULL, expires_at = NULL, dead_at = NULL, tries = 0, error = NULL, due_at = t.now
+  FROM t WHERE m.id = ANY ($1::uuid[]) AND m.token IS NULL)
+SELECT count(*) AS messages FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[])
+;
+
+-- outbox_backlog
+SELECT seq, id FROM "public"."idempotency_key_outbox" WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2
+;
+
+-- outbox_claim
+WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
+p AS MATERIALIZED (
+  SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
+  FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
+    SELECT CASE WHEN e.dead_at IS NULL AND e.topic <> ALL ($7::text[]) THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
+    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
+    ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
+  WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
+    AND m.topic <> ALL ($7::text[]) AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
+  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
+g AS MATERIALIZED (
+  SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
+    SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
+    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
+      AND e.id NOT IN (SELECT id FROM p)
+    ORDER BY e.seq, e.id LIMIT 1) e),
+f AS MATERIALIZED (
+  SELECT p.id FROM p LEFT JOIN g ON g.order_key = p.order_key WHERE g.id IS NULL OR (p.seq, p.id) < (g.seq, g.id)),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m
+  SET token = $1, tries = m.tries + 1, due_at = t.until
+  FROM f, t WHERE m.id = f.id
+  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries)
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries
+FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
+;
+
+-- outbox_depth
+SELECT
+  (SELECT count(*) FROM (
+    SELECT FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL LIMIT $1) w) AS waiting,
+  (SELECT count(*) FROM (SELECT FROM "public"."idempotency_key_outbox" WHERE dead_at IS NOT NULL LIMIT $1) p) AS dead,
+  coalesce((extract(epoch FROM clock_timestamp() - (
+    SELECT min(created_at) FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL)) * 1000000)::bigint, 0)
+    AS oldest
+;
+
+-- outbox_discard
+WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT NULL RETURNING 1)
+SELECT count(*) AS messages FROM d
+;
+
+-- outbox_fail
+WITH f AS MATERIALIZED (
+  SELECT f.id, f.error, f.tries, CASE WHEN f.is_dead THEN now END AS dead_at, now + f.pause * interval '1 microsecond' AS due_at
+  FROM clock_timestamp() AS now,
+    unnest($2::uuid[], $3::text[], $4::bigint[], $5::bigint[], $6::bool[]) AS f (id, error, tries, pause, is_dead)),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m SET token = NULL, error = f.error, dead_at = f.dead_at, due_at = f.due_at, tries = f.tries
+  FROM f WHERE m.id = f.id AND m.token = $1
+  RETURNING m.id)
+SELECT id FROM u
+;
+
+-- outbox_give_back
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m SET token = NULL, tries = m.tries - 1, due_at = t.now
+  FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
+  RETURNING 1)
+SELECT count(*) AS settled FROM u
+;
+
+-- outbox_mark
+WITH t AS MATERIALIZED (SELECT now, now + $3 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m
+  SET published_at = t.now, expires_at = t.until, token = NULL, error = NULL
+  FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
+  RETURNING 1)
+SELECT count(*) AS settled FROM u
+;
+
+-- outbox_remove
+WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($2::uuid[]) AND token = $1 RETURNING 1)
+SELECT count(*) AS settled FROM d
+;
+
+-- outbox_retry
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m SET dead_at = NULL, tries = 0, error = NULL, due_at = t.now
+  FROM t WHERE m.id = ANY ($1::uuid[]) AND m.dead_at IS NOT NULL RETURNING 1)
+SELECT count(*) AS messages FROM u
+;
+
+-- outbox_sweep
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
+p AS MATERIALIZED (
+  SELECT id FROM "public"."idempotency_key_outbox"
+  WHERE published_at IS NOT NULL AND expires_at > '-infinity' AND expires_at <= (SELECT now FROM t)
+  ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED),
+d AS (
+  DELETE FROM "public"."idempotency_key_outbox" m USING p, t
+  WHERE m.id = p.id AND m.published_at IS NOT NULL AND m.expires_at <= t.now
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- outcome
+SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database, pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys
+;
+
+-- place
+SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now
+;
+
+-- privileges
+SELECT coalesce(bool_and(has_table_privilege(to_regclass($1), r)), false) AS allowed FROM unnest($2::text[]) r
+;
+
+-- reissue
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+j AS MATERIALIZED (
+  SELECT GREATEST(lease_until, clock_timestamp() + $5 * interval '1 microsecond') AS lease_until FROM l
+  WHERE operation = $7 AND token = $8 AND attempt = $3 AND fingerprint = ANY ($4) AND status = 'in_progress'),
+u AS (
+  UPDATE "public"."idempotency_key" k SET lease_until = j.lease_until, version = k.version + 1
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
+SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u
+;
+
+-- release
+WITH t AS MATERIALIZED (
+  SELECT set_config('lock_timeout', $5, true) AS lock_timeout, now, now + $6 * interval '1 microsecond' AS kept_until
+  FROM clock_timestamp() AS now),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET status = 'failed', version = k.version + 1, is_late = false, ended_at = t.now, expires_at = t.kept_until
+  FROM t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND k.repeat_until = 'infinity' AND t.lock_timeout IS NOT NULL
+  RETURNING k.token)
+SELECT 'written' AS verdict FROM u
+UNION ALL
+SELECT CASE WHEN k.status = 'in_progress' AND k.repeat_until <> 'infinity' THEN 'open' ELSE k.status END FROM "public"."idempotency_key" k
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT EXISTS (SELECT FROM u)
+;
+
+-- renew
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.lease_until FROM "public"."idempotency_key" k, t
+  WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+j AS MATERIALIZED (
+  SELECT CASE WHEN $6 = 0 THEN clock_timestamp()
+              ELSE GREATEST(lease_until, clock_timestamp() + $6 * interval '1 microsecond') END AS lease_until FROM l),
+u AS (
+  UPDATE "public"."idempotency_key" k SET lease_until = j.lease_until, version = k.version + 1
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.token)
+SELECT 'written' AS verdict FROM u
+;
+
+-- resolve
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT now,
+    CASE WHEN $7 <> 'in_progress' THEN GREATEST(expires_at, now + $9 * interval '1 microsecond')
+         ELSE expires_at END AS expires_at,
+    CASE WHEN version = $6 + 1 AND token = $4 + 1
+          AND CASE $7 WHEN 'completed' THEN status = 'completed' AND response_code = $10 AND response_headers = $11
+                        AND response_body = $12
+                      WHEN 'failed' THEN status = 'failed' AND recovery_point IS NULL
+                      ELSE status = 'in_progress' AND checkpoint = $13 AND recovery_point = $14
+                        AND recovery_data = $15 END THEN 'same'
+         WHEN version = $6 AND status = 'in_progress' AND now >= lease_until THEN 'written'
+         ELSE 'lost' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET token = k.token + 1, attempt = $8, version = k.version + 1, repeat_until = 'infinity', status = $7,
+      is_late = $7 = 'in_progress', ended_at = CASE WHEN $7 <> 'in_progress' THEN j.now END, expires_at = j.expires_at,
+      response_code = $10, response_headers = $11, response_body = $12,
+      checkpoint = CASE WHEN $7 = 'in_progress' THEN $13 ELSE k.checkpoint END,
+      recovery_point = CASE WHEN $7 = 'completed' THEN k.recovery_point ELSE $14 END,
+      recovery_data = CASE WHEN $7 = 'completed' THEN k.recovery_data ELSE $15 END,
+      request_route = CASE WHEN $7 <> 'completed' THEN k.request_route END,
+      request_data = CASE WHEN $7 <> 'completed' THEN k.request_data END
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+d AS (
+  INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1, $2, $3, $4, $16, $17, $18, now FROM j WHERE verdict = 'written')
+SELECT verdict FROM j
+;
+
+-- resolve_parts
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3
+    AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT now,
+    CASE WHEN $7 <> 'in_progress' THEN GREATEST(expires_at, now + $9 * interval '1 microsecond')
+         ELSE expires_at END AS expires_at,
+    CASE WHEN version = $6 + 1 AND token = $4 + 1
+          AND CASE $7 WHEN 'completed' THEN status = 'completed' AND response_code = $10 AND response_headers = $11
+                        AND response_body = $12
+                      WHEN 'failed' THEN status = 'failed' AND recovery_point IS NULL
+                      ELSE status = 'in_progress' AND checkpoint = $13 AND recovery_point = $14
+                        AND recovery_data = $15 END THEN 'same'
+         WHEN version = $6 AND status = 'in_progress' AND now >= lease_until THEN 'written'
+         ELSE 'lost' END AS verdict
+  FROM c),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET token = k.token + 1, attempt = $8, version = k.version + 1, repeat_until = 'infinity', status = $7,
+      is_late = $7 = 'in_progress', ended_at = CASE WHEN $7 <> 'in_progress' THEN j.now END, expires_at = j.expires_at,
+      response_code = $10, response_headers = $11, response_body = $12,
+      checkpoint = CASE WHEN $7 = 'in_progress' THEN $13 ELSE k.checkpoint END,
+      recovery_point = CASE WHEN $7 = 'completed' THEN k.recovery_point ELSE $14 END,
+      recovery_data = CASE WHEN $7 = 'completed' THEN k.recovery_data ELSE $15 END,
+      request_route = CASE WHEN $7 <> 'completed' THEN k.request_route END,
+      request_data = CASE WHEN $7 <> 'completed' THEN k.request_data END
+  FROM j WHERE k.scope = $1 AND k.key = $2 AND j.verdict = 'written'),
+d AS (
+  INSERT INTO "public"."idempotency_key_decision" (scope, key, operation, token, decision, decided_by, reason, decided_at)
+  SELECT $1, $2, $3, $4, $16, $17, $18, now FROM j WHERE verdict = 'written'),
+replaced AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE scope = $1 AND key = $2 AND NULL::bytea IS NULL
+    AND (SELECT verdict FROM j) = 'written'),
+added AS (
+  INSERT INTO "public"."idempotency_key_part" (scope, key, operation, checkpoint, is_first, data, expires_at)
+  SELECT $1, $2, $3, $13, NULL::bytea IS NULL, $19::bytea, c.expires_at FROM c, j
+  WHERE j.verdict = 'written' AND $19::bytea <> '')
+SELECT verdict FROM j
+;
+
+-- search_any
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT scope, key FROM "public"."idempotency_key" WHERE name = ANY ($1) OR operation = ANY ($2) OR key = ANY ($3) OFFSET 0) f
+  CROSS JOIN LATERAL (SELECT * FROM "public"."idempotency_key" WHERE scope = f.scope AND key = f.key OFFSET 0) k ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- search_content
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR position(convert_to($1, 'UTF8') IN k.response_body) > 0 ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- search_content_parts
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) k WHERE (position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($1, 'UTF8') IN p.data) > 0)) OR position(convert_to($1, 'UTF8') IN k.response_body) > 0 ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- search_effect
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) k WHERE position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 AND (position(convert_to($2, 'UTF8') IN k.recovery_data) > 0 OR position(convert_to($3, 'UTF8') IN k.recovery_data) > 0) ORDER BY k.created_at DESC LIMIT 5
+;
+
+-- search_effect_parts
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM (SELECT * FROM "public"."idempotency_key" ORDER BY created_at DESC LIMIT 300000) k WHERE (position(convert_to($1, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($1, 'UTF8') IN p.data) > 0)) AND ((position(convert_to($2, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($2, 'UTF8') IN p.data) > 0)) OR (position(convert_to($3, 'UTF8') IN k.recovery_data) > 0 OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
+  SELECT FROM "public"."idempotency_key_part" p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND position(convert_to($3, 'UTF8') IN p.data) > 0))) ORDER BY k.created_at DESC LIMIT 5
+;
+
+-- search_same_request
+SELECT 
+  k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
+  (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,
+  (extract(epoch FROM k.lease_until) * 1000000)::bigint AS lease_until,
+  CASE WHEN isfinite(k.repeat_until) THEN (extract(epoch FROM k.repeat_until) * 1000000)::bigint END AS repeat_until,
+  k.repeat_until = 'infinity' AS repeat_always,
+  k.recovery_point, k.recovery_data, k.response_code, k.response_headers, k.response_body,
+  k.request_route, k.request_data,
+  (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
+  (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM "public"."idempotency_key" k WHERE k.scope = $1 AND k.fingerprint = $2 AND k.created_at
+  BETWEEN 'epoch'::timestamptz + $3 * interval '1 microsecond' - interval '1 day'
+  AND 'epoch'::timestamptz + $3 * interval '1 microsecond' + interval '1 day' ORDER BY k.created_at DESC LIMIT 100
+;
+
+-- sharable
+WITH RECURSIVE reached (id) AS (
+  SELECT oid FROM pg_class WHERE relname = ANY ($1::text[]::name[]) AND relkind IN ('r', 'p', 'v', 'f')
+    AND relnamespace <> 'information_schema'::regnamespace
+  UNION
+  SELECT child FROM reached JOIN (
+    SELECT inhparent, inhrelid FROM pg_inherits
+    UNION ALL
+    SELECT confrelid, conrelid FROM pg_constraint
+    WHERE contype = 'f' AND (condeferrable OR NOT ARRAY[confupdtype, confdeltype] <@ '{a,r}')
+  ) e (parent, child) ON parent = id),
+called (name) AS (
+  SELECT unnest($1::text[])
+  UNION
+  SELECT unnest(regexp_split_to_array(expression, '[^a-z0-9_]+') || string_to_array(expression, '"'))
+  FROM reached, LATERAL (
+    SELECT pg_get_expr(adbin, id) FROM pg_attrdef WHERE adrelid = id
+    UNION ALL SELECT pg_get_expr(conbin, id) FROM pg_constraint WHERE conrelid = id AND contype = 'c'
+  ) e (expression))
+SELECT NOT EXISTS (
+    SELECT FROM pg_class c JOIN reached ON c.oid = id
+    WHERE relkind NOT IN ('r', 'p') OR relpersistence = 't' OR relhasrules OR relrowsecurity
+      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND (NOT tgisinternal OR tgdeferrable)))
+  AND NOT EXISTS (
+    SELECT FROM called JOIN pg_proc ON proname = name::name JOIN pg_language l ON l.oid = prolang
+    WHERE pronamespace <> 'pg_catalog'::regnamespace AND lanname NOT IN ('c', 'internal')
+      OR provolatile = 'v' AND NOT 'internal'::regtype = ANY (proargtypes) AND proname NOT IN
+        ('nextval', 'clock_timestamp', 'random', 'gen_random_uuid', 'uuid_generate_v4', 'uuidv4', 'uuidv7'))
+  AS is_sharable
+;
+
+-- stuck
+WITH t AS MATERIALIZED (
+  SELECT clock_timestamp() AS now, coalesce(min(looked_until), '-infinity') AS looked_until FROM "public"."idempotency_key_late"),
+k AS (
+  SELECT scope, key, operation, version, status, lease_until, repeat_until, recovery_point, request_route FROM "public"."idempotency_key"
+  WHERE is_late AND created_at > '-infinity' AND created_at < (SELECT looked_until FROM t)
+  UNION ALL
+  SELECT scope, key, operation, version, status, lease_until, repeat_until, recovery_point, request_route FROM "public"."idempotency_key"
+  WHERE created_at >= (SELECT looked_until FROM t) AND created_at < 'infinity'),
+s AS (
+  SELECT k.*, t.now >= k.repeat_until AS in_doubt, t.now FROM k, t WHERE k.status = 'in_progress' AND k.lease_until <= t.now),
+r AS (
+  SELECT s.*, row_number() OVER (PARTITION BY in_doubt, recovery_point, request_route ORDER BY lease_until) AS place FROM s)
+SELECT scope, key, operation, version, in_doubt, recovery_point, request_route,
+  (extract(epoch FROM now - lease_until) * 1000000)::bigint AS stuck_for
+FROM r WHERE place <= $1 ORDER BY lease_until
+;
+
+-- sweep
+WITH p AS MATERIALIZED (
+  SELECT scope, key FROM "public"."idempotency_key"
+  WHERE status IN ('completed', 'failed') AND expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())
+  ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED),
+d AS (
+  DELETE FROM "public"."idempotency_key" k USING p WHERE k.scope = p.scope AND k.key = p.key
+    AND k.status <> 'in_progress' AND k.expires_at <= clock_timestamp()
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- sweep_parts
+WITH d AS (
+  DELETE FROM "public"."idempotency_key_part" WHERE ctid = ANY (ARRAY(
+    SELECT ctid FROM "public"."idempotency_key_part" p WHERE expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())
+      AND NOT EXISTS (
+        SELECT FROM "public"."idempotency_key" k WHERE k.scope = p.scope AND k.key = p.key AND k.operation = p.operation OFFSET 0)
+    ORDER BY expires_at LIMIT $1))
+  RETURNING 1)
+SELECT count(*) AS swept FROM d
+;
+
+-- take
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT status, now, now + $5 * interval '1 microsecond' AS lease_until FROM c
+  WHERE operation = $7 AND token = $8 AND fingerprint = ANY ($4)
+    AND (status = 'failed' AND now < expires_at
+      OR status = 'in_progress' AND attempt <> $3 AND now >= lease_until AND now < repeat_until)),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET attempt = $3, token = k.token + 1, status = 'in_progress', version = k.version + 1, ended_at = NULL,
+      claimed_at = j.now, lease_until = j.lease_until, is_late = true
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
+SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u
+;
+
+-- wipe
+WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout),
+l AS MATERIALIZED (
+  SELECT k.* FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
+c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
+j AS MATERIALIZED (
+  SELECT gen_random_uuid() AS operation, now, now + $5 * interval '1 microsecond' AS lease_until,
+    now + ($5 + $6) * interval '1 microsecond' AS expires_at FROM c
+  WHERE operation = $8 AND token = $9 AND status IN ('completed', 'failed') AND now >= expires_at),
+u AS (
+  UPDATE "public"."idempotency_key" k
+  SET operation = j.operation, attempt = $3, token = 1, fingerprint = $4, status = 'in_progress',
+      version = k.version + 1, checkpoint = 0, recovery_point = NULL, recovery_data = NULL,
+      response_code = NULL, response_headers = NULL, response_body = NULL, request_route = $10, request_data = $11,
+      claimed_at = j.now, lease_until = j.lease_until, repeat_until = 'infinity',
+      created_at = j.now, ended_at = NULL, expires_at = j.expires_at
+  FROM j WHERE k.scope = $1 AND k.key = $2
+  RETURNING k.operation, k.token, k.fingerprint)
+SELECT operation, token, fingerprint FROM u
+;

@@ -1,0 +1,56 @@
+//! Every text of the catalogue. `statements.sql` has them all, so that a review sees what a change of a rule does.
+
+use std::{env, fs};
+
+use crate::{
+    Settings,
+    sql::{Catalogue, Form, Statement},
+};
+
+const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/tests/statements.sql");
+
+const FORMS: [(&str, Form); 2] = [("", Form::Plain), ("citus_", Form::Citus)];
+
+/// Each text that sqlx sends, with its name.
+pub(super) fn texts(settings: &Settings) -> Vec<(String, String)> {
+    let (catalogue, mut texts) = (Catalogue::of(settings), Vec::new());
+    for (prefix, form) in FORMS {
+        for &statement in Statement::ALL {
+            let (name, sql) = (format!("{prefix}{}", statement.name()), catalogue.sql(statement, form));
+            if form == Form::Plain || sql.text != catalogue.sql(statement, Form::Plain).text {
+                texts.push((name.clone(), sql.text.as_str().to_owned()));
+            }
+            texts
+                .extend(sql.otherwise.iter().map(|it| (format!("{name} otherwise"), it.as_str().to_owned())));
+        }
+    }
+    texts
+}
+
+#[test]
+fn every_statement_is_as_it_was_reviewed() {
+    use Statement as S;
+    let settings = Settings::new().schema("public").expect("a name");
+    let (catalogue, mut texts) = (Catalogue::of(&settings), texts(&settings));
+    for statement in
+        [S::Identity, S::Fence, S::Checkpoint, S::CheckpointParts, S::Complete, S::OutboxAdd, S::InboxOnce]
+    {
+        for (prefix, form) in FORMS {
+            let text = catalogue.foreign(statement, form);
+            if form == Form::Plain || text != catalogue.foreign(statement, Form::Plain) {
+                texts.push((format!("{prefix}{} as text", statement.name()), text.to_owned()));
+            }
+        }
+    }
+    texts.sort();
+    let entries: Vec<_> =
+        texts.iter().map(|(name, text)| format!("-- {name}\n{}\n;\n", text.trim())).collect();
+    if env::var_os("IDEM_WRITE_STATEMENTS").is_some() {
+        fs::write(GOLDEN, entries.join("\n")).expect("it can be written");
+    }
+    let is_same = fs::read_to_string(GOLDEN).expect("it is committed") == entries.join("\n");
+    assert!(
+        is_same,
+        "a statement has changed: run this test with IDEM_WRITE_STATEMENTS=1, and read the diff"
+    );
+}
