@@ -2,8 +2,6 @@
 
 mod check;
 mod distribute;
-mod groups;
 mod layout;
 
 pub(crate) use check::refusal;
-pub(crate) use groups::Scopes;

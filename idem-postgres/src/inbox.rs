@@ -13,10 +13,9 @@ use crate::{
     connection::{Bind, Columns, Failure, Sessions, micros},
     settings::Settings,
     sql::Statement,
-    store::PostgresStore,
 };
 
-/// Remembers which events each consumer has processed. Get one from [`PostgresStore::inbox`].
+/// Remembers which events each consumer has processed. Get one from [`PostgresStore::inbox`](crate::PostgresStore::inbox).
 ///
 /// A broker delivers at least once, so a consumer sees some events twice. Call [`once`](Self::once) first, in the transaction
 /// that commits the event's effect, and acknowledge the event after the commit. The transaction commits a marker together with
@@ -54,7 +53,7 @@ use crate::{
 /// A marker is kept for [`Settings::inbox_retention`] after the first delivery, by default 14 days, and then until the next
 /// sweep. It counts until it is deleted. After that the event is new again. So the retention must be longer than the time in
 /// which the broker, or an operator who replays a stream, may deliver an event again ([`Settings::redelivery_horizon`]).
-/// [`PostgresStore::check`] warns if it is not. The duplicate windows of brokers last only minutes, so they do not replace an
+/// [`PostgresStore::check`](crate::PostgresStore::check) warns if it is not. The duplicate windows of brokers last only minutes, so they do not replace an
 /// inbox.
 ///
 /// # Order
@@ -158,14 +157,6 @@ impl Inbox {
     pub(crate) fn marked<Q: Bind>(&self, query: Q, consumer: &str, events: &BTreeSet<&str>) -> Q {
         let events: Vec<&str> = events.iter().copied().collect();
         query.bind(consumer).bind(events).bind(micros(self.retention)).bind(&self.lock_timeout)
-    }
-}
-
-impl PostgresStore {
-    /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works in your own
-    /// transactions, from any pool that connects to this database.
-    pub fn inbox(&self) -> Inbox {
-        Inbox::clone(&self.inbox)
     }
 }
 

@@ -2,16 +2,14 @@
 
 mod admin;
 mod claim;
-pub(crate) mod group;
 mod operation_tx;
-pub(crate) mod parts;
-mod row;
+mod parts;
 mod search;
 mod step;
 mod store;
 pub(crate) mod transaction;
 pub(crate) mod write;
-pub(crate) mod write_set;
+mod write_set;
 
 pub use operation_tx::OperationTx;
 pub use step::StepTx;

@@ -37,11 +37,14 @@ extern crate self as idem_postgres;
 mod citus;
 mod connection;
 pub mod driver;
+mod group;
 #[cfg(feature = "__test")]
 mod hooks;
 mod inbox;
 mod keys;
 mod outbox;
+mod relay;
+mod row;
 mod schema;
 mod settings;
 mod sql;

@@ -1,11 +1,5 @@
 //! The outbox: messages that are committed together with the rows that they report.
 
-mod backlog;
-mod claim;
-mod operators;
-mod store;
-mod wake;
-
 use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 
 use idem_core::{
@@ -21,13 +15,11 @@ use crate::{
     connection::{Bind, Sessions},
     settings::Settings,
     sql::Statement,
-    store::PostgresStore,
 };
 
 pub(crate) const ADD: &str = "add the message";
-const RELAY: &str = "relay";
 
-/// Stores messages to other systems in a table beside the keys. Get one from [`PostgresStore::outbox`].
+/// Stores messages to other systems in a table beside the keys. Get one from [`PostgresStore::outbox`](crate::PostgresStore::outbox).
 ///
 /// A message is a row, and the transaction that changes your data also adds the message. So both are committed, or neither. A
 /// relay publishes each message at least once, always with the same id. The consumer's [`Inbox`](crate::Inbox) uses this id to
@@ -59,7 +51,7 @@ const RELAY: &str = "relay";
 pub struct Outbox {
     table: String,
     /// A panic leaves them usable, and the public type is unwind safe.
-    sessions: Arc<AssertUnwindSafe<Sessions>>,
+    pub(crate) sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
 impl Outbox {
@@ -117,13 +109,6 @@ impl Outbox {
             .sessions
             .send_in(connection, Statement::OutboxAdd, |query| added(query, operation, &messages));
         added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
-    }
-}
-
-impl PostgresStore {
-    /// The outbox of this store. Its table has the name of the keys' table with the suffix `_outbox`.
-    pub fn outbox(&self) -> Outbox {
-        Outbox::clone(&self.outbox)
     }
 }
 

@@ -1,10 +1,10 @@
-//! Finds, creates and checks the tables.
+//! Creates and checks the tables.
 
 mod check;
-mod find;
 mod migrate;
 mod replication;
+mod warning;
 
-pub use check::{Checked, Warning};
-pub(crate) use find::settled;
+pub use check::Checked;
 pub use replication::Replication;
+pub use warning::Warning;

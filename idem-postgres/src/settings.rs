@@ -169,6 +169,9 @@ impl Default for Settings {
     }
 }
 
+/// The suffix of the table that lists the applied migrations.
+pub(crate) const LOG: &str = "migration";
+
 /// Leaves room for the suffixes of further tables within Postgres' limit of 63 bytes.
 const LONGEST_NAME: usize = 48;
 

@@ -1,35 +1,28 @@
 //! The store, which puts keys, outbox and inbox on one connection pool.
 
+mod commit;
+mod connect;
+mod schema;
+
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicUsize},
-    time::Duration,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize},
+    },
 };
 
-use idem_core::error::{StoreError, StoreErrorKind};
-use sqlx::{
-    Connection as _, Postgres, Transaction,
-    postgres::{PgPool, PgPoolOptions},
-};
-use tokio::{
-    runtime::Handle,
-    time::{Instant, timeout},
-};
+use idem_core::error::StoreError;
+use sqlx::postgres::PgPool;
 
 use crate::{
-    citus::Scopes,
-    connection::{Call, Failure, Hosts, Kind, Sessions, Tx, connecting},
+    connection::{Call, Kind, Sessions},
+    group::{Scopes, WriteSets},
     inbox::Inbox,
-    keys::{parts::Parts, write_set::Shared},
     outbox::Outbox,
-    schema,
     settings::Settings,
-    sql::{Catalogue, Statement},
+    sql::Catalogue,
 };
-
-/// How long the default pool waits for a connection, and for a rollback.
-const POOL_TIMEOUT: Duration = Duration::from_secs(5);
-const TESTED_FOR: Duration = Duration::from_millis(20);
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
@@ -43,11 +36,19 @@ pub struct PostgresStore {
     pub(crate) sessions: Sessions,
     pub(crate) groups: Arc<Scopes>,
     pub(crate) parts: Arc<Parts>,
-    pub(crate) write_sets: Arc<Shared>,
+    pub(crate) write_sets: Arc<WriteSets>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) outbox: Arc<Outbox>,
     /// Counts the sweeps; selects the table that the next one begins with.
     pub(crate) next_table: Arc<AtomicUsize>,
+}
+
+/// What the store knows about its table of parts.
+#[derive(Default)]
+pub(crate) struct Parts {
+    pub(crate) is_usable: AtomicBool,
+    /// The last long point was written whole, because the table or a right on it was missing.
+    pub(crate) is_missed: AtomicBool,
 }
 
 impl PostgresStore {
@@ -82,7 +83,7 @@ impl PostgresStore {
             settings: Arc::new(settings),
             groups: Arc::new(Scopes::new(&sessions)),
             parts: Arc::default(),
-            write_sets: Arc::default(),
+            write_sets: Arc::new(WriteSets::new(&sessions, &outbox)),
             inbox: Arc::new(inbox),
             outbox: Arc::new(outbox),
             next_table: Arc::default(),
@@ -90,97 +91,20 @@ impl PostgresStore {
         }
     }
 
-    /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
-    /// three short-lived ones.
-    ///
-    /// The URL may name several [`Hosts`]. The pool then follows the primary.
-    ///
-    /// # Errors
-    /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server refuses the user or the
-    /// database in it. Also as for [`with`](Self::with).
-    pub async fn connect(url: &str) -> Result<Self, StoreError> {
-        let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
-        let most = pool.get_max_connections() - u32::from(hosts.are_several());
-        Self::connect_with(hosts, pool.max_connections(most), Settings::new()).await
-    }
-
-    /// Like [`connect`](Self::connect), with your settings. Start from [`pool_options`](Self::pool_options).
-    ///
-    /// With several hosts, one connection beside the pool watches the primary.
-    ///
-    /// # Errors
-    /// As for [`connect`](Self::connect).
-    pub async fn connect_with(
-        hosts: Hosts,
-        pool: PgPoolOptions,
-        settings: Settings,
-    ) -> Result<Self, StoreError> {
-        let pool = pool.connect_with(Box::pin(hosts.primary()).await?).await.map_err(connecting)?;
-        let store = Self::with(pool, settings).await?;
-        if hosts.are_several() {
-            Handle::current().spawn(hosts.follow(Arc::downgrade(store.sessions.server())));
-        }
-        Ok(store)
-    }
-
-    /// The options of the pool that [`connect`](Self::connect) makes: 32 connections, and 5 s to get one.
-    ///
-    /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no answer
-    /// within 5 s. Otherwise a silent server would keep that place of the pool for ever.
-    ///
-    /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If you
-    /// replace this hook, turn `test_before_acquire` on.
-    pub fn pool_options() -> PgPoolOptions {
-        let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
-            Box::pin(async move {
-                if age.idle_for >= TESTED_FOR {
-                    connection.ping().await?;
-                }
-                Ok(true)
-            })
-        });
-        options.max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
-            Box::pin(async move {
-                if connection.should_flush() {
-                    timeout(POOL_TIMEOUT, connection.ping())
-                        .await
-                        .map_err(|_| sqlx::Error::PoolTimedOut)??;
-                }
-                Ok(true)
-            })
-        })
-    }
-
-    /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`].
-    ///
-    /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait for a
-    /// synchronous standby was cancelled. This one does not, and it overrides `synchronous_commit = off`. It
-    /// costs one more round trip, and two with such a standby.
-    ///
-    /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error nothing
-    /// was done. `Invalid` if a savepoint is still open.
-    ///
-    /// # Cancel safety
-    /// A dropped call may have committed.
-    pub async fn commit(&self, tx: Transaction<'static, Postgres>) -> Result<(), StoreError> {
-        let failed = |failure: Failure| failure.into_error("commit");
-        let refused = |kind, reason: &'static str| Err(StoreError::new(kind, "commit").because(reason));
-        if !tx.is_in_transaction() {
-            return refused(StoreErrorKind::Unavailable, "transaction rolled back");
-        }
-        let joined = Tx::join(&self.sessions, tx, Statement::BeforeCommit, |query| query);
-        let (tx, _) = joined.await.map_err(failed)?;
-        if tx.has_savepoint() {
-            return refused(StoreErrorKind::Invalid, "a savepoint is still open");
-        }
-        self.sessions.greet().await.map_err(failed)?;
-        tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)
-    }
-
     /// The connection pool, for your own statements.
     pub fn pool(&self) -> &PgPool {
         &self.pool
+    }
+
+    /// The outbox of this store. Its table has the name of the keys' table with the suffix `_outbox`.
+    pub fn outbox(&self) -> Outbox {
+        Outbox::clone(&self.outbox)
+    }
+
+    /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works in your own
+    /// transactions, from any pool that connects to this database.
+    pub fn inbox(&self) -> Inbox {
+        Inbox::clone(&self.inbox)
     }
 
     pub(crate) fn call(&self, kind: Kind) -> Call<'_> {

@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use idem_core::{
-    KeyId,
     error::{StoreError, StoreErrorKind},
-    store::{ClaimOutcome, ClaimRequest, Fence, Origin, RecoveryPoint, Repeat},
+    store::{ClaimOutcome, ClaimRequest, Fence, Origin},
 };
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
@@ -14,57 +13,13 @@ use uuid::Uuid;
 use crate::{
     connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Turn, bigint, micros},
     keys::transaction::Open,
+    row::claim::{FirstMark, Found, Write, judge},
     sql::Statement,
     store::PostgresStore,
 };
 
 /// The retry delay for a caller while another caller takes the key over.
 const TAKEN_RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// The result of the first statement.
-pub(crate) enum Found {
-    Answer(ClaimOutcome),
-    /// The row has to be written: the kind of write, and the fence that was seen.
-    Write(Write, Fence),
-    /// The row was missing, not visible, or changed. Start again.
-    Again,
-}
-
-#[derive(Clone, Copy)]
-pub(crate) enum Write {
-    Wipe,
-    Reissue,
-    Take,
-}
-
-/// The mark that is written with a new record, if any.
-#[derive(Default)]
-pub(crate) struct FirstMark {
-    pub(crate) point: Option<RecoveryPoint>,
-    /// In microseconds.
-    pub(crate) window: Option<i64>,
-}
-
-impl FirstMark {
-    pub(crate) fn of(store: &PostgresStore, request: &ClaimRequest) -> Self {
-        match request.mark.clone() {
-            Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
-            // While a standby is away, claims are committed and not confirmed. Each would end in doubt.
-            Some((point, Repeat::Never)) if !store.sessions.server().standby.is_synchronous() => {
-                Self { point: Some(point), window: None }
-            }
-            _ => Self::default(),
-        }
-    }
-
-    pub(crate) fn name(&self) -> Option<&str> {
-        self.point.as_ref().map(RecoveryPoint::name)
-    }
-
-    pub(crate) fn data(&self) -> Option<&[u8]> {
-        self.point.as_ref().map(|point| &point.data()[..])
-    }
-}
 
 /// Sends a claim without a group.
 pub(crate) async fn claim(
@@ -74,7 +29,7 @@ pub(crate) async fn claim(
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
     let (call, bound) = (store.call(Kind::Claim).in_turn(turn, since), Values::of(store, request));
-    let (name, mark) = (request.id.name(), FirstMark::of(store, request));
+    let (name, mark) = (request.id.name(), FirstMark::of(&store.sessions, request));
     let bind = |query| {
         bound.asked(bound.first(query)).bind(&name).bind(mark.name()).bind(mark.data()).bind(mark.window)
     };
@@ -135,29 +90,6 @@ pub(crate) async fn look(
 fn first(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
     rows.first()
         .map_or(Ok(Found::Again), |row| judge(row, &request.id, request.mark.as_ref().map(|it| &it.0)))
-}
-
-/// Reads the judgement of one row.
-pub(crate) fn judge(row: &PgRow, id: &KeyId, mark: Option<&RecoveryPoint>) -> Result<Found, StoreError> {
-    let columns = Columns::of(row, "claim");
-    Ok(match columns.value::<&str>("judged")? {
-        "new" => Found::Answer(ClaimOutcome::Claimed(columns.fresh_claim(id, Origin::New)?)),
-        "marked" => Found::Answer(ClaimOutcome::Claimed(
-            columns.fresh_claim(id, Origin::New)?.resumed_at(1, mark.cloned()),
-        )),
-        "completed" => Found::Answer(ClaimOutcome::Completed(columns.response()?)),
-        "live" => Found::Answer(ClaimOutcome::InProgress { retry_after: columns.span("lease_left")? }),
-        "mismatch" => Found::Answer(ClaimOutcome::Mismatch),
-        "in_doubt" => Found::Answer(ClaimOutcome::InDoubt { since: columns.time("since")? }),
-        "not_comparable" => {
-            return Err(StoreError::new(StoreErrorKind::Unavailable, "claim")
-                .because("the request does not carry the record's fingerprint version"));
-        }
-        "expired" => Found::Write(Write::Wipe, columns.fence()?),
-        "mine" => Found::Write(Write::Reissue, columns.fence()?),
-        "failed" | "stale" => Found::Write(Write::Take, columns.fence()?),
-        _ => return Err(columns.corrupt("the record's state is unknown")),
-    })
 }
 
 /// The values that the statements of a claim bind.

@@ -4,7 +4,7 @@
 //! the writer, and the length of all parts, as big-endian `u64`s. Code that knows no parts finds it corrupt,
 //! and runs nothing.
 
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use idem_core::{
@@ -18,18 +18,11 @@ use tracing::warn;
 use crate::{
     connection::{Columns, Kind, delete},
     sql::Statement,
-    store::PostgresStore,
+    store::{Parts, PostgresStore},
 };
 
 const MAGIC: &[u8] = b"\0idem parts 1\0";
 const HEADER: usize = MAGIC.len() + 16;
-
-#[derive(Default)]
-pub(crate) struct Parts {
-    is_usable: AtomicBool,
-    /// The last long point was written whole, because the table or a right on it was missing.
-    is_missed: AtomicBool,
-}
 
 impl Parts {
     pub(crate) fn max_data(&self) -> usize {

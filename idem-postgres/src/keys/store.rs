@@ -15,11 +15,9 @@ use tokio::time::Instant;
 
 use crate::{
     connection::Turn,
-    keys::{
-        claim,
-        group::{End, Mark, Seek},
-        write::Write,
-    },
+    group::{End, Mark, Seek},
+    keys::{claim, write::Write},
+    row::claim::FirstMark,
     store::PostgresStore,
 };
 
@@ -35,7 +33,7 @@ impl KeyStore for PostgresStore {
         }
         let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
         let alone = || async { claim::claim(self, request, turn, since).await.map(Some) };
-        let row = || Seek::new(request, true).with(claim::FirstMark::of(self, request));
+        let row = || Seek::new(request, true).with(FirstMark::of(&self.sessions, request));
         let outcome = self.groups.of(&request.id).claims.send(row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }

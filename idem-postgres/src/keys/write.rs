@@ -11,7 +11,8 @@ use uuid::Uuid;
 
 use crate::{
     connection::{ATTEMPTS, Bind, Bound, Columns, Kind, bigint, micros},
-    keys::{group::repetition, parts::Split},
+    group::repetition,
+    keys::parts::Split,
     settings::Settings,
     sql::Statement,
     store::PostgresStore,

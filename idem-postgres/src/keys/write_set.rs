@@ -1,31 +1,24 @@
 //! An end whose statements are known in advance, so that waiting operations can share one transaction.
 
-mod group;
-mod sharable;
-
-use std::{fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc};
 
 use idem_core::{
     Error, Operation, StoredResponse,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::MessageCounter,
-    store::{Claim, RecoveryPoint},
 };
-use sqlx::{
-    Execute, Postgres, SqlStr,
-    postgres::{PgArguments, PgConnection},
-};
+use sqlx::{Execute, Postgres};
 
 use crate::{
-    Message, MessageId,
-    connection::after_sending,
+    Message,
+    group::{
+        controls_transaction,
+        writes::{COMMITTING, Query, Writes, refusal},
+    },
     keys::{transaction::Open, write::Write},
     store::PostgresStore,
 };
-pub(crate) use group::Shared;
-
-const COMMITTING: &str = "commit";
 
 /// Statements and messages that are committed together with the answer, or not at all.
 ///
@@ -52,25 +45,8 @@ const COMMITTING: &str = "commit";
 pub struct WriteSet {
     store: PostgresStore,
     operation: Operation,
-    statements: Vec<Result<Statement, StoreError>>,
+    statements: Vec<Result<Query, StoreError>>,
     messages: Vec<Message>,
-}
-
-struct Statement {
-    sql: SqlStr,
-    arguments: PgArguments,
-    is_persistent: bool,
-    needs_one_row: bool,
-}
-
-/// Everything that the end of one operation writes.
-struct Writes {
-    claim: Arc<Claim>,
-    deferred: Option<RecoveryPoint>,
-    statements: Vec<Statement>,
-    messages: Vec<(MessageId, Message)>,
-    response: StoredResponse,
-    retention: Duration,
 }
 
 impl PostgresStore {
@@ -121,7 +97,7 @@ impl WriteSet {
         let messages = messages.into_iter().map(|message| (counter.id(&message), message)).collect();
         let commit = |response| async move {
             let writes = Arc::new(Writes { claim, deferred, statements, messages, response, retention });
-            match group::commit(&store, &writes).await {
+            match store.write_sets.commit(&writes).await {
                 Some(committed) => committed.map_err(|failure| failure.into_error(COMMITTING)),
                 None => Box::pin(writes.commit_alone(&store)).await,
             }
@@ -133,12 +109,10 @@ impl WriteSet {
         let (arguments, is_persistent, sql) = (query.take_arguments(), query.persistent(), query.sql());
         let invalid = |why| refusal(StoreErrorKind::Invalid, self.statements.len(), why);
         let statement = match arguments {
-            Ok(_) if sharable::controls_transaction(sql.as_str()) => {
-                Err(invalid("begins or ends a transaction"))
-            }
+            Ok(_) if controls_transaction(sql.as_str()) => Err(invalid("begins or ends a transaction")),
             // With arguments, the server refuses a text that has several statements.
             Ok(arguments) => {
-                Ok(Statement { sql, arguments: arguments.unwrap_or_default(), is_persistent, needs_one_row })
+                Ok(Query { sql, arguments: arguments.unwrap_or_default(), is_persistent, needs_one_row })
             }
             Err(error) => Err(invalid("has a value that cannot be encoded").with_source(error)),
         };
@@ -148,42 +122,18 @@ impl WriteSet {
 }
 
 impl Writes {
-    /// Sends the statements and the messages.
-    async fn send(&self, store: &PostgresStore, connection: &mut PgConnection) -> Result<(), StoreError> {
-        for (index, statement) in self.statements.iter().enumerate() {
-            let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
-            let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
-            let query = query.persistent(statement.is_persistent && store.sessions.has_names());
-            let done = query.execute(&mut *connection).await.map_err(|error| {
-                let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
-                failed(
-                    &code.map_or("got no answer".to_owned(), |code| format!("failed with SQLSTATE {code}")),
-                )
-                .with_source(after_sending(error).not_done().into_error(COMMITTING))
-            })?;
-            if statement.needs_one_row && done.rows_affected() != 1 {
-                return Err(failed(&format!("affected {} rows instead of 1", done.rows_affected())));
-            }
-        }
-        store.outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone()).await
-    }
-
     /// Does what a handler does with [`PostgresStore::begin`].
     async fn commit_alone(&self, store: &PostgresStore) -> Result<(), StoreError> {
         let mut open = Open::begin(store, &self.claim).await?;
         let lost = open.lost();
         tokio::select! {
             biased;
-            sent = self.send(store, open.connection_mut()) => sent?,
+            sent = self.send(&store.outbox, open.connection_mut()) => sent?,
             error = lost => return Err(error),
         }
         open.record(store, &self.claim, self.deferred.as_ref()).await?;
         open.commit(store, &self.claim, &[Write::Complete(&self.response, self.retention)]).await
     }
-}
-
-fn refusal(kind: StoreErrorKind, index: usize, why: &str) -> StoreError {
-    StoreError::new(kind, COMMITTING).because(format!("statement {} of the write set {why}", index + 1))
 }
 
 impl fmt::Debug for WriteSet {

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::{
     connection::{BEGIN, Backend, Failure, after_sending, in_time},
-    settings::Settings,
+    settings::{LOG, Settings},
     sql::BACKEND,
     store::PostgresStore,
 };
@@ -242,9 +242,6 @@ fn script(settings: &Settings, migrations: &[Migration], applied: Applied) -> St
     });
     missing.collect()
 }
-
-/// The suffix of the table that lists the applied migrations.
-pub(crate) const LOG: &str = "migration";
 
 /// The content of this table. Without tables, both versions are 0.
 #[derive(Clone, Copy, Debug, Default)]

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use super::Row;
 use crate::{
     connection::{Bound, Columns, bigint, micros},
-    keys::claim::{FirstMark, Found, judge},
+    row::claim::{FirstMark, Found, judge},
     sql::Statement,
 };
 

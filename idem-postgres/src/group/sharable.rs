@@ -9,7 +9,10 @@ use std::{
 use sqlx::Row as _;
 use tokio::time::Instant;
 
-use crate::{connection::Kind, sql::Statement, store::PostgresStore};
+use crate::{
+    connection::{Call, Kind, Sessions},
+    sql::Statement,
+};
 
 /// A new trigger or function is noticed within this time. After half of it, the server is asked again.
 const VALID_FOR: Duration = Duration::from_secs(5);
@@ -27,7 +30,7 @@ struct Verdict {
 
 impl Verdicts {
     /// One caller asks the server. The others do not wait for it.
-    pub(super) async fn allow(&self, store: &PostgresStore, sql: &str) -> bool {
+    pub(super) async fn allow(&self, sessions: &Sessions, sql: &str) -> bool {
         let asked = {
             let (mut known, now) = (self.known(), Instant::now());
             let last = known.get(sql).copied();
@@ -42,7 +45,7 @@ impl Verdicts {
             known.insert(sql.to_owned(), Verdict { asked: now, sharable_until });
             now
         };
-        let is_sharable = Box::pin(ask(store, sql)).await;
+        let is_sharable = Box::pin(ask(sessions, sql)).await;
         let sharable_until = if is_sharable { asked + VALID_FOR } else { asked };
         self.known().insert(sql.to_owned(), Verdict { asked, sharable_until });
         is_sharable
@@ -53,7 +56,7 @@ impl Verdicts {
     }
 }
 
-async fn ask(store: &PostgresStore, sql: &str) -> bool {
+async fn ask(sessions: &Sessions, sql: &str) -> bool {
     let lower = sql.to_ascii_lowercase();
     // `WITH … SELECT … INTO` creates a table, and names with escapes are not read.
     let is_plain = starts_with(sql, &["insert", "update", "delete", "merge", "with"])
@@ -64,11 +67,12 @@ async fn ask(store: &PostgresStore, sql: &str) -> bool {
         return false;
     }
     let names: Vec<&str> = words(&lower).chain(sql.split('"')).collect();
-    let rows = store.call(Kind::Check).answer(Statement::Sharable, |query| query.bind(&names)).await;
+    let rows =
+        Call::start(sessions, Kind::Check).answer(Statement::Sharable, |query| query.bind(&names)).await;
     rows.is_ok_and(|rows| rows.first().is_some_and(|row| row.try_get("is_sharable").unwrap_or(false)))
 }
 
-pub(super) fn controls_transaction(sql: &str) -> bool {
+pub(crate) fn controls_transaction(sql: &str) -> bool {
     starts_with(sql, &["begin", "start", "commit", "end", "rollback", "abort", "prepare"])
 }
 

@@ -4,7 +4,11 @@
 //! everything.
 
 mod rows;
+mod scopes;
+mod sharable;
 mod size;
+mod write_sets;
+pub(crate) mod writes;
 
 use std::{
     collections::VecDeque,
@@ -26,7 +30,10 @@ use crate::{
     sql::{Form, Statement},
 };
 pub(crate) use rows::{End, Mark, Seek, repetition};
+pub(crate) use scopes::Scopes;
+pub(crate) use sharable::controls_transaction;
 use size::Size;
+pub(crate) use write_sets::WriteSets;
 
 /// The largest group, in bytes.
 const MOST_BYTES: usize = 1 << 20;

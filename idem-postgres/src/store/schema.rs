@@ -6,8 +6,7 @@ use tokio::time::Instant;
 
 use crate::{
     connection::{Columns, Failure, Kind, Sessions, Turn},
-    schema::migrate::LOG,
-    settings::Settings,
+    settings::{LOG, Settings},
     sql::Sql,
 };
 

@@ -1,5 +1,7 @@
 //! Converts rows. A row that no store could have written is corrupt.
 
+pub(crate) mod claim;
+
 use bytes::Bytes;
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,

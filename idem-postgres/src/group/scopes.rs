@@ -10,7 +10,8 @@ use std::{
 
 use idem_core::KeyId;
 
-use crate::{Distribution, connection::Sessions, keys::group::Groups, sql::Form};
+use super::Groups;
+use crate::{Distribution, connection::Sessions, sql::Form};
 
 /// A scope with more calls in flight is busy.
 const BUSY: usize = 8;

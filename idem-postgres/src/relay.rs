@@ -1,5 +1,10 @@
 //! The outbox as a relay sees it.
 
+mod backlog;
+mod claim;
+mod operators;
+mod wake;
+
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,12 +14,14 @@ use idem_core::{
 };
 use uuid::Uuid;
 
-use super::{RELAY, claim::Place, wake};
 use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
     connection::{Bound, Columns, Kind, micros},
     sql::Statement,
 };
+use claim::Place;
+
+const RELAY: &str = "relay";
 
 #[async_trait]
 impl OutboxStore for PostgresStore {

@@ -1,0 +1,166 @@
+//! Write sets that wait together share a transaction.
+//!
+//! A group settles only the common case. If anything goes wrong before its commit, each member goes alone.
+
+use std::{
+    mem,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use idem_core::{error::StoreErrorKind, store::RecoveryPoint};
+use sqlx::Row as _;
+use tokio::{
+    runtime::Handle,
+    sync::oneshot,
+    time::{Instant, timeout},
+};
+use uuid::Uuid;
+
+use super::{sharable::Verdicts, writes::Writes};
+use crate::{
+    connection::{Bound, Failure, Sessions, Tx, bigint, micros},
+    outbox::Outbox,
+    sql::Statement,
+};
+
+/// One group sends its statements while the other waits for its commit.
+const USUAL: usize = 2;
+/// A further group starts when it has so many round trips to make, or when a member has waited for this long.
+const FULL: usize = 32;
+const PATIENCE: Duration = Duration::from_millis(5);
+/// The time for the statements of all members.
+const LONGEST: Duration = Duration::from_secs(1);
+
+/// The outcome of the commit, or `None` if nothing was done and the write set has to go alone.
+type Outcome = Option<Result<(), Failure>>;
+
+/// What the write sets of one store share.
+pub(crate) struct WriteSets {
+    sessions: Sessions,
+    outbox: Outbox,
+    verdicts: Verdicts,
+    queue: Mutex<Queue>,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: Vec<(Arc<Writes>, oneshot::Sender<Outcome>)>,
+    running: usize,
+    /// The number of the group that gathers.
+    number: u64,
+}
+
+impl WriteSets {
+    pub(crate) fn new(sessions: &Sessions, outbox: &Outbox) -> Self {
+        Self {
+            sessions: sessions.clone(),
+            outbox: outbox.clone(),
+            verdicts: Verdicts::default(),
+            queue: Mutex::default(),
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) async fn commit(self: &Arc<Self>, writes: &Arc<Writes>) -> Outcome {
+        let trips = |writes: &Writes| (writes.statements.len() + writes.messages.len().min(1)).max(1);
+        // On Citus the members would be on different shards.
+        if trips(writes) >= FULL || self.sessions.citus().is_distributed() {
+            return None;
+        }
+        for statement in &writes.statements {
+            if !self.verdicts.allow(&self.sessions, statement.sql.as_str()).await {
+                return None;
+            }
+        }
+        let (reply, mut told) = oneshot::channel();
+        let number = {
+            let mut queue = self.queue();
+            queue.waiting.push((Arc::clone(writes), reply));
+            queue.number
+        };
+        self.start_if(&|queue| {
+            queue.running < USUAL
+                || queue.waiting.iter().map(|(writes, _)| trips(writes)).sum::<usize>() >= FULL
+        });
+        let outcome = if let Ok(outcome) = timeout(PATIENCE, &mut told).await {
+            outcome
+        } else {
+            self.start_if(&|queue| queue.number == number);
+            told.await
+        };
+        // The task has ended with its runtime, perhaps during the commit.
+        outcome.unwrap_or_else(|_| Some(Err(Failure::timed_out())))
+    }
+
+    fn start_if(self: &Arc<Self>, is_due: &dyn Fn(&Queue) -> bool) {
+        let mut queue = self.queue();
+        if queue.waiting.is_empty() || !is_due(&queue) {
+            return;
+        }
+        queue.running += 1;
+        queue.number += 1;
+        let (members, replies): (Vec<_>, Vec<_>) = mem::take(&mut queue.waiting).into_iter().unzip();
+        drop(queue);
+        let shared = Arc::clone(self);
+        Handle::current().spawn(async move {
+            let outcome = shared.deliver(&members).await;
+            shared.queue().running -= 1;
+            shared.start_if(&|queue| queue.running < USUAL);
+            for reply in replies {
+                drop(reply.send(outcome.clone()));
+            }
+        });
+    }
+
+    async fn deliver(&self, members: &[Arc<Writes>]) -> Outcome {
+        let (mut tx, row) = match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, |query| {
+            bind(query, members)
+        })
+        .await
+        {
+            Ok(begun) => begun,
+            Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
+        };
+        let send = async {
+            // Otherwise one of them has lost its key.
+            row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;
+            for writes in members {
+                writes.send(&self.outbox, &mut tx).await.ok()?;
+            }
+            Some(())
+        };
+        if timeout(LONGEST, send).await != Ok(Some(())) {
+            // The members wait for their records until this is over.
+            tx.roll_back().await;
+            return None;
+        }
+        match tx.commit(Instant::now() + self.sessions.call_timeout()).await {
+            committed @ (Ok(()) | Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _))) => {
+                Some(committed)
+            }
+            Err(_) => None,
+        }
+    }
+}
+
+fn bind<'q>(query: Bound<'q>, members: &'q [Arc<Writes>]) -> Bound<'q> {
+    fn column<'q, T>(members: &'q [Arc<Writes>], value: impl Fn(&'q Writes) -> T) -> Vec<T> {
+        members.iter().map(|writes| value(writes)).collect()
+    }
+    query
+        .bind(column(members, |it| it.claim.id().scope().as_str()))
+        .bind(column(members, |it| it.claim.id().key().as_str()))
+        .bind(column(members, |it| Uuid::from_bytes(it.claim.fence().operation.to_bytes())))
+        .bind(column(members, |it| bigint(it.claim.fence().token)))
+        .bind(column(members, |it| i16::try_from(it.response.status()).unwrap_or(i16::MAX)))
+        .bind(column(members, |it| it.response.encode_headers().to_vec()))
+        .bind(column(members, |it| &it.response.body()[..]))
+        .bind(column(members, |it| micros(it.retention)))
+        .bind(column(members, |it| it.deferred.as_ref().map(|point| bigint(point.checkpoint()))))
+        .bind(column(members, |it| it.deferred.as_ref().map(RecoveryPoint::name)))
+        .bind(column(members, |it| it.deferred.as_ref().map(|point| &point.data()[..])))
+}

@@ -1,0 +1,65 @@
+//! What the end of one operation writes, and how it is sent in a shared transaction or alone.
+
+use std::{sync::Arc, time::Duration};
+
+use idem_core::{
+    StoredResponse,
+    error::{StoreError, StoreErrorKind},
+    store::{Claim, RecoveryPoint},
+};
+use sqlx::{
+    SqlStr,
+    postgres::{PgArguments, PgConnection},
+};
+
+use crate::{Message, MessageId, connection::after_sending, outbox::Outbox};
+
+pub(crate) const COMMITTING: &str = "commit";
+
+/// A statement of the application.
+pub(crate) struct Query {
+    pub(crate) sql: SqlStr,
+    pub(crate) arguments: PgArguments,
+    pub(crate) is_persistent: bool,
+    pub(crate) needs_one_row: bool,
+}
+
+/// Everything that the end of one operation writes.
+pub(crate) struct Writes {
+    pub(crate) claim: Arc<Claim>,
+    pub(crate) deferred: Option<RecoveryPoint>,
+    pub(crate) statements: Vec<Query>,
+    pub(crate) messages: Vec<(MessageId, Message)>,
+    pub(crate) response: StoredResponse,
+    pub(crate) retention: Duration,
+}
+
+impl Writes {
+    /// Sends the statements and the messages.
+    pub(crate) async fn send(
+        &self,
+        outbox: &Outbox,
+        connection: &mut PgConnection,
+    ) -> Result<(), StoreError> {
+        for (index, statement) in self.statements.iter().enumerate() {
+            let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
+            let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
+            let query = query.persistent(statement.is_persistent && outbox.sessions.has_names());
+            let done = query.execute(&mut *connection).await.map_err(|error| {
+                let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+                failed(
+                    &code.map_or("got no answer".to_owned(), |code| format!("failed with SQLSTATE {code}")),
+                )
+                .with_source(after_sending(error).not_done().into_error(COMMITTING))
+            })?;
+            if statement.needs_one_row && done.rows_affected() != 1 {
+                return Err(failed(&format!("affected {} rows instead of 1", done.rows_affected())));
+            }
+        }
+        outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone()).await
+    }
+}
+
+pub(crate) fn refusal(kind: StoreErrorKind, index: usize, why: &str) -> StoreError {
+    StoreError::new(kind, COMMITTING).because(format!("statement {} of the write set {why}", index + 1))
+}

@@ -1,0 +1,78 @@
+//! What single and grouped claims share: the mark that they carry, and the judgement that they get.
+
+use idem_core::{
+    KeyId,
+    error::{StoreError, StoreErrorKind},
+    store::{ClaimOutcome, ClaimRequest, Fence, Origin, RecoveryPoint, Repeat},
+};
+use sqlx::postgres::PgRow;
+
+use crate::connection::{Columns, Sessions, micros};
+
+/// The result of the first statement.
+pub(crate) enum Found {
+    Answer(ClaimOutcome),
+    /// The row has to be written: the kind of write, and the fence that was seen.
+    Write(Write, Fence),
+    /// The row was missing, not visible, or changed. Start again.
+    Again,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Write {
+    Wipe,
+    Reissue,
+    Take,
+}
+
+/// The mark that is written with a new record, if any.
+#[derive(Default)]
+pub(crate) struct FirstMark {
+    pub(crate) point: Option<RecoveryPoint>,
+    /// In microseconds.
+    pub(crate) window: Option<i64>,
+}
+
+impl FirstMark {
+    pub(crate) fn of(sessions: &Sessions, request: &ClaimRequest) -> Self {
+        match request.mark.clone() {
+            Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
+            // While a standby is away, claims are committed and not confirmed. Each would end in doubt.
+            Some((point, Repeat::Never)) if !sessions.server().standby.is_synchronous() => {
+                Self { point: Some(point), window: None }
+            }
+            _ => Self::default(),
+        }
+    }
+
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.point.as_ref().map(RecoveryPoint::name)
+    }
+
+    pub(crate) fn data(&self) -> Option<&[u8]> {
+        self.point.as_ref().map(|point| &point.data()[..])
+    }
+}
+
+/// Reads the judgement of one row.
+pub(crate) fn judge(row: &PgRow, id: &KeyId, mark: Option<&RecoveryPoint>) -> Result<Found, StoreError> {
+    let columns = Columns::of(row, "claim");
+    Ok(match columns.value::<&str>("judged")? {
+        "new" => Found::Answer(ClaimOutcome::Claimed(columns.fresh_claim(id, Origin::New)?)),
+        "marked" => Found::Answer(ClaimOutcome::Claimed(
+            columns.fresh_claim(id, Origin::New)?.resumed_at(1, mark.cloned()),
+        )),
+        "completed" => Found::Answer(ClaimOutcome::Completed(columns.response()?)),
+        "live" => Found::Answer(ClaimOutcome::InProgress { retry_after: columns.span("lease_left")? }),
+        "mismatch" => Found::Answer(ClaimOutcome::Mismatch),
+        "in_doubt" => Found::Answer(ClaimOutcome::InDoubt { since: columns.time("since")? }),
+        "not_comparable" => {
+            return Err(StoreError::new(StoreErrorKind::Unavailable, "claim")
+                .because("the request does not carry the record's fingerprint version"));
+        }
+        "expired" => Found::Write(Write::Wipe, columns.fence()?),
+        "mine" => Found::Write(Write::Reissue, columns.fence()?),
+        "failed" | "stale" => Found::Write(Write::Take, columns.fence()?),
+        _ => return Err(columns.corrupt("the record's state is unknown")),
+    })
+}

@@ -1,0 +1,40 @@
+//! Commits a transaction that the application has begun.
+
+use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::{Connection as _, Postgres, Transaction};
+use tokio::time::Instant;
+
+use super::PostgresStore;
+use crate::{
+    connection::{Failure, Tx},
+    sql::Statement,
+};
+
+impl PostgresStore {
+    /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`](crate::Settings::call_timeout).
+    ///
+    /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait for a
+    /// synchronous standby was cancelled. This one does not, and it overrides `synchronous_commit = off`. It
+    /// costs one more round trip, and two with such a standby.
+    ///
+    /// # Errors
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error nothing
+    /// was done. `Invalid` if a savepoint is still open.
+    ///
+    /// # Cancel safety
+    /// A dropped call may have committed.
+    pub async fn commit(&self, tx: Transaction<'static, Postgres>) -> Result<(), StoreError> {
+        let failed = |failure: Failure| failure.into_error("commit");
+        let refused = |kind, reason: &'static str| Err(StoreError::new(kind, "commit").because(reason));
+        if !tx.is_in_transaction() {
+            return refused(StoreErrorKind::Unavailable, "transaction rolled back");
+        }
+        let joined = Tx::join(&self.sessions, tx, Statement::BeforeCommit, |query| query);
+        let (tx, _) = joined.await.map_err(failed)?;
+        if tx.has_savepoint() {
+            return refused(StoreErrorKind::Invalid, "a savepoint is still open");
+        }
+        self.sessions.greet().await.map_err(failed)?;
+        tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)
+    }
+}

@@ -1,0 +1,80 @@
+//! A store with a pool of its own.
+
+use std::{sync::Arc, time::Duration};
+
+use idem_core::error::StoreError;
+use sqlx::{Connection as _, postgres::PgPoolOptions};
+use tokio::{runtime::Handle, time::timeout};
+
+use super::PostgresStore;
+use crate::{
+    connection::{Hosts, connecting},
+    settings::Settings,
+};
+
+/// How long the default pool waits for a connection, and for a rollback.
+const POOL_TIMEOUT: Duration = Duration::from_secs(5);
+const TESTED_FOR: Duration = Duration::from_millis(20);
+
+impl PostgresStore {
+    /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
+    /// three short-lived ones.
+    ///
+    /// The URL may name several [`Hosts`]. The pool then follows the primary.
+    ///
+    /// # Errors
+    /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server refuses the user or the
+    /// database in it. Also as for [`with`](Self::with).
+    pub async fn connect(url: &str) -> Result<Self, StoreError> {
+        let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
+        let most = pool.get_max_connections() - u32::from(hosts.are_several());
+        Self::connect_with(hosts, pool.max_connections(most), Settings::new()).await
+    }
+
+    /// Like [`connect`](Self::connect), with your settings. Start from [`pool_options`](Self::pool_options).
+    ///
+    /// With several hosts, one connection beside the pool watches the primary.
+    ///
+    /// # Errors
+    /// As for [`connect`](Self::connect).
+    pub async fn connect_with(
+        hosts: Hosts,
+        pool: PgPoolOptions,
+        settings: Settings,
+    ) -> Result<Self, StoreError> {
+        let pool = pool.connect_with(Box::pin(hosts.primary()).await?).await.map_err(connecting)?;
+        let store = Self::with(pool, settings).await?;
+        if hosts.are_several() {
+            Handle::current().spawn(hosts.follow(Arc::downgrade(store.sessions.server())));
+        }
+        Ok(store)
+    }
+
+    /// The options of the pool that [`connect`](Self::connect) makes: 32 connections, and 5 s to get one.
+    ///
+    /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no answer
+    /// within 5 s. Otherwise a silent server would keep that place of the pool for ever.
+    ///
+    /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If you
+    /// replace this hook, turn `test_before_acquire` on.
+    pub fn pool_options() -> PgPoolOptions {
+        let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
+            Box::pin(async move {
+                if age.idle_for >= TESTED_FOR {
+                    connection.ping().await?;
+                }
+                Ok(true)
+            })
+        });
+        options.max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
+            Box::pin(async move {
+                if connection.should_flush() {
+                    timeout(POOL_TIMEOUT, connection.ping())
+                        .await
+                        .map_err(|_| sqlx::Error::PoolTimedOut)??;
+                }
+                Ok(true)
+            })
+        })
+    }
+}
