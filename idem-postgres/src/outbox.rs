@@ -5,8 +5,8 @@ use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
 use idem_core::{
     Error,
     error::StoreError,
-    outbox::{self, Message, MessageId},
-    store::{Claim, OperationId},
+    outbox::{Message, MessageId},
+    store::OperationId,
 };
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
@@ -132,41 +132,6 @@ pub(crate) fn added<Q: Bind>(
         .bind(content_types)
         .bind(headers)
         .bind(payloads)
-}
-
-/// The messages of one transaction of an operation.
-#[derive(Debug)]
-pub(crate) struct MessageCounter(outbox::MessageCounter);
-
-impl MessageCounter {
-    pub(crate) fn of(claim: &Claim, step: &str) -> Self {
-        Self(outbox::MessageCounter::new(claim, step))
-    }
-
-    /// Adds a message of an operation, with an id that is derived from the operation.
-    pub(crate) async fn emit(
-        &mut self,
-        outbox: &Outbox,
-        connection: &mut PgConnection,
-        message: Message,
-    ) -> Result<MessageId, Error> {
-        let id = self.0.id(&message);
-        outbox.insert(connection, Some(self.0.operation()), vec![(id, message)]).await?;
-        Ok(id)
-    }
-
-    /// Adds several messages in one statement.
-    pub(crate) async fn emit_all(
-        &mut self,
-        outbox: &Outbox,
-        connection: &mut PgConnection,
-        messages: impl IntoIterator<Item = Message> + Send,
-    ) -> Result<Vec<MessageId>, Error> {
-        let messages: Vec<_> = messages.into_iter().map(|message| (self.0.id(&message), message)).collect();
-        let ids = messages.iter().map(|(id, _)| *id).collect();
-        outbox.insert(connection, Some(self.0.operation()), messages).await?;
-        Ok(ids)
-    }
 }
 
 /// Shows the name of the table.

@@ -3,6 +3,16 @@
 //! `rules.rs` has each rule once. `plain.rs` and `citus.rs` say how each statement is built from the rules, and
 //! no finished text is edited. `tests/statements.sql` shows the results.
 
+/// Defines statements whose only operands are the names of tables.
+macro_rules! sql {
+    ($($(#[$doc:meta])* $name:ident($($table:ident),+) $text:literal)+) => {$(
+        $(#[$doc])*
+        pub(super) fn $name($($table: &str),+) -> String {
+            format!($text)
+        }
+    )+};
+}
+
 mod catalogue;
 mod citus;
 mod groups;

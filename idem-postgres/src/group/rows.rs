@@ -186,7 +186,10 @@ impl Row for Seek {
 }
 
 /// Binds the keys and the fences of writes, `$1` to `$4`.
-fn fenced<'q>(query: Bound<'q>, rows: impl Iterator<Item = (&'q KeyId, Fence)> + Clone) -> Bound<'q> {
+pub(super) fn fenced<'q>(
+    query: Bound<'q>,
+    rows: impl Iterator<Item = (&'q KeyId, Fence)> + Clone,
+) -> Bound<'q> {
     query
         .bind(rows.clone().map(|(id, _)| id.scope().as_str().to_owned()).collect::<Vec<_>>())
         .bind(rows.clone().map(|(id, _)| id.key().as_str().to_owned()).collect::<Vec<_>>())
@@ -194,7 +197,7 @@ fn fenced<'q>(query: Bound<'q>, rows: impl Iterator<Item = (&'q KeyId, Fence)> +
         .bind(rows.map(|(_, fence)| bigint(fence.token)).collect::<Vec<_>>())
 }
 
-fn column<'q, R, T>(rows: &'q [R], value: impl Fn(&'q R) -> T) -> Vec<T> {
+pub(super) fn column<'q, R, T>(rows: &'q [R], value: impl Fn(&'q R) -> T) -> Vec<T> {
     rows.iter().map(value).collect()
 }
 

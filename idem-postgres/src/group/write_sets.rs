@@ -15,9 +15,12 @@ use tokio::{
     sync::oneshot,
     time::{Instant, timeout},
 };
-use uuid::Uuid;
 
-use super::{sharable::Verdicts, writes::Writes};
+use super::{
+    rows::{column, fenced},
+    sharable::Verdicts,
+    writes::Writes,
+};
 use crate::{
     connection::{Bound, Failure, Sessions, Tx, bigint, micros},
     outbox::Outbox,
@@ -148,14 +151,7 @@ impl WriteSets {
 }
 
 fn bind<'q>(query: Bound<'q>, members: &'q [Arc<Writes>]) -> Bound<'q> {
-    fn column<'q, T>(members: &'q [Arc<Writes>], value: impl Fn(&'q Writes) -> T) -> Vec<T> {
-        members.iter().map(|writes| value(writes)).collect()
-    }
-    query
-        .bind(column(members, |it| it.claim.id().scope().as_str()))
-        .bind(column(members, |it| it.claim.id().key().as_str()))
-        .bind(column(members, |it| Uuid::from_bytes(it.claim.fence().operation.to_bytes())))
-        .bind(column(members, |it| bigint(it.claim.fence().token)))
+    fenced(query, members.iter().map(|it| (it.claim.id(), it.claim.fence())))
         .bind(column(members, |it| i16::try_from(it.response.status()).unwrap_or(i16::MAX)))
         .bind(column(members, |it| it.response.encode_headers().to_vec()))
         .bind(column(members, |it| &it.response.body()[..]))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem_core::{
     error::{StoreError, StoreErrorKind},
-    store::{ClaimOutcome, ClaimRequest, Fence, Origin},
+    store::{ClaimOutcome, ClaimRequest, Fence, Origin, StoredRequest},
 };
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
@@ -46,7 +46,7 @@ pub(crate) async fn claim(
         };
         let outcome = match judged {
             Found::Answer(outcome) => Some(outcome),
-            Found::Write(write, seen) => bound.write(store, &call, write, seen, request).await?,
+            Found::Write(write, seen) => bound.write(store, &call, write, seen).await?,
             Found::Again => None,
         };
         match outcome {
@@ -93,55 +93,33 @@ fn first(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
 }
 
 /// The values that the statements of a claim bind.
-struct Values {
-    scope: String,
-    key: String,
-    attempt: Uuid,
-    current: Vec<u8>,
-    fingerprints: Vec<Vec<u8>>,
-    lease: i64,
-    retention: i64,
+struct Values<'a> {
+    request: &'a ClaimRequest,
+    fingerprints: Vec<[u8; 33]>,
     lock_timeout: String,
-    route: Option<String>,
-    data: Option<Vec<u8>>,
 }
 
-impl Values {
-    fn of(store: &PostgresStore, request: &ClaimRequest) -> Self {
-        Self {
-            scope: request.id.scope().as_str().to_owned(),
-            key: request.id.key().as_str().to_owned(),
-            attempt: Uuid::from_bytes(request.attempt.to_bytes()),
-            current: request.fingerprints.current().to_bytes().into(),
-            fingerprints: request
-                .fingerprints
-                .iter()
-                .map(|fingerprint| fingerprint.to_bytes().into())
-                .collect(),
-            lease: micros(request.lease),
-            retention: micros(request.retention),
-            lock_timeout: store.settings.lock_timeout_for(Some(request.lease)),
-            route: request.request.as_ref().map(|asked| asked.route().to_owned()),
-            data: request.request.as_ref().map(|asked| asked.data().to_vec()),
-        }
+impl<'a> Values<'a> {
+    fn of(store: &PostgresStore, request: &'a ClaimRequest) -> Self {
+        let fingerprints = request.fingerprints.iter().map(|fingerprint| fingerprint.to_bytes()).collect();
+        Self { request, fingerprints, lock_timeout: store.settings.lock_timeout_for(Some(request.lease)) }
     }
 
-    fn named<'q>(&'q self, query: Bound<'q>) -> Bound<'q> {
-        query.bind(&self.scope).bind(&self.key).bind(self.attempt)
+    fn named<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+        let ClaimRequest { id, attempt, .. } = self.request;
+        query.bind(id.scope().as_str()).bind(id.key().as_str()).bind(Uuid::from_bytes(attempt.to_bytes()))
     }
 
-    fn first<'q>(&'q self, query: Bound<'q>) -> Bound<'q> {
-        self.named(query)
-            .bind(&self.current)
-            .bind(&self.fingerprints)
-            .bind(self.lease)
-            .bind(self.retention)
-            .bind(&self.lock_timeout)
+    fn first<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+        let ClaimRequest { fingerprints, lease, retention, .. } = self.request;
+        let query = self.named(query).bind(fingerprints.current().to_bytes()).bind(&self.fingerprints);
+        query.bind(micros(*lease)).bind(micros(*retention)).bind(&self.lock_timeout)
     }
 
     /// Binds the stored request, for statements that begin an operation.
-    fn asked<'q>(&'q self, query: Bound<'q>) -> Bound<'q> {
-        query.bind(&self.route).bind(&self.data)
+    fn asked<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+        let asked = self.request.request.as_ref();
+        query.bind(asked.map(StoredRequest::route)).bind(asked.map(|asked| &asked.data()[..]))
     }
 
     async fn look(&self, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
@@ -155,8 +133,8 @@ impl Values {
         call: &Call<'_>,
         write: Write,
         seen: Fence,
-        request: &ClaimRequest,
     ) -> Result<Option<ClaimOutcome>, StoreError> {
+        let ClaimRequest { id, fingerprints, lease, retention, .. } = self.request;
         let statement = match write {
             Write::Wipe => Statement::Wipe,
             Write::Reissue => Statement::Reissue,
@@ -166,8 +144,11 @@ impl Values {
             .send(statement, |query| {
                 let query = self.named(query);
                 let query = match write {
-                    Write::Wipe => query.bind(&self.current).bind(self.lease).bind(self.retention),
-                    Write::Reissue | Write::Take => query.bind(&self.fingerprints).bind(self.lease),
+                    Write::Wipe => query
+                        .bind(fingerprints.current().to_bytes())
+                        .bind(micros(*lease))
+                        .bind(micros(*retention)),
+                    Write::Reissue | Write::Take => query.bind(&self.fingerprints).bind(micros(*lease)),
                 };
                 let query = query
                     .bind(&self.lock_timeout)
@@ -190,15 +171,15 @@ impl Values {
         let Some(row) = rows.first() else { return Ok(None) };
         let columns = Columns::of(row, "claim");
         let claim = match write {
-            Write::Wipe => columns.fresh_claim(&request.id, Origin::Expired)?,
-            Write::Reissue => columns.claim(&request.id, Origin::Reissued)?,
+            Write::Wipe => columns.fresh_claim(id, Origin::Expired)?,
+            Write::Reissue => columns.claim(id, Origin::Reissued)?,
             Write::Take => {
                 let origin = if columns.value::<&str>("was")? == "failed" {
                     Origin::Retried
                 } else {
                     Origin::TakenOver
                 };
-                columns.claim(&request.id, origin)?
+                columns.claim(id, origin)?
             }
         };
         Ok(store.whole_claim(claim).await?.map(ClaimOutcome::Claimed))

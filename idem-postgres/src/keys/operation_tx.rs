@@ -3,7 +3,6 @@
 use std::{
     fmt,
     ops::{Deref, DerefMut},
-    sync::Arc,
 };
 
 use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
@@ -13,7 +12,6 @@ use tokio::task::JoinSet;
 use crate::{
     Message, MessageId,
     keys::{transaction::Open, write::Write},
-    outbox::MessageCounter,
     store::PostgresStore,
 };
 
@@ -53,21 +51,27 @@ use crate::{
 /// ```
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
-    store: PostgresStore,
     /// Stops the handler if the transaction is lost. Dropping it ends its task.
     watch: JoinSet<()>,
     // Dropped before the operation, so that the rollback has started when the run goes on.
     open: Open,
     operation: InTransaction,
-    messages: MessageCounter,
 }
 
 impl OperationTx {
-    fn of(store: &PostgresStore, open: Open, operation: InTransaction) -> Self {
-        let messages = MessageCounter::of(operation.claim(), "");
+    async fn begin(
+        store: &PostgresStore,
+        operation: Operation,
+        theirs: Option<Transaction<'static, Postgres>>,
+    ) -> Result<Self, Error> {
+        let operation = operation.join_transaction_with_results().await?;
+        let open = match Open::begin(store, operation.claim(), "", theirs).await {
+            Ok(open) => open,
+            Err(error) => return Err(operation.failed(error)),
+        };
         let mut watch = JoinSet::new();
         watch.spawn(operation.stop_when(open.lost()));
-        Self { store: store.clone(), watch, open, operation, messages }
+        Ok(Self { watch, open, operation })
     }
 }
 
@@ -86,11 +90,7 @@ impl PostgresStore {
     /// # Cancel safety
     /// A dropped call has done nothing. As after a dropped transaction, a success can no longer end the operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
-        let operation = operation.join_transaction_with_results().await?;
-        match Open::begin(self, operation.claim()).await {
-            Ok(open) => Ok(OperationTx::of(self, open, operation)),
-            Err(error) => Err(operation.failed(error)),
-        }
+        OperationTx::begin(self, operation, None).await
     }
 
     /// Like [`begin`](Self::begin), but in a transaction that you have begun. The fence is our first statement in it.
@@ -108,11 +108,7 @@ impl PostgresStore {
         transaction: Transaction<'static, Postgres>,
         operation: Operation,
     ) -> Result<OperationTx, Error> {
-        let operation = operation.join_transaction_with_results().await?;
-        match Open::join(self, operation.claim(), transaction).await {
-            Ok(open) => Ok(OperationTx::of(self, open, operation)),
-            Err(error) => Err(operation.failed(error)),
-        }
+        OperationTx::begin(self, operation, Some(transaction)).await
     }
 }
 
@@ -128,7 +124,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.messages.emit(&self.store.outbox, self.open.connection_mut(), message).await
+        self.open.emit(message).await
     }
 
     /// Adds messages in the order given, in one statement.
@@ -142,7 +138,7 @@ impl OperationTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.messages.emit_all(&self.store.outbox, self.open.connection_mut(), messages).await
+        self.open.emit_all(Vec::from_iter(messages)).await
     }
 
     /// Writes the answer and commits. The client then gets this answer, even if the handler returns another one.
@@ -158,14 +154,11 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { store, mut open, operation, watch, messages: _ } = self;
+        let Self { open, operation, watch } = self;
         drop(watch);
-        let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
-        let deferred = operation.deferred().cloned();
-        let commit = |kept: StoredResponse| async move {
-            open.record(&store, &claim, deferred.as_ref()).await?;
-            open.commit(&store, &claim, &[Write::Complete(&kept, retention)]).await
-        };
+        let (deferred, retention) = (operation.deferred().cloned(), operation.retention());
+        let commit =
+            |kept| async move { open.complete(deferred.as_ref(), Write::Complete(&kept, retention)).await };
         operation.complete(response, commit).await
     }
 
@@ -174,9 +167,9 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call rolls the transaction back too.
     pub async fn rollback(self) -> Operation {
-        let Self { open, operation, watch, .. } = self;
+        let Self { open, operation, watch } = self;
         drop(watch);
-        open.roll_back().await;
+        open.tx.roll_back().await;
         operation.rolled_back()
     }
 }
@@ -185,13 +178,13 @@ impl Deref for OperationTx {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
-        self.open.connection()
+        &self.open.tx
     }
 }
 
 impl DerefMut for OperationTx {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        self.open.connection_mut()
+        &mut self.open.tx
     }
 }
 

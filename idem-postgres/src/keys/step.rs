@@ -18,7 +18,7 @@ use idem_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::postgres::PgConnection;
 
-use crate::{Message, MessageId, keys::transaction::Open, outbox::MessageCounter, store::PostgresStore};
+use crate::{Message, MessageId, keys::transaction::Open, store::PostgresStore};
 
 /// The open transaction of a step. It is a connection that cannot commit and cannot end the operation.
 ///
@@ -26,8 +26,6 @@ use crate::{Message, MessageId, keys::transaction::Open, outbox::MessageCounter,
 /// result, or not at all. Its isolation level is READ COMMITTED.
 pub struct StepTx {
     open: Open,
-    store: PostgresStore,
-    messages: MessageCounter,
 }
 
 impl StepTx {
@@ -40,7 +38,7 @@ impl StepTx {
     /// # Cancel safety
     /// As for [`OperationTx::emit`](crate::OperationTx::emit).
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.messages.emit(&self.store.outbox, self.open.connection_mut(), message).await
+        self.open.emit(message).await
     }
 
     /// Adds messages in the order given, in one statement.
@@ -54,7 +52,7 @@ impl StepTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.messages.emit_all(&self.store.outbox, self.open.connection_mut(), messages).await
+        self.open.emit_all(Vec::from_iter(messages)).await
     }
 }
 
@@ -117,8 +115,7 @@ impl PostgresStore {
     {
         let name = &*name.into();
         let begin = |claim: Arc<Claim>| async move {
-            let open = Open::begin(self, &claim).await?;
-            Ok(StepTx { open, store: self.clone(), messages: MessageCounter::of(&claim, name) })
+            Ok(StepTx { open: Open::begin(self, &claim, name, None).await? })
         };
         run_step(operation, name, begin, work).await
     }
@@ -131,16 +128,16 @@ impl StepTransaction for StepTx {
 
     async fn commit_step(
         self,
-        claim: Arc<Claim>,
+        _: Arc<Claim>,
         point: RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        let writes = self.store.checkpoints(&point, repeat).await?;
-        self.open.commit(&self.store, &claim, &writes).await
+        let writes = self.open.store.checkpoints(&point, repeat).await?;
+        self.open.commit(&writes).await
     }
 
     async fn roll_back_step(self) {
-        self.open.roll_back().await;
+        self.open.tx.roll_back().await;
     }
 }
 
@@ -148,13 +145,13 @@ impl Deref for StepTx {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
-        self.open.connection()
+        &self.open.tx
     }
 }
 
 impl DerefMut for StepTx {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        self.open.connection_mut()
+        &mut self.open.tx
     }
 }
 

@@ -1,13 +1,14 @@
 //! A transaction that records a step or ends an operation. The fence comes first, then your work, then the record and the commit.
 
+use std::sync::Arc;
+
 use idem_core::{
+    Error,
     error::{StoreError, StoreErrorKind},
+    outbox::{Message, MessageCounter, MessageId},
     store::{Claim, RecoveryPoint, Repeat},
 };
-use sqlx::{
-    Connection as _, Postgres, Transaction,
-    postgres::{PgConnection, PgRow},
-};
+use sqlx::{Connection as _, Postgres, Transaction};
 use tokio::time::{Instant, timeout};
 use uuid::Uuid;
 
@@ -23,25 +24,36 @@ const BEGINNING: &str = "begin";
 const COMMITTING: &str = "commit";
 
 /// An open transaction that has locked the record under its fence. It is rolled back when it is dropped.
-pub(crate) struct Open(Tx);
+pub(crate) struct Open {
+    pub(super) tx: Tx,
+    pub(super) store: PostgresStore,
+    claim: Arc<Claim>,
+    messages: MessageCounter,
+}
 
 impl Open {
-    /// Begins a transaction on a connection of the application's pool, with the fence as its first statement.
-    pub(crate) async fn begin(store: &PostgresStore, claim: &Claim) -> Result<Self, StoreError> {
-        let begun = Tx::begin(&store.sessions, Statement::Fence, fence(store, claim)).await;
-        let (tx, fence) = begun.map_err(|failure| failure.into_error(BEGINNING))?;
-        Self(tx).judged(&fence)
-    }
-
-    /// Sends the fence in a transaction that the application has begun.
-    pub(crate) async fn join(
+    /// Sends the fence in the application's transaction, or in a new one on its pool. The end has no `step`.
+    pub(crate) async fn begin(
         store: &PostgresStore,
-        claim: &Claim,
-        transaction: Transaction<'static, Postgres>,
+        claim: &Arc<Claim>,
+        step: &str,
+        theirs: Option<Transaction<'static, Postgres>>,
     ) -> Result<Self, StoreError> {
-        let joined = Tx::join(&store.sessions, transaction, Statement::Fence, fence(store, claim)).await;
-        let (tx, fence) = joined.map_err(|failure| failure.into_error(BEGINNING))?;
-        Self(tx).judged(&fence)
+        let wait = store.settings.lock_timeout_for(None);
+        let bind = |query: Bound<'static>| fenced(query, claim, &wait);
+        let begun = match theirs {
+            Some(theirs) => Tx::join(&store.sessions, theirs, Statement::Fence, bind).await,
+            None => Tx::begin(&store.sessions, Statement::Fence, bind).await,
+        };
+        let (tx, fence) = begun.map_err(|failure| failure.into_error(BEGINNING))?;
+        let fence = Columns::of(&fence, BEGINNING);
+        judge_fence(fence.value("read_committed")?, fence.value("held")?)?;
+        Ok(Self {
+            tx,
+            store: store.clone(),
+            claim: Arc::clone(claim),
+            messages: MessageCounter::new(claim, step),
+        })
     }
 
     /// Finds out whether a transaction can begin, with the fence of a record that cannot exist.
@@ -53,47 +65,43 @@ impl Open {
         begun.map_err(|_| Failure::unsent(sqlx::Error::PoolTimedOut))?.map(drop)
     }
 
-    fn judged(self, fence: &PgRow) -> Result<Self, StoreError> {
-        let fence = Columns::of(fence, BEGINNING);
-        judge_fence(fence.value("read_committed")?, fence.value("held")?)?;
-        Ok(self)
-    }
-
-    pub(crate) fn connection(&self) -> &PgConnection {
-        &self.0
-    }
-
-    pub(crate) fn connection_mut(&mut self) -> &mut PgConnection {
-        &mut self.0
-    }
-
     /// Returns when the transaction is lost. The application's statement in it might wait for ever.
     pub(crate) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
-        when_lost(self.0.lost())
+        when_lost(self.tx.lost())
     }
 
-    /// Writes the results that have waited for this transaction. The write of the answer judges the fence.
-    pub(crate) async fn record(
-        &mut self,
-        store: &PostgresStore,
-        claim: &Claim,
+    /// Adds a message, with an id that is derived from the operation.
+    pub(crate) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        let id = self.messages.id(&message);
+        self.store.outbox.insert(&mut self.tx, Some(self.messages.operation()), vec![(id, message)]).await?;
+        Ok(id)
+    }
+
+    pub(crate) async fn emit_all(&mut self, messages: Vec<Message>) -> Result<Vec<MessageId>, Error> {
+        let messages: Vec<_> =
+            messages.into_iter().map(|message| (self.messages.id(&message), message)).collect();
+        let ids = messages.iter().map(|(id, _)| *id).collect();
+        self.store.outbox.insert(&mut self.tx, Some(self.messages.operation()), messages).await?;
+        Ok(ids)
+    }
+
+    /// Writes the results that have waited for this transaction, and then the answer, which judges the fence.
+    pub(crate) async fn complete(
+        mut self,
         deferred: Option<&RecoveryPoint>,
+        answer: Write<'_>,
     ) -> Result<(), StoreError> {
-        let Some(point) = deferred else { return Ok(()) };
-        let until = Instant::now() + store.settings.call_timeout;
-        self.write(store, claim, Write::Checkpoint(point, Repeat::Always), until).await.map(drop)
+        if let Some(point) = deferred {
+            let until = Instant::now() + self.store.settings.call_timeout;
+            self.write(Write::Checkpoint(point, Repeat::Always), until).await?;
+        }
+        self.commit(&[answer]).await
     }
 
     /// Returns the verdict, or `None` if the fence is not current.
-    async fn write(
-        &mut self,
-        store: &PostgresStore,
-        claim: &Claim,
-        write: Write<'_>,
-        until: Instant,
-    ) -> Result<Option<String>, StoreError> {
-        let bind = |query: Bound<'static>| write.bind(query, claim, &store.settings);
-        let written = self.0.send(&store.sessions, write.statement(), bind, until).await;
+    async fn write(&mut self, write: Write<'_>, until: Instant) -> Result<Option<String>, StoreError> {
+        let bind = |query: Bound<'static>| write.bind(query, &self.claim, &self.store.settings);
+        let written = self.tx.send(&self.store.sessions, write.statement(), bind, until).await;
         let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
         rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()
     }
@@ -101,22 +109,17 @@ impl Open {
     /// Writes the record and commits. After the verdict `gap`, it tries the next write.
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
-    pub(crate) async fn commit(
-        mut self,
-        store: &PostgresStore,
-        claim: &Claim,
-        writes: &[Write<'_>],
-    ) -> Result<(), StoreError> {
-        let until = Instant::now() + store.settings.call_timeout;
+    pub(crate) async fn commit(mut self, writes: &[Write<'_>]) -> Result<(), StoreError> {
+        let until = Instant::now() + self.store.settings.call_timeout;
         // Its session was ended after a statement that got no answer. The record must not be written alone.
-        if !self.0.is_in_transaction() {
+        if !self.tx.is_in_transaction() {
             return Err(
                 StoreError::new(StoreErrorKind::Unavailable, COMMITTING).because("transaction rolled back")
             );
         }
         let mut verdict: Option<String> = None;
         for &write in writes {
-            verdict = self.write(store, claim, write, until).await?;
+            verdict = self.write(write, until).await?;
             if verdict.as_deref() != Some("gap") {
                 break;
             }
@@ -124,22 +127,13 @@ impl Open {
         if verdict.as_deref() != Some("written") {
             return Err(StoreError::new(StoreErrorKind::ClaimLost, COMMITTING));
         }
-        if self.0.has_savepoint() {
+        if self.tx.has_savepoint() {
             return Err(
                 StoreError::new(StoreErrorKind::Invalid, COMMITTING).because("a savepoint is still open")
             );
         }
-        self.0.commit(until).await.map_err(|failure| failure.into_error(COMMITTING))
+        self.tx.commit(until).await.map_err(|failure| failure.into_error(COMMITTING))
     }
-
-    pub(crate) async fn roll_back(self) {
-        self.0.roll_back().await;
-    }
-}
-
-fn fence(store: &PostgresStore, claim: &Claim) -> impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync {
-    let wait = store.settings.lock_timeout_for(None);
-    move |query| fenced(query, claim, &wait)
 }
 
 pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreError> {

@@ -124,15 +124,14 @@ impl WriteSet {
 impl Writes {
     /// Does what a handler does with [`PostgresStore::begin`].
     async fn commit_alone(&self, store: &PostgresStore) -> Result<(), StoreError> {
-        let mut open = Open::begin(store, &self.claim).await?;
+        let mut open = Open::begin(store, &self.claim, "", None).await?;
         let lost = open.lost();
         tokio::select! {
             biased;
-            sent = self.send(&store.outbox, open.connection_mut()) => sent?,
+            sent = self.send(&store.outbox, &mut open.tx) => sent?,
             error = lost => return Err(error),
         }
-        open.record(store, &self.claim, self.deferred.as_ref()).await?;
-        open.commit(store, &self.claim, &[Write::Complete(&self.response, self.retention)]).await
+        open.complete(self.deferred.as_ref(), Write::Complete(&self.response, self.retention)).await
     }
 }
 

@@ -89,9 +89,9 @@ FROM w, pg_am WHERE amname = 'heap'"
     Text::query(with, select)
 }
 
-/// By primary key, since the address of a row means nothing outside its shard.
-fn sweep_parts(table: &str, part: &str) -> String {
-    format!("
+sql! {
+    /// By primary key, since the address of a row means nothing outside its shard.
+    sweep_parts(table, part) "
 WITH o AS MATERIALIZED (
   SELECT scope, key, operation, checkpoint FROM {part} p
   WHERE expires_at > '-infinity' AND expires_at <= statement_timestamp()
@@ -101,13 +101,10 @@ d AS (
   DELETE FROM {part} p USING o
   WHERE p.scope = o.scope AND p.key = o.key AND p.operation = o.operation AND p.checkpoint = o.checkpoint
   RETURNING 1)
-SELECT count(*) AS swept FROM d")
-}
+SELECT count(*) AS swept FROM d"
 
-/// Each shard reads its index of open operations, and judges them by its own clock.
-fn stuck(table: &str) -> String {
-    format!(
-        "
+    /// Each shard reads its index of open operations, and judges them by its own clock.
+    stuck(table) "
 WITH s AS MATERIALIZED (
   SELECT scope, key, operation, version, lease_until, recovery_point, request_route,
     statement_timestamp() >= repeat_until AS in_doubt,
@@ -116,7 +113,6 @@ WITH s AS MATERIALIZED (
 {RANKED}
 SELECT scope, key, operation, version, in_doubt, recovery_point, request_route, stuck_for
 FROM r WHERE place <= $1 ORDER BY lease_until"
-    )
 }
 
 /// `t` sets the lock timeout and `n` restores it. Both read the inbox only to be sent to its worker.

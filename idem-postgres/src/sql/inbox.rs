@@ -41,13 +41,12 @@ n AS MATERIALIZED (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh F
     Text::query(with, select)
 }
 
-/// Deletes at most `$1` expired rows, the oldest first.
-///
-/// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
-/// so that it spares a new row that replaced a picked one.
-pub(super) fn sweep(inbox: &str) -> String {
-    format!(
-        "
+sql! {
+    /// Deletes at most `$1` expired rows, the oldest first.
+    ///
+    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
+    /// so that it spares a new row that replaced a picked one.
+    sweep(inbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 p AS MATERIALIZED (
   SELECT consumer, event FROM {inbox}
@@ -58,5 +57,4 @@ d AS (
   WHERE i.consumer = p.consumer AND i.event = p.event AND i.expires_at <= t.now
   RETURNING 1)
 SELECT count(*) AS swept FROM d"
-    )
 }

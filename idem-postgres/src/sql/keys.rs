@@ -54,12 +54,12 @@ FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND
     )
 }
 
-/// Rows 7 and 8: a further owner takes the operation `$7` over, after the token `$8`.
-///
-/// Atomic because the row is locked first, and all conditions are judged on the locked version. The new owner gets the values of
-/// this version.
-pub(super) fn take(table: &str) -> String {
-    format!("
+sql! {
+    /// Rows 7 and 8: a further owner takes the operation `$7` over, after the token `$8`.
+    ///
+    /// Atomic because the row is locked first, and all conditions are judged on the locked version. The new owner gets the values of
+    /// this version.
+    take(table) "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
 l AS MATERIALIZED (
   SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -75,14 +75,12 @@ u AS (
       claimed_at = j.now, lease_until = j.lease_until, is_late = true
   FROM j WHERE k.scope = $1 AND k.key = $2
   RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
-SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u")
-}
+SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
 
-/// Row 2: a new operation replaces an ended one whose retention is over.
-///
-/// Atomic for the same reason as [`take`].
-pub(super) fn wipe(table: &str) -> String {
-    format!("
+    /// Row 2: a new operation replaces an ended one whose retention is over.
+    ///
+    /// Atomic for the same reason as [`take`].
+    wipe(table) "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout),
 l AS MATERIALIZED (
   SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -100,14 +98,12 @@ u AS (
       created_at = j.now, ended_at = NULL, expires_at = j.expires_at
   FROM j WHERE k.scope = $1 AND k.key = $2
   RETURNING k.operation, k.token, k.fingerprint)
-SELECT operation, token, fingerprint FROM u")
-}
+SELECT operation, token, fingerprint FROM u"
 
-/// Row 4: the reply to the caller's own claim was lost. Renews its lease.
-///
-/// This is a write and not a read, so it waits for any transaction that still holds the row, and its result is final.
-pub(super) fn reissue(table: &str) -> String {
-    format!("
+    /// Row 4: the reply to the caller's own claim was lost. Renews its lease.
+    ///
+    /// This is a write and not a read, so it waits for any transaction that still holds the row, and its result is final.
+    reissue(table) "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
 l AS MATERIALIZED (
   SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
@@ -118,7 +114,7 @@ u AS (
   UPDATE {table} k SET lease_until = j.lease_until, version = k.version + 1
   FROM j WHERE k.scope = $1 AND k.key = $2
   RETURNING k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
-SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u")
+SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
 }
 
 /// Extends the lease from the moment when the row is locked. Zero ends it at that moment.

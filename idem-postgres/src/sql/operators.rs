@@ -51,11 +51,11 @@ d AS (
 SELECT verdict FROM j")
 }
 
-/// Reads the log of decisions about one key.
-pub(super) fn decisions(decision: &str) -> String {
-    format!("
+sql! {
+    /// Reads the log of decisions about one key.
+    decisions(decision) "
 SELECT operation, decision, decided_by, reason, (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at
-FROM {decision} WHERE scope = $1 AND key = $2 ORDER BY {decision}.decided_at, token")
+FROM {decision} WHERE scope = $1 AND key = $2 ORDER BY {decision}.decided_at, token"
 }
 
 /// Deletes at most `$1` ended and expired rows, the oldest first.
@@ -84,20 +84,20 @@ SELECT count(*) AS swept FROM d"
     )
 }
 
-/// Flags the operations that take long, so that [`stuck`] finds them through an index. Reads at most `$1` rows, and those that were
-/// created at the same time as the last one. Returns whether there are more.
-///
-/// An index over the lease or the state would change with every renewal or completion. `created_at` never changes, so a new
-/// operation costs no second write if it ends before this statement reads its row, which is at least the time `$2` after its claim.
-///
-/// No row is missed, since the statement reads only up to a time when all transactions that had their id by then are over. A claim
-/// may wait for another insert between reading the clock and getting its id, so `$2` has to be longer than the longest wait.
-/// If `written_by` is a number that this server has not reached, the table comes from another server, and the wait starts anew.
-///
-/// `l` skips locked rows. If it skipped one, the next call reads the same rows again. If another sweep has the row of `late`, or
-/// has just changed it, nothing is done.
-pub(super) fn flag(table: &str, late: &str) -> String {
-    format!("
+sql! {
+    /// Flags the operations that take long, so that [`stuck`] finds them through an index. Reads at most `$1` rows, and those that were
+    /// created at the same time as the last one. Returns whether there are more.
+    ///
+    /// An index over the lease or the state would change with every renewal or completion. `created_at` never changes, so a new
+    /// operation costs no second write if it ends before this statement reads its row, which is at least the time `$2` after its claim.
+    ///
+    /// No row is missed, since the statement reads only up to a time when all transactions that had their id by then are over. A claim
+    /// may wait for another insert between reading the clock and getting its id, so `$2` has to be longer than the longest wait.
+    /// If `written_by` is a number that this server has not reached, the table comes from another server, and the wait starts anew.
+    ///
+    /// `l` skips locked rows. If it skipped one, the next call reads the same rows again. If another sweep has the row of `late`, or
+    /// has just changed it, nothing is done.
+    flag(table, late) "
 WITH s AS (
   SELECT looked_until, CASE WHEN written_by < pg_snapshot_xmin(pg_current_snapshot())
                             THEN written_at - $2 * interval '1 microsecond' END AS until
@@ -124,16 +124,14 @@ w AS (
       written_at = CASE WHEN n.is_full THEN k.written_at ELSE statement_timestamp() END
   FROM n, s
   RETURNING n.is_full AND n.is_flagged AS there_are_more)
-SELECT there_are_more FROM w")
-}
+SELECT there_are_more FROM w"
 
-/// Lists operations in progress whose lease is over, the longest first, and at most `$1` of each kind.
-///
-/// If they were created before `looked_until`, they have the flag of [`flag`]. The others are read through the index on
-/// `created_at`. Two bounds make the planner expect few rows, so that it uses the indexes even if the table was empty when it
-/// planned.
-pub(super) fn stuck(table: &str, late: &str) -> String {
-    format!("
+    /// Lists operations in progress whose lease is over, the longest first, and at most `$1` of each kind.
+    ///
+    /// If they were created before `looked_until`, they have the flag of [`flag`]. The others are read through the index on
+    /// `created_at`. Two bounds make the planner expect few rows, so that it uses the indexes even if the table was empty when it
+    /// planned.
+    stuck(table, late) "
 WITH t AS MATERIALIZED (
   SELECT clock_timestamp() AS now, coalesce(min(looked_until), '-infinity') AS looked_until FROM {late}),
 k AS (
@@ -147,14 +145,14 @@ s AS (
 {RANKED}
 SELECT scope, key, operation, version, in_doubt, recovery_point, request_route,
   (extract(epoch FROM now - lease_until) * 1000000)::bigint AS stuck_for
-FROM r WHERE place <= $1 ORDER BY lease_until")
+FROM r WHERE place <= $1 ORDER BY lease_until"
 }
 
 /// Numbers the stuck operations `s` of each kind.
 pub(super) const RANKED: &str = "r AS (
   SELECT s.*, row_number() OVER (PARTITION BY in_doubt, recovery_point, request_route ORDER BY lease_until) AS place FROM s)";
 
-/// Reads one row.
-pub(super) fn find(table: &str) -> String {
-    format!("SELECT {RECORD} FROM {table} k WHERE k.scope = $1 AND k.key = $2")
+sql! {
+    /// Reads one row.
+    find(table) "SELECT {RECORD} FROM {table} k WHERE k.scope = $1 AND k.key = $2"
 }

@@ -28,23 +28,23 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-/// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
-/// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out. The order keys `$8`
-/// are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
-///
-/// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
-/// A committed message is due until it is marked, no matter how late its commit is or which number it has.
-///
-/// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first one is always
-/// picked before it. It is claimed only if it comes before the first one of its key that was not picked (`g`): a row that another
-/// relay has locked, or claimed since the snapshot. Without a claim it is returned without its content, and the caller leaves its
-/// key out, so that it takes no place from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it
-/// locks.
-///
-/// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most rows have, the
-/// planner would search the whole table for each message. `h` is joined, so that the server remembers it for each key.
-pub(super) fn claim(outbox: &str) -> String {
-    format!("
+sql! {
+    /// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
+    /// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out. The order keys `$8`
+    /// are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
+    ///
+    /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
+    /// A committed message is due until it is marked, no matter how late its commit is or which number it has.
+    ///
+    /// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first one is always
+    /// picked before it. It is claimed only if it comes before the first one of its key that was not picked (`g`): a row that another
+    /// relay has locked, or claimed since the snapshot. Without a claim it is returned without its content, and the caller leaves its
+    /// key out, so that it takes no place from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it
+    /// locks.
+    ///
+    /// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most rows have, the
+    /// planner would search the whole table for each message. `h` is joined, so that the server remembers it for each key.
+    claim(outbox) "
 WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
 p AS MATERIALIZED (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
@@ -72,36 +72,28 @@ u AS (
   FROM f, t WHERE m.id = f.id
   RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries)
 SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries
-FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id")
-}
+FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id"
 
-/// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time `$3`.
-///
-/// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has claimed marks nothing.
-pub(super) fn mark(outbox: &str) -> String {
-    format!("
+    /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time `$3`.
+    ///
+    /// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has claimed marks nothing.
+    mark(outbox) "
 WITH t AS MATERIALIZED (SELECT now, now + $3 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
 u AS (
   UPDATE {outbox} m
   SET published_at = t.now, expires_at = t.until, token = NULL, error = NULL
   FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
   RETURNING 1)
-SELECT count(*) AS settled FROM u")
-}
+SELECT count(*) AS settled FROM u"
 
-/// Like [`mark`], but deletes the messages at once.
-pub(super) fn remove(outbox: &str) -> String {
-    format!(
-        "
+    /// Like [`mark`], but deletes the messages at once.
+    remove(outbox) "
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($2::uuid[]) AND token = $1 RETURNING 1)
 SELECT count(*) AS settled FROM d"
-    )
-}
 
-/// Records for the messages `$2` their errors `$3`, tries `$4` and pauses `$5`, and with `$6` that they are dead
-/// letters. Fenced like [`mark`].
-pub(super) fn fail(outbox: &str) -> String {
-    format!("
+    /// Records for the messages `$2` their errors `$3`, tries `$4` and pauses `$5`, and with `$6` that they are dead
+    /// letters. Fenced like [`mark`].
+    fail(outbox) "
 WITH f AS MATERIALIZED (
   SELECT f.id, f.error, f.tries, CASE WHEN f.is_dead THEN now END AS dead_at, now + f.pause * interval '1 microsecond' AS due_at
   FROM clock_timestamp() AS now,
@@ -110,95 +102,66 @@ u AS (
   UPDATE {outbox} m SET token = NULL, error = f.error, dead_at = f.dead_at, due_at = f.due_at, tries = f.tries
   FROM f WHERE m.id = f.id AND m.token = $1
   RETURNING m.id)
-SELECT id FROM u")
-}
+SELECT id FROM u"
 
-/// Lists the first `$2` unpublished messages of the order key `$1`.
-pub(super) fn backlog(outbox: &str) -> String {
-    format!(
-        "
+    /// Lists the first `$2` unpublished messages of the order key `$1`.
+    backlog(outbox) "
 SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2"
-    )
-}
 
-/// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are due at the same time, so
-/// they keep their order.
-pub(super) fn give_back(outbox: &str) -> String {
-    format!(
-        "
+    /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are due at the same time, so
+    /// they keep their order.
+    give_back(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
   UPDATE {outbox} m SET token = NULL, tries = m.tries - 1, due_at = t.now
   FROM t WHERE m.id = ANY ($2::uuid[]) AND m.token = $1
   RETURNING 1)
 SELECT count(*) AS settled FROM u"
-    )
-}
 
-/// Lists at most `$1` dead letters, the oldest first.
-pub(super) fn dead(outbox: &str) -> String {
-    format!(
-        "
+    /// Lists at most `$1` dead letters, the oldest first.
+    dead(outbox) "
 SELECT id, topic, operation, tries, coalesce(error, '') AS error,
   (extract(epoch FROM clock_timestamp() - dead_at) * 1000000)::bigint AS dead_for
 FROM {outbox} WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1"
-    )
-}
 
-/// Publishes the messages `$1` again that are dead letters, wait for their next try, or were published and are still stored. A message
-/// that a relay has claimed stays as it is.
-pub(super) fn again(outbox: &str) -> String {
-    format!(
-        "
+    /// Publishes the messages `$1` again that are dead letters, wait for their next try, or were published and are still stored. A message
+    /// that a relay has claimed stays as it is.
+    again(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
   UPDATE {outbox} m
   SET published_at = NULL, expires_at = NULL, dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.token IS NULL)
 SELECT count(*) AS messages FROM {outbox} WHERE id = ANY ($1::uuid[])"
-    )
-}
 
-/// Publishes those of the messages `$1` again that are dead letters.
-pub(super) fn retry(outbox: &str) -> String {
-    format!(
-        "
+    /// Publishes those of the messages `$1` again that are dead letters.
+    retry(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
   UPDATE {outbox} m SET dead_at = NULL, tries = 0, error = NULL, due_at = t.now
   FROM t WHERE m.id = ANY ($1::uuid[]) AND m.dead_at IS NOT NULL RETURNING 1)
 SELECT count(*) AS messages FROM u"
-    )
-}
 
-/// Deletes those of the messages `$1` that are dead letters.
-pub(super) fn discard(outbox: &str) -> String {
-    format!(
-        "
+    /// Deletes those of the messages `$1` that are dead letters.
+    discard(outbox) "
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT NULL RETURNING 1)
 SELECT count(*) AS messages FROM d"
-    )
-}
 
-/// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest waiting message.
-pub(super) fn depth(outbox: &str) -> String {
-    format!("
+    /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest waiting message.
+    depth(outbox) "
 SELECT
   (SELECT count(*) FROM (
     SELECT FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL LIMIT $1) w) AS waiting,
   (SELECT count(*) FROM (SELECT FROM {outbox} WHERE dead_at IS NOT NULL LIMIT $1) p) AS dead,
   coalesce((extract(epoch FROM clock_timestamp() - (
     SELECT min(created_at) FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL)) * 1000000)::bigint, 0)
-    AS oldest")
-}
+    AS oldest"
 
-/// Deletes at most `$1` published messages whose retention is over, the oldest first. Other messages have no retention.
-///
-/// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
-/// since an operator may have emitted a message again.
-pub(super) fn sweep(outbox: &str) -> String {
-    format!(
-        "
+    /// Deletes at most `$1` published messages whose retention is over, the oldest first. Other messages have no retention.
+    ///
+    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
+    /// since an operator may have emitted a message again.
+    sweep(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 p AS MATERIALIZED (
   SELECT id FROM {outbox}
@@ -209,5 +172,4 @@ d AS (
   WHERE m.id = p.id AND m.published_at IS NOT NULL AND m.expires_at <= t.now
   RETURNING 1)
 SELECT count(*) AS swept FROM d"
-    )
 }

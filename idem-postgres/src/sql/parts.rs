@@ -34,18 +34,18 @@ FROM {table} k WHERE k.scope = $1 AND k.key = $2"
     )
 }
 
-/// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps the
-/// planner from reading all records, and the rows are deleted by their address for the same reason; no part is
-/// ever updated.
-pub(super) fn sweep(table: &str, part: &str) -> String {
-    format!("WITH d AS (
+sql! {
+    /// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps the
+    /// planner from reading all records, and the rows are deleted by their address for the same reason; no part is
+    /// ever updated.
+    sweep(table, part) "WITH d AS (
   DELETE FROM {part} WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM {part} p WHERE expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())
       AND NOT EXISTS (
         SELECT FROM {table} k WHERE k.scope = p.scope AND k.key = p.key AND k.operation = p.operation OFFSET 0)
     ORDER BY expires_at LIMIT $1))
   RETURNING 1)
-SELECT count(*) AS swept FROM d")
+SELECT count(*) AS swept FROM d"
 }
 
 /// Whether the table `$1` exists, and this role has each of the privileges `$2` on it.
