@@ -5,13 +5,14 @@ mod plan;
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{FutureExt, TryFutureExt as _};
 use idem_core::{
     KeyId, KeyStore, StoredResponse,
     admin::{Admin, Decided, Decision, LoggedDecision, Stuck},
     error::{StoreError, StoreErrorKind},
     store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint, Repeat},
 };
+
 pub use plan::{Delayed, Held};
 use plan::{Fault, Plan};
 
@@ -143,13 +144,15 @@ impl Faulty {
         self.plan.pending()
     }
 
-    /// One call and its fault. `now` is the call itself. `later` makes the call with arguments of its own.
-    async fn meet<T: Send>(
+    /// One call and its fault. `make` owns its arguments, since a delayed call outlives its caller. `shown` is
+    /// what the test sees of a delayed call's answer.
+    async fn meet<T: Send + 'static, F: Future<Output = Result<T, StoreError>> + Send + 'static>(
         &self,
         call: Call,
-        now: impl Future<Output = Result<T, StoreError>> + Send,
-        later: impl FnOnce(Arc<dyn Admin>) -> BoxFuture<'static, Landing> + Send,
+        shown: fn(T) -> Option<ClaimOutcome>,
+        make: impl FnOnce(Arc<dyn Admin>) -> F + Send,
     ) -> Result<T, StoreError> {
+        let now = make(Arc::clone(&self.store));
         let error = |kind| StoreError::new(kind, call.name()).because("planned by the test");
         match self.plan.next(call) {
             Fault::Pass => now.await,
@@ -161,7 +164,7 @@ impl Faulty {
             Fault::Fail(kind) => Err(error(kind)),
             Fault::Delay(delayed) => {
                 // The test dropped its handle, so it will never call `land`.
-                drop(delayed.send(later(Arc::clone(&self.store))));
+                drop(delayed.send(now.map_ok(shown).boxed()));
                 Err(error(StoreErrorKind::Unknown))
             }
             Fault::HoldRequest(gate) => {
@@ -197,27 +200,18 @@ pub(crate) fn same_claim(claim: &Claim) -> Claim {
 #[async_trait]
 impl KeyStore for Faulty {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let request = same_request(request);
-            async move { store.claim(&request).await.map(Some) }.boxed()
-        };
-        self.meet(Call::Claim, self.store.claim(request), later).await
+        let request = same_request(request);
+        self.meet(Call::Claim, Some, |store| async move { store.claim(&request).await }).await
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let request = same_request(request);
-            async move { store.look(&request).await }.boxed()
-        };
-        self.meet(Call::Look, self.store.look(request), later).await
+        let request = same_request(request);
+        self.meet(Call::Look, |seen| seen, |store| async move { store.look(&request).await }).await
     }
 
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let claim = same_claim(claim);
-            async move { store.renew(&claim, lease).await.map(|()| None) }.boxed()
-        };
-        self.meet(Call::Renew, self.store.renew(claim, lease), later).await
+        let claim = same_claim(claim);
+        self.meet(Call::Renew, |()| None, |store| async move { store.renew(&claim, lease).await }).await
     }
 
     async fn checkpoint(
@@ -226,11 +220,13 @@ impl KeyStore for Faulty {
         point: &RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let (claim, point) = (same_claim(claim), point.clone());
-            async move { store.checkpoint(&claim, &point, repeat).await.map(|()| None) }.boxed()
-        };
-        self.meet(Call::Checkpoint, self.store.checkpoint(claim, point, repeat), later).await
+        let (claim, point) = (same_claim(claim), point.clone());
+        self.meet(
+            Call::Checkpoint,
+            |()| None,
+            |store| async move { store.checkpoint(&claim, &point, repeat).await },
+        )
+        .await
     }
 
     async fn complete(
@@ -239,19 +235,19 @@ impl KeyStore for Faulty {
         response: &StoredResponse,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let (claim, response) = (same_claim(claim), response.clone());
-            async move { store.complete(&claim, &response, retention).await.map(|()| None) }.boxed()
-        };
-        self.meet(Call::Complete, self.store.complete(claim, response, retention), later).await
+        let (claim, response) = (same_claim(claim), response.clone());
+        self.meet(
+            Call::Complete,
+            |()| None,
+            |store| async move { store.complete(&claim, &response, retention).await },
+        )
+        .await
     }
 
     async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let claim = same_claim(claim);
-            async move { store.release(&claim, retention).await.map(|()| None) }.boxed()
-        };
-        self.meet(Call::Release, self.store.release(claim, retention), later).await
+        let claim = same_claim(claim);
+        self.meet(Call::Release, |()| None, |store| async move { store.release(&claim, retention).await })
+            .await
     }
 
     fn max_recovery_data(&self) -> usize {
@@ -267,20 +263,10 @@ impl KeyStore for Faulty {
     }
 
     async fn ended(&self, claim: &Claim) {
-        let now = async {
-            self.store.ended(claim).await;
-            Ok(())
-        };
-        let later = |store: Arc<dyn Admin>| {
-            let claim = same_claim(claim);
-            async move {
-                store.ended(&claim).await;
-                Ok(None)
-            }
-            .boxed()
-        };
+        let claim = same_claim(claim);
+        let notice = |store: Arc<dyn Admin>| async move { store.ended(&claim).map(Ok).await };
         // `ended` returns nothing, so its caller cannot see the fault.
-        let _unanswered = self.meet(Call::Ended, now, later).await;
+        let _unanswered = self.meet(Call::Ended, |()| None, notice).await;
     }
 }
 
@@ -288,21 +274,16 @@ impl KeyStore for Faulty {
 #[async_trait]
 impl Admin for Faulty {
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        let later = |store: Arc<dyn Admin>| async move { store.sweep(limit).await.map(|_| None) }.boxed();
-        self.meet(Call::Sweep, self.store.sweep(limit), later).await
+        self.meet(Call::Sweep, |_| None, |store| async move { store.sweep(limit).await }).await
     }
 
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        let later = |store: Arc<dyn Admin>| async move { store.stuck(limit).await.map(|_| None) }.boxed();
-        self.meet(Call::Stuck, self.store.stuck(limit), later).await
+        self.meet(Call::Stuck, |_| None, |store| async move { store.stuck(limit).await }).await
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let id = id.clone();
-            async move { store.find(&id).await.map(|_| None) }.boxed()
-        };
-        self.meet(Call::Find, self.store.find(id), later).await
+        let id = id.clone();
+        self.meet(Call::Find, |_| None, |store| async move { store.find(&id).await }).await
     }
 
     async fn resolve(
@@ -312,18 +293,17 @@ impl Admin for Faulty {
         decided: &Decided,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let (seen, decision, decided) = (seen.clone(), decision.clone(), decided.clone());
-            async move { store.resolve(&seen, &decision, &decided, retention).await.map(|()| None) }.boxed()
-        };
-        self.meet(Call::Resolve, self.store.resolve(seen, decision, decided, retention), later).await
+        let (seen, decision, decided) = (seen.clone(), decision.clone(), decided.clone());
+        self.meet(
+            Call::Resolve,
+            |()| None,
+            |store| async move { store.resolve(&seen, &decision, &decided, retention).await },
+        )
+        .await
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        let later = |store: Arc<dyn Admin>| {
-            let id = id.clone();
-            async move { store.decisions(&id).await.map(|_| None) }.boxed()
-        };
-        self.meet(Call::Decisions, self.store.decisions(id), later).await
+        let id = id.clone();
+        self.meet(Call::Decisions, |_| None, |store| async move { store.decisions(&id).await }).await
     }
 }
