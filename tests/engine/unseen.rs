@@ -15,8 +15,9 @@ use idem::{
     conformance::Call,
     engine::{Answer, ProviderKey},
     error::{StoreError, StoreErrorKind},
-    store::{Claim, ClaimOutcome, ClaimRequest, RecoveryPoint, Repeat},
+    store::{Claim, RecoveryPoint, Repeat},
 };
+use idem_test_support::{Hook, Hooked};
 
 use crate::{
     gateway::{Does, Gateway, KEYED, ONCE},
@@ -31,12 +32,9 @@ struct Ahead {
 }
 
 #[async_trait]
-impl KeyStore for Ahead {
-    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        self.standby.claim(request).await
-    }
-    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        self.standby.look(request).await
+impl Hook for Ahead {
+    fn store(&self) -> &dyn Admin {
+        &self.standby
     }
     async fn checkpoint(
         &self,
@@ -58,7 +56,6 @@ impl KeyStore for Ahead {
     async fn release(&self, _: &Claim, _: Duration) -> Result<(), StoreError> {
         Ok(())
     }
-    async fn ended(&self, _: &Claim) {}
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -108,7 +105,7 @@ impl Story {
     }
 
     async fn run_and_lose(&self, checkpoints: u64, does: Does) {
-        let primary = Engine::new(Ahead { standby: self.rig.store.clone(), checkpoints });
+        let primary = Engine::new(Hooked(Ahead { standby: self.rig.store.clone(), checkpoints }));
         let ran = self.run(&primary, false, does).await;
         assert!(does == Does::Refuses || executed(&ran, "paid"), "{ran:?}");
         self.rig.clock.advance(LEASE);

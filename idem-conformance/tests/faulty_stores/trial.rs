@@ -1,8 +1,6 @@
 //! Runs one case, one walk or some histories against one test store.
 
-use std::{
-    any::Any, ops::Range, panic, panic::AssertUnwindSafe, sync::Arc, sync::Once, thread, time::Duration,
-};
+use std::{ops::Range, panic::AssertUnwindSafe, sync::Arc, thread, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
@@ -14,6 +12,7 @@ use idem_conformance::{
 };
 use idem_core::admin::Admin;
 use idem_memory::ManualClock;
+use idem_test_support::panics::{QUIET, message, quiet};
 use tokio::{runtime::Builder, task_local, time::timeout};
 
 use crate::{defect::Defect, rows::Shared, store::FaultyStore};
@@ -22,8 +21,6 @@ use crate::{defect::Defect, rows::Shared, store::FaultyStore};
 const PATIENCE: Duration = Duration::from_secs(5);
 /// For the correct store. Only a machine that stands still needs so long.
 const MORE_PATIENCE: Duration = Duration::from_mins(1);
-/// The name of the threads whose panics are results. These panics are not printed.
-const QUIET: &str = "trial";
 
 task_local! {
     /// The store that the harness starts.
@@ -136,22 +133,4 @@ fn in_quiet_thread<T: Send>(trial: impl FnOnce() -> T + Send) -> T {
         let thread = thread::Builder::new().name(QUIET.to_owned()).spawn_scoped(scope, trial);
         thread.expect("a thread").join().expect("a trial is caught")
     })
-}
-
-fn message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
-}
-
-/// Does not print the panics of trials, because they are expected results.
-fn quiet() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        let loud = panic::take_hook();
-        panic::set_hook(Box::new(move |panic| {
-            if thread::current().name() != Some(QUIET) {
-                loud(panic);
-            }
-        }));
-    });
 }

@@ -1,6 +1,5 @@
 //! Tests of the statements: which call waits for which, and that each part of a statement is needed.
 
-mod fences;
 mod forms;
 mod impossible;
 mod late;

@@ -3,7 +3,7 @@
 //! `IDEM_TEST_CITUS_BY=key` distributes by key in place of scope. The ignored tests need the cluster, and
 //! `--test-threads 1`. `tests/verification/run citus` runs them all in both ways.
 
-#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test itself")]
+#![expect(clippy::unwrap_used, clippy::expect_used, reason = "a test's helpers fail like the test itself")]
 
 mod calls;
 #[cfg(feature = "tokio-postgres")]

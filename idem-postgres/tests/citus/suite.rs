@@ -1,5 +1,10 @@
 //! Every published suite. By scope the first store groups all that it can, and the second one sends single calls.
 
+#[path = "../postgres/suite/messages.rs"]
+mod messages;
+#[path = "../postgres/transactions/suite/plays.rs"]
+mod plays;
+
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{Arc, OnceLock},
@@ -7,25 +12,14 @@ use std::{
 };
 
 use idem_conformance::{
-    Harness, async_trait, cases,
-    inbox::{self, InboxHarness},
-    linear, lockstep,
-    outbox::{self, OutboxHarness},
-    run_case,
-    search::{self, SearchHarness},
-    transactions::{self, Play, Transactions, Written},
+    Harness, async_trait, cases, inbox, linear, lockstep, outbox, run_case, search, transactions,
 };
-use idem_core::{
-    BoxError, Error, Operation,
-    admin::{Admin, Search},
-    engine::Completed,
-    error::{StoreError, StoreErrorKind},
-};
-use idem_postgres::{Message, MessageId, PostgresStore};
-use idem_test_support::{Fault, rounds};
-use uuid::Uuid;
+use idem_core::admin::Admin;
+use idem_postgres::PostgresStore;
+use idem_test_support::rounds;
+use sqlx::PgPool;
 
-use crate::rig::{ORDER, Rig, by, message};
+use crate::rig::{Rig, by};
 
 /// The cases take turns on one set of tables, since distributing takes longer than most of them.
 static SCHEMA: OnceLock<String> = OnceLock::new();
@@ -90,77 +84,14 @@ impl Harness for Rig {
     }
 }
 
-#[async_trait]
-impl Transactions for Rig {
-    async fn tx(&self, operation: Operation, play: Play) -> Result<Completed, Error> {
-        let mut tx = self.store.begin(operation).await?;
-        play.meanwhile.await;
-        sqlx::query(ORDER).execute(&mut *tx).await.unwrap();
-        play.emitted.tell(&tx.emit(message()).await?);
-        if play.gives_up {
-            return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
-        }
-        tx.complete(Play::answer()).await
+type Host = Rig;
+
+impl Host {
+    fn postgres(&self) -> &PostgresStore {
+        &self.store
     }
 
-    async fn step(&self, operation: &mut Operation, name: &'static str, play: Play) -> Result<u64, Error> {
-        let step = self.store.step(operation, name, async |tx| {
-            play.meanwhile.await;
-            sqlx::query(ORDER).execute(&mut **tx).await?;
-            play.emitted.tell(&tx.emit(message()).await?);
-            let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut **tx).await?;
-            if play.gives_up { Err(BoxError::from("given up")) } else { Ok(rows.unsigned_abs()) }
-        });
-        step.await
-    }
-
-    async fn written(&self) -> Written {
-        let ids = sqlx::query_scalar("SELECT id FROM idempotency_key_outbox ORDER BY seq");
-        let ids: Vec<Uuid> = ids.fetch_all(&self.direct).await.unwrap();
-        let messages = ids.into_iter().map(|id| MessageId::from(id).to_string()).collect();
-        Written { rows: self.count("orders").await.unsigned_abs(), messages }
-    }
-
-    async fn lose_commit(&self, happens: bool) {
-        drop(
-            self.proxy
-                .next(|sql| sql == "COMMIT", if happens { Fault::LoseReply } else { Fault::LoseRequest }),
-        );
-    }
-}
-
-#[async_trait]
-impl OutboxHarness for Rig {
-    type Store = PostgresStore;
-
-    fn outbox_store(&self) -> PostgresStore {
-        self.store.clone()
-    }
-
-    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
-        let mut tx = self.direct.begin().await.unwrap();
-        let ids = self.store.outbox().add_all(&mut tx, messages).await.unwrap();
-        if commits {
-            self.store.commit(tx).await.unwrap();
-        }
-        ids
-    }
-}
-
-#[async_trait]
-impl InboxHarness for Rig {
-    async fn deliver(&self, consumer: &str, events: &[&str], commits: bool) -> Result<Vec<bool>, Error> {
-        let mut tx = self.direct.begin().await.unwrap();
-        let new = self.store.inbox().once_each(&mut tx, consumer, events).await;
-        if commits {
-            tx.commit().await.unwrap();
-        }
-        new
-    }
-}
-
-impl SearchHarness for Rig {
-    fn search_store(&self) -> Arc<dyn Search> {
-        Arc::new(self.store.clone())
+    fn direct(&self) -> &PgPool {
+        &self.direct
     }
 }

@@ -1,54 +1,16 @@
 //! Calls that go to the server in one statement. Every call that can go in a group does so here.
 
-use std::{sync::Arc, time::Duration};
-
 use futures_util::future::join_all;
-use idem_conformance::{Harness, async_trait, linear, lockstep};
-use idem_core::{KeyStore as _, admin::Admin, error::StoreErrorKind, store::ClaimOutcome};
-use idem_postgres::PostgresStore;
+use idem_conformance::{linear, lockstep};
+use idem_core::{KeyStore as _, error::StoreErrorKind, store::ClaimOutcome};
 use idem_test_support::{Fault, rounds};
 
 use crate::{
     faults::Wire,
-    rig::{RETENTION, Rig, answer, asks, claimed, id, kind},
+    rig::{RETENTION, answer, asks, claimed, id, kind},
 };
 
-struct Grouped {
-    rig: Rig,
-    second: PostgresStore,
-}
-
-#[async_trait]
-impl Harness for Grouped {
-    async fn start() -> Self {
-        let rig = Rig::new().await;
-        let second = rig.another(4).await;
-        rig.store.always_group();
-        second.always_group();
-        Self { rig, second }
-    }
-
-    fn store(&self) -> Arc<dyn Admin> {
-        Arc::new(self.rig.store.clone())
-    }
-
-    async fn second(&self) -> Arc<dyn Admin> {
-        Arc::new(self.second.clone())
-    }
-
-    async fn emptied(self) -> Self {
-        self.rig.sql("DELETE FROM idempotency_key").await;
-        self
-    }
-
-    fn most_rounds() -> usize {
-        idem_test_support::race_rounds()
-    }
-
-    async fn elapse(&self, by: Duration) {
-        self.rig.elapse(by).await;
-    }
-}
+type Grouped = crate::suite::Postgres<true>;
 
 idem_conformance::suite!(Grouped);
 

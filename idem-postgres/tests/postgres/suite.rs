@@ -1,26 +1,24 @@
 //! Postgres passes the suite, agrees with the state functions, and has histories that one order of the calls explains.
 
+mod messages;
+
 use std::{sync::Arc, time::Duration};
 
-use idem_conformance::{
-    Harness, inbox::InboxHarness, linear, lockstep, outbox::OutboxHarness, search::SearchHarness,
-};
-use idem_core::{
-    Error,
-    admin::{Admin, Search},
-};
-use idem_postgres::{Message, MessageId, PostgresStore};
+use idem_conformance::{Harness, linear, lockstep};
+use idem_core::admin::Admin;
+use idem_postgres::PostgresStore;
 
 use crate::rig::Rig;
 
-/// Postgres as it is, or with a trigger that gives each new owner the token of the previous one.
-struct Postgres<const FORGETS: bool = false> {
+/// Postgres as it is, with every call in a group, or with a trigger that gives each new owner the token of the
+/// previous one.
+pub(crate) struct Postgres<const GROUPS: bool = false, const FORGETS: bool = false> {
     rig: Rig,
     second: PostgresStore,
 }
 
 #[idem_conformance::async_trait]
-impl<const FORGETS: bool> Harness for Postgres<FORGETS> {
+impl<const GROUPS: bool, const FORGETS: bool> Harness for Postgres<GROUPS, FORGETS> {
     async fn start() -> Self {
         let rig = Rig::new().await;
         if FORGETS {
@@ -32,7 +30,12 @@ impl<const FORGETS: bool> Harness for Postgres<FORGETS> {
             )
             .await;
         }
-        Self { second: rig.another(4).await, rig }
+        let second = rig.another(4).await;
+        if GROUPS {
+            rig.store.always_group();
+            second.always_group();
+        }
+        Self { rig, second }
     }
 
     fn store(&self) -> Arc<dyn Admin> {
@@ -57,46 +60,18 @@ impl<const FORGETS: bool> Harness for Postgres<FORGETS> {
     }
 }
 
+type Host = Postgres;
+
+impl Host {
+    fn postgres(&self) -> &PostgresStore {
+        &self.rig.store
+    }
+}
+
 idem_conformance::suite!(Postgres);
 idem_conformance::outbox!(Postgres);
 idem_conformance::inbox!(Postgres);
 idem_conformance::search!(Postgres);
-
-#[idem_conformance::async_trait]
-impl OutboxHarness for Postgres {
-    type Store = PostgresStore;
-
-    fn outbox_store(&self) -> PostgresStore {
-        self.rig.store.clone()
-    }
-
-    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
-        let mut tx = self.rig.store.pool().begin().await.unwrap();
-        let ids = self.rig.store.outbox().add_all(&mut tx, messages).await.unwrap();
-        if commits {
-            tx.commit().await.unwrap();
-        }
-        ids
-    }
-}
-
-#[idem_conformance::async_trait]
-impl InboxHarness for Postgres {
-    async fn deliver(&self, consumer: &str, events: &[&str], commits: bool) -> Result<Vec<bool>, Error> {
-        let mut tx = self.rig.store.pool().begin().await.unwrap();
-        let new = self.rig.store.inbox().once_each(&mut tx, consumer, events).await;
-        if commits {
-            tx.commit().await.unwrap();
-        }
-        new
-    }
-}
-
-impl SearchHarness for Postgres {
-    fn search_store(&self) -> Arc<dyn Search> {
-        Arc::new(self.rig.store.clone())
-    }
-}
 
 #[test]
 fn postgres_goes_in_step_with_the_state_functions() {
@@ -123,7 +98,8 @@ fn every_history_of_postgres_is_explained_by_an_order_of_its_calls() {
 
 #[test]
 fn a_walk_shows_in_a_few_calls_that_a_postgres_forgets() {
-    let difference = lockstep::check::<Postgres<true>>(0..60, 40).expect_err("60 walks found no fault");
+    let difference =
+        lockstep::check::<Postgres<false, true>>(0..60, 40).expect_err("60 walks found no fault");
     println!("{difference}");
     assert!((1..=8).contains(&difference.calls()), "{difference}");
     let text = difference.to_string();

@@ -50,6 +50,7 @@ mod frames;
 mod hooked;
 mod memory;
 mod nats;
+pub mod panics;
 mod plan;
 mod postgres;
 mod process;

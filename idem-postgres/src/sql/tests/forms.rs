@@ -7,23 +7,15 @@ use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 
 use crate::{PostgresStore, Settings};
 
-/// Statements that a distributed table refuses or runs in parts, and why they stay as they are.
-const EXCEPTED: [(&str, &str); 15] = [
+/// The beginnings of the names of plain statements that a distributed table refuses or runs in parts, and why.
+const EXCEPTED: [(&str, &str); 7] = [
     ("claim", "one round trip: in two parts, it would be an insert, and a look if there is a row"),
-    ("sweep", "it reads all keys, and locks them"),
+    ("sweep", "it reads all keys and locks them, or reads the parts of all keys"),
     ("flag", "it reads all keys, and locks them"),
-    ("sweep_parts", "it reads the parts of all keys"),
     ("stuck", "it reads all keys"),
-    ("group_of_ends", "a group has many keys, so it needs one server"),
-    ("group_of_marks", "a group has many keys, so it needs one server"),
-    ("group_of_seeks", "a group has many keys, so it needs one server"),
+    ("search_", "it reads many keys"),
     ("group_of_write_sets", "it is not sent there"),
-    ("search_any", "it reads many keys"),
-    ("search_same_request", "it reads many keys"),
-    ("search_content", "it reads many keys"),
-    ("search_content_parts", "it reads many keys"),
-    ("search_effect", "it reads many keys"),
-    ("search_effect_parts", "it reads many keys"),
+    ("group_of_", "a group has many keys, so it needs one server"),
 ];
 
 /// The text from `at` to the end of its parentheses, or `None` outside of them.
@@ -66,7 +58,7 @@ async fn a_distributed_table_accepts_each_statement_about_one_key() {
     let store = PostgresStore::with(pool, settings).await.expect("a store");
     for (name, text) in store.statements() {
         let complaints = complaints(&text);
-        let excepted = EXCEPTED.iter().find(|(excepted, _)| *excepted == name);
+        let excepted = EXCEPTED.iter().find(|(excepted, _)| name.starts_with(excepted));
         assert_eq!(complaints.is_empty(), excepted.is_none(), "{name}: {excepted:?} {complaints:#?}");
     }
 }

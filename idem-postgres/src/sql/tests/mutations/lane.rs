@@ -1,24 +1,27 @@
 //! Runs tests on mutants, several at a time.
 
 use std::{
-    any::Any,
     cell::RefCell,
-    panic::{self, AssertUnwindSafe, catch_unwind},
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
-        LazyLock, Once,
+        LazyLock,
         atomic::{AtomicUsize, Ordering},
     },
     thread,
 };
 
 use idem_conformance::run_case;
-use idem_test_support::{Database, postgres};
+use idem_test_support::{
+    Database,
+    panics::{QUIET, message, quiet},
+    postgres,
+};
 use sqlx::postgres::PgPoolOptions;
 use tokio::runtime::Runtime;
 
 use super::{
     super::{
-        fences, impossible, late, locks, marks, overtaken,
+        impossible, late, locks, marks, overtaken,
         scripts::{Runner, Section, sections},
         sweeps,
     },
@@ -32,9 +35,6 @@ const LANES: usize = 6;
 /// The connections of a lane. Few, since each new one prepares every statement again.
 const CONNECTIONS: u32 = 4;
 
-/// The name of the threads whose panics are results and are not printed.
-const QUIET: &str = "lane";
-
 macro_rules! of_our_own {
     ($($module:ident { $($name:ident)+ })+) => {
         /// Tests for cases that the suite does not know: locked rows, and rows that no store could have written.
@@ -43,14 +43,6 @@ macro_rules! of_our_own {
 }
 
 of_our_own! {
-    fences {
-        a_fence_above_read_committed_neither_waits_nor_locks
-        a_fence_locks_only_its_own_record
-        a_fence_keeps_others_from_taking_over
-        a_fence_of_a_replaced_owner_locks_nothing
-        a_fence_bounds_an_idle_owner_by_its_lease
-        a_fence_makes_the_server_wait_for_its_disk_at_the_commit
-    }
     locks {
         a_mark_that_waited_past_its_time_is_too_late
         a_renewal_counts_its_lease_from_the_end_of_the_wait
@@ -186,22 +178,4 @@ impl Lane {
             }));
         outcome.err().map(|panic| message(&*panic))
     }
-}
-
-fn message(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
-}
-
-/// Does not print the panics of lanes and their stack traces, which would take longer than most tests.
-fn quiet() {
-    static ONCE: Once = Once::new();
-    ONCE.call_once(|| {
-        let loud = panic::take_hook();
-        panic::set_hook(Box::new(move |panic| {
-            if thread::current().name() != Some(QUIET) {
-                loud(panic);
-            }
-        }));
-    });
 }

@@ -20,23 +20,13 @@ use crate::{
     sql::{Catalogue, Form, Sql, Statement, rules, tests::texts::texts},
 };
 
-/// Statements that are built by the same function as another one. They get only the mutants that it lacks.
-const EXTENDS: [(&str, &str); 14] = [
-    ("checkpoint_parts", "checkpoint"),
-    ("resolve_parts", "resolve"),
-    ("find_parts", "find"),
-    ("search_content_parts", "search_content"),
-    ("search_effect_parts", "search_effect"),
-    ("citus_claim", "look"),
-    ("citus_look", "look"),
-    ("citus_resolve", "resolve"),
-    ("citus_resolve_parts", "resolve_parts"),
-    ("citus_checkpoint_parts", "checkpoint_parts"),
-    ("citus_search_content", "search_content"),
-    ("citus_search_content_parts", "search_content_parts"),
-    ("citus_search_effect", "search_effect"),
-    ("citus_search_effect_parts", "search_effect_parts"),
-];
+/// The statement that is built by the same function as this one, which then gets only the further mutants.
+fn base_of(name: &str) -> Option<&str> {
+    let shared = ["look", "resolve", "checkpoint", "find", "search_content", "search_effect"];
+    let base = name.strip_prefix("citus_").or_else(|| name.strip_suffix("_parts"));
+    let base = if name == "citus_claim" { Some("look") } else { base };
+    base.filter(|base| shared.contains(&base.trim_end_matches("_parts")))
+}
 
 /// One change of one statement, or of a text that several statements share.
 #[derive(Clone, Debug)]
@@ -62,7 +52,7 @@ pub(super) fn mutants() -> Vec<Mutant> {
         } else {
             shipped.replace(&judge, "{judge}").replace(rules::RECORD, "{record}")
         };
-        let base = EXTENDS.iter().find(|(name, _)| name == statement).map(|(_, base)| *base);
+        let base = base_of(statement);
         let base = texts.iter().find(|(name, _)| Some(&**name) == base).map_or("", |(_, text)| text);
         let of_base = mutations(base);
         let inherited: Vec<_> = of_base.iter().map(|(_, text)| difference(base, text)).collect();

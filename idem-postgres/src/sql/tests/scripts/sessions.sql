@@ -1,4 +1,46 @@
--- Statements in transactions that the application has begun.
+-- The first and last statements of the application's transactions.
+
+PREPARE it (text, text, uuid, bigint, text) AS fence | citus_fence;
+INSERT INTO keys (key, status, lease_until) VALUES
+  ('a', 'in_progress', in_hours(1)), ('late', 'in_progress', in_hours(-1)), ('released', 'failed', in_hours(1));
+-- Only the owner holds the record, and only at READ COMMITTED. Above it, the fence does not even wait.
+EXECUTE it ('t', 'a', id(1), 1, '1s'); EXECUTE it ('s', 'b', id(1), 1, '1s'); EXECUTE it ('s', 'a', id(2), 1, '1s'); --
+EXECUTE it ('s', 'a', id(1), 2, '1s'); EXECUTE it ('s', 'released', id(1), 1, '1s');
+--> read_committed | held | has_written | idle_timeout
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+--> t              | f    | f           | null
+/* other */ BEGIN; SELECT FROM keys FOR UPDATE;
+BEGIN ISOLATION LEVEL SERIALIZABLE; EXECUTE it ('s', 'a', id(1), 1, '1s'); END;
+--> read_committed | held
+--> f              | f
+/* other */ ROLLBACK;
+-- It locks the record, and notices what the transaction has written before.
+BEGIN; EXECUTE it ('s', 'a', id(1), 1, '1s'); EXECUTE it ('s', 'a', id(1), 1, '1s');
+--> held | has_written
+--> t    | f
+--> t    | t
+SELECT current_setting('lock_timeout') AS lock_timeout,
+  round(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) / 3600) AS idle_hours;
+--> lock_timeout | idle_hours
+--> 100ms        | 1
+/* other */ SELECT FROM keys WHERE key = 'a' FOR NO KEY UPDATE NOWAIT;
+--> error 55P03
+ROLLBACK;
+-- An idle owner has at least a second, and a shorter limit of the session stays.
+EXECUTE it ('s', 'late', id(1), 1, '1s');
+--> idle_timeout
+--> 1s
+BEGIN; SET LOCAL idle_in_transaction_session_timeout = '10min'; EXECUTE it ('s', 'a', id(1), 1, '1s'); END;
+--> idle_timeout
+--> 10min
+BEGIN; SET LOCAL synchronous_commit = off; EXECUTE it ('s', 'a', id(1), 1, '1s'); SHOW synchronous_commit; END; --
+BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it ('s', 'a', id(1), 1, '1s'); SHOW synchronous_commit; END;
+--> synchronous_commit
+--> on
+--> remote_apply
 
 PREPARE it AS before_commit | identity;
 -- The commit waits at least for the disk, and a stronger setting stays.
