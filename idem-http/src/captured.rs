@@ -165,8 +165,7 @@ mod tests {
 
     fn stored(more: &[HeaderName], request: Request<Bytes>) -> Option<StoredRequest> {
         let (parts, body) = request.into_parts();
-        let mut rule = FingerprintRule::default();
-        rule.headers = more.to_vec();
+        let rule = FingerprintRule { headers: more.to_vec(), ..FingerprintRule::default() };
         let scope = Scope::new("the account of these tests").expect("a scope");
         let headers = headers(&parts.headers, &scope, &rule, rule.of(&parts, &body).current());
         capture("charges", &parts, &body, &headers).expect("a route")

@@ -1,6 +1,6 @@
 //! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`].
 //!
-//! `rules.rs` has each rule once. `plain.rs` and `citus.rs` say how each statement is built from the rules, and
+//! `rules.rs` has each rule once. `texts.rs` and `citus.rs` say how each statement is built from the rules, and
 //! no finished text is edited. `tests/statements.sql` shows the results.
 
 /// Defines statements whose only operands are the names of tables.
@@ -21,7 +21,6 @@ mod keys;
 mod operators;
 mod outbox;
 mod parts;
-mod plain;
 mod rules;
 mod search;
 mod session;
@@ -29,6 +28,7 @@ mod session;
 #[cfg(feature = "__test")]
 mod tests;
 mod text;
+mod texts;
 mod write_sets;
 
 pub(crate) use catalogue::{Catalogue, Sql};

@@ -14,72 +14,52 @@ pub(crate) enum Turn {
     Claim,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Claim,
-    Look,
-    Renew,
-    Checkpoint,
-    Complete,
-    Release,
-    Resolve,
-    /// A question about a transaction of another driver, at its start or its end.
-    Begin,
-    Commit,
-    Sweep,
-    Find,
-    Stuck,
-    Decisions,
-    Search,
-    Relay,
-    OutboxDepth,
-    DeadLetters,
-    EmitAgain,
-    RetryDeadLetters,
-    DiscardDeadLetters,
-    Check,
-    Distribute,
+macro_rules! kinds {
+    ($($kind:ident $label:literal $turn:ident $needs_standby:literal)+) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Kind {
+            $($kind),+
+        }
+
+        impl Kind {
+            pub(crate) fn label(self) -> &'static str {
+                match self { $(Self::$kind => $label),+ }
+            }
+
+            pub(crate) fn turn(self) -> Turn {
+                match self { $(Self::$kind => Turn::$turn),+ }
+            }
+
+            pub(super) fn needs_standby(self) -> bool {
+                match self { $(Self::$kind => $needs_standby),+ }
+            }
+        }
+    };
 }
 
-impl Kind {
-    /// The name in errors and metrics.
-    pub(crate) fn label(self) -> &'static str {
-        self.traits().0
-    }
-
-    pub(crate) fn turn(self) -> Turn {
-        self.traits().1
-    }
-
-    /// An operator has to see the records while a standby is away, and a lost renewal or sweep does no harm.
-    pub(super) fn needs_standby(self) -> bool {
-        self.traits().2
-    }
-
-    fn traits(self) -> (&'static str, Turn, bool) {
-        match self {
-            Self::Claim => ("claim", Turn::Other, true),
-            Self::Look => ("look", Turn::Other, true),
-            Self::Renew => ("renew", Turn::End, false),
-            Self::Checkpoint => ("checkpoint", Turn::Mark, true),
-            Self::Complete => ("complete", Turn::End, true),
-            Self::Release => ("release", Turn::End, true),
-            Self::Resolve => ("resolve", Turn::End, true),
-            Self::Begin => ("begin", Turn::End, true),
-            Self::Commit => ("commit", Turn::End, true),
-            Self::Sweep => ("sweep", Turn::Other, false),
-            Self::Find => ("find", Turn::Other, false),
-            Self::Stuck => ("stuck", Turn::Other, false),
-            Self::Decisions => ("decisions", Turn::Other, false),
-            Self::Search => ("search", Turn::Other, false),
-            Self::Relay => ("relay", Turn::Other, true),
-            Self::OutboxDepth => ("outbox_depth", Turn::Other, false),
-            Self::DeadLetters => ("dead_letters", Turn::Other, false),
-            Self::EmitAgain => ("emit_again", Turn::Other, true),
-            Self::RetryDeadLetters => ("retry_dead_letters", Turn::Other, true),
-            Self::DiscardDeadLetters => ("discard_dead_letters", Turn::Other, true),
-            Self::Check => ("check", Turn::Other, false),
-            Self::Distribute => ("distribute", Turn::Other, true),
-        }
-    }
+// An operator has to see the records while a standby is away, and a lost renewal or sweep does no harm.
+kinds! {
+    // kind            label                  turn  needs a standby
+    Claim              "claim"                Other true
+    Look               "look"                 Other true
+    Renew              "renew"                End   false
+    Checkpoint         "checkpoint"           Mark  true
+    Complete           "complete"             End   true
+    Release            "release"              End   true
+    Resolve            "resolve"              End   true
+    Begin              "begin"                End   true
+    Commit             "commit"               End   true
+    Sweep              "sweep"                Other false
+    Find               "find"                 Other false
+    Stuck              "stuck"                Other false
+    Decisions          "decisions"            Other false
+    Search             "search"               Other false
+    Relay              "relay"                Other true
+    OutboxDepth        "outbox_depth"         Other false
+    DeadLetters        "dead_letters"         Other false
+    EmitAgain          "emit_again"           Other true
+    RetryDeadLetters   "retry_dead_letters"   Other true
+    DiscardDeadLetters "discard_dead_letters" Other true
+    Check              "check"                Other false
+    Distribute         "distribute"           Other true
 }

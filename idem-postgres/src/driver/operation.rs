@@ -104,7 +104,7 @@ impl PostgresStore {
     {
         let name = &*name.into();
         let begin = |claim: Arc<Claim>| async move { self.fence_with(begin, &claim, name).await };
-        run_step(operation, name, begin, work).await
+        Box::pin(run_step(operation, name, begin, work)).await
     }
 
     async fn fence_with<T: Transaction, E: Into<BoxError>>(

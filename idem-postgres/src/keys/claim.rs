@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use idem_core::{
+    Fingerprint,
     error::{StoreError, StoreErrorKind},
     store::{ClaimOutcome, ClaimRequest, Fence, Origin, StoredRequest},
 };
@@ -101,7 +102,7 @@ struct Values<'a> {
 
 impl<'a> Values<'a> {
     fn of(store: &PostgresStore, request: &'a ClaimRequest) -> Self {
-        let fingerprints = request.fingerprints.iter().map(|fingerprint| fingerprint.to_bytes()).collect();
+        let fingerprints = request.fingerprints.iter().map(Fingerprint::to_bytes).collect();
         Self { request, fingerprints, lock_timeout: store.settings.lock_timeout_for(Some(request.lease)) }
     }
 

@@ -18,17 +18,11 @@ use tracing::warn;
 use crate::{
     connection::{Columns, Kind, delete},
     sql::Statement,
-    store::{Parts, PostgresStore},
+    store::PostgresStore,
 };
 
 const MAGIC: &[u8] = b"\0idem parts 1\0";
 const HEADER: usize = MAGIC.len() + 16;
-
-impl Parts {
-    pub(crate) fn max_data(&self) -> usize {
-        if self.is_missed.load(Relaxed) { RecoveryPoint::MAX_DATA } else { RecoveryPoint::MAX_LONG_DATA }
-    }
-}
 
 /// One write of a long point.
 pub(crate) struct Split {

@@ -117,7 +117,7 @@ impl PostgresStore {
         let begin = |claim: Arc<Claim>| async move {
             Ok(StepTx { open: Open::begin(self, &claim, name, None).await? })
         };
-        run_step(operation, name, begin, work).await
+        Box::pin(run_step(operation, name, begin, work)).await
     }
 }
 

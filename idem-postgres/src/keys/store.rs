@@ -1,6 +1,6 @@
 //! `KeyStore` for Postgres.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use async_trait::async_trait;
 use idem_core::{
@@ -90,7 +90,11 @@ impl KeyStore for PostgresStore {
     async fn ended(&self, _claim: &Claim) {}
 
     fn max_recovery_data(&self) -> usize {
-        self.parts.max_data()
+        if self.parts.is_missed.load(Relaxed) {
+            RecoveryPoint::MAX_DATA
+        } else {
+            RecoveryPoint::MAX_LONG_DATA
+        }
     }
 
     fn takes_marks(&self) -> bool {

@@ -5,8 +5,9 @@ use std::sync::{Arc, OnceLock};
 use sqlx::{AssertSqlSafe, SqlSafeStr as _, SqlStr};
 
 use super::{
-    Form, Statement, citus, plain,
+    Form, Statement, citus,
     text::{Parameters, Tables, Text},
+    texts,
 };
 use crate::settings::Settings;
 
@@ -58,6 +59,6 @@ impl Catalogue {
 
     fn text(&self, statement: Statement, form: Form, parameters: Parameters) -> Text {
         let own = if form == Form::Citus { citus::text(statement, &self.tables, parameters) } else { None };
-        own.unwrap_or_else(|| plain::text(statement, &self.tables, parameters))
+        own.unwrap_or_else(|| texts::text(statement, &self.tables, form, parameters))
     }
 }

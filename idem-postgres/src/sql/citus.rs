@@ -10,26 +10,20 @@ use super::{
     BACKEND, Form, STANDBYS, Statement,
     inbox::ONCE_TYPES,
     keys,
-    operators::{self, RANKED},
+    operators::RANKED,
     rules::{self, BEGUN},
-    search,
     session::DURABLE,
     text::{Parameters, Tables, Text},
 };
 
-/// Returns `None` if Citus takes the plain text.
+/// Returns `None` if the statement is built as in `texts.rs`.
 pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters) -> Option<Text> {
     use Statement as S;
-    let (Tables { keys: table, decision, part, inbox, .. }, form) = (tables, Form::Citus);
+    let Tables { keys: table, part, inbox, .. } = tables;
     Some(match statement {
         // The driver prepares each text once, and a claim has more parameters than a look.
-        S::Claim => Text::from(keys::look(table, form) + " -- of a claim").or_else(insert(table)),
-        S::Look => keys::look(table, form).into(),
+        S::Claim => Text::from(keys::look(table, Form::Citus) + " -- of a claim").or_else(insert(table)),
         S::Fence => fence(table, parameters),
-        S::CheckpointParts => keys::checkpoint(table, Some((part, form)), parameters),
-        S::Resolve => operators::resolve(table, decision, None, form).into(),
-        S::ResolveParts => operators::resolve(table, decision, Some(part), form).into(),
-        S::Sweep => operators::sweep(table, form).into(),
         S::SweepParts => sweep_parts(table, part).into(),
         // The index of open operations makes flags needless.
         S::Flag => "SELECT false AS there_are_more".into(),
@@ -38,13 +32,11 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         S::GroupOfMarks => groups::marks(table).into(),
         S::GroupOfEnds => groups::ends(table).into(),
         S::InboxOnce => once(inbox, parameters),
-        S::SearchAny => search::any(table, form).into(),
-        S::SearchContent => search::content(table, None, form).into(),
-        S::SearchContentParts => search::content(table, Some(part), form).into(),
-        S::SearchEffect => search::effect(table, None, form).into(),
-        S::SearchEffectParts => search::effect(table, Some(part), form).into(),
+        // Their functions take the form.
+        S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
+        | S::SearchContentParts | S::SearchEffect | S::SearchEffectParts
         // Each names one key, or needs nothing that Citus lacks.
-        S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
+        | S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
         | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions
         // These tables have a single shard.
         | S::InboxSweep | S::OutboxAdd | S::OutboxClaim | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove

@@ -1,4 +1,4 @@
-//! The text of each statement on ordinary tables.
+//! How each statement is built. Those that take the form differ on Citus only in a few words.
 
 use super::{
     Form, Statement, groups, inbox, keys, operators, outbox, parts, search, session,
@@ -6,9 +6,9 @@ use super::{
     write_sets,
 };
 
-pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters) -> Text {
+pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters: Parameters) -> Text {
     use Statement as S;
-    let (Tables { keys: table, late, decision, part, inbox, outbox }, form) = (tables, Form::Plain);
+    let Tables { keys: table, late, decision, part, inbox, outbox } = tables;
     match statement {
         S::Claim => keys::claim(table).into(),
         S::Look => keys::look(table, form).into(),

@@ -54,7 +54,7 @@ impl SqliteStore {
         let name = &*name.into();
         let begin =
             |claim: Arc<Claim>| async move { Ok(StepTx { open: Open::begin(self, &claim, name).await? }) };
-        run_step(operation, name, begin, work).await
+        Box::pin(run_step(operation, name, begin, work)).await
     }
 }
 
