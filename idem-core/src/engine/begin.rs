@@ -17,6 +17,8 @@ use super::{
     finish::finish,
     waiting::{Group, Member},
 };
+#[cfg(feature = "__probe")]
+use crate::run::probe;
 use crate::{
     Error, KeyStore, Operation, Policy,
     admission::{Admission, Permit},
@@ -62,7 +64,8 @@ pub(super) enum Begun<E> {
 }
 
 impl<E: Send + 'static> Begin<E> {
-    /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a member waits for a permit.
+    /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a
+    /// member waits for one.
     pub(super) async fn run(self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
         if let Some(permit) = self.admission.enter()? {
@@ -125,7 +128,7 @@ impl<E: Send + 'static> Begin<E> {
                 Some((end, error)) => Err(abort(&run, end, error).await),
                 None if is_unseen => put_in_doubt(&run).await,
                 #[cfg(feature = "__probe")]
-                None => match crate::run::probe::watch(&run.claim, run_work(&run, &admission, work)).await {
+                None => match probe::watch(&run.claim, run_work(&run, &admission, work)).await {
                     Some(returned) => finish(&run, has_client, returned).await,
                     None => Ok(IN_PROGRESS),
                 },
@@ -138,10 +141,7 @@ impl<E: Send + 'static> Begin<E> {
                 group.run_ended();
             }
             #[cfg(feature = "__probe")]
-            crate::run::probe::left(
-                &run,
-                if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None },
-            );
+            probe::left(&run, if let Err(RunError::Engine(error)) = &answer { Some(error) } else { None });
             answer
         };
         #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
