@@ -56,7 +56,7 @@ impl MemoryStore {
         Self { shards: Arc::new(Shards::new()), room: Room::new(), log: Arc::default(), clock }
     }
 
-    /// Limits the number of records. The default is [`MAX_RECORDS`].
+    /// Limits the number of records. The default is [`MAX_RECORDS`](crate::MAX_RECORDS).
     #[must_use]
     pub fn max_records(mut self, records: usize) -> Self {
         self.room.max_records = records;
