@@ -2,7 +2,8 @@
 
 use idem_core::admin::Wanted;
 use idem_test_support::{Database, postgres};
-use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _, postgres::PgRow};
+use sqlx::postgres::{PgConnectOptions, PgRow};
+use sqlx::{AssertSqlSafe, Connection as _, PgConnection, Row as _};
 
 use super::texts::texts;
 use crate::{PostgresStore, Settings};
@@ -39,13 +40,16 @@ pub(super) fn sections() -> Vec<Section> {
 }
 
 /// Two connections to tables in a schema of their own.
-pub(super) struct Runner([PgConnection; 2]);
+pub(super) struct Runner([PgConnection; 2], PgConnectOptions);
 
 impl Runner {
-    pub(super) async fn new(database: &Database) -> Self {
-        let options = database.options().options([("search_path", "scripts")]);
+    async fn connect(options: PgConnectOptions) -> Self {
         let connect = async || PgConnection::connect_with(&options).await.expect("a connection");
-        let mut runner = Self([connect().await, connect().await]);
+        Self([connect().await, connect().await], options)
+    }
+
+    pub(super) async fn new(database: &Database) -> Self {
+        let mut runner = Self::connect(database.options().options([("search_path", "scripts")])).await;
         runner.send("CREATE SCHEMA scripts").await.expect("a schema");
         let settings = Settings::new().schema("scripts").expect("a name");
         let store = PostgresStore::with(database.pool(1).await, settings).await.expect("a store");
@@ -57,7 +61,10 @@ impl Runner {
     /// Runs a section with this text as its statement. The error names the first step that went wrong.
     pub(super) async fn run(&mut self, section: &Section, text: &str) -> Result<(), String> {
         let reset = "ROLLBACK; RESET ALL; DEALLOCATE ALL";
-        self.send(&format!("{reset} /* other */ {reset}")).await.expect("connections");
+        // A section that failed may have left a transaction idle, until the server ended its connection.
+        if self.send(&format!("{reset} /* other */ {reset}")).await.is_err() {
+            *self = Self::connect(self.1.clone()).await;
+        }
         self.send(&read("reset.sql")).await.expect("empty tables");
         let text = text.replace(&Wanted::WINDOW.to_string(), "200");
         let prepare = format!("PREPARE it {} AS {text}", section.types);

@@ -128,7 +128,10 @@ pub(super) fn in_lanes<T: Sync, R: Send>(items: &[T], work: impl Fn(&Lane, &T) -
         let thread =
             || thread::Builder::new().name(QUIET.to_owned()).spawn_scoped(scope, run).expect("a thread");
         let lanes: Vec<_> = (0..LANES.min(items.len())).map(|_| thread()).collect();
-        lanes.into_iter().flat_map(|lane| lane.join().expect("a lane catches its panics")).collect()
+        lanes
+            .into_iter()
+            .flat_map(|it| it.join().unwrap_or_else(|why| panic!("{}", message(&*why))))
+            .collect()
     });
     done.sort_by_key(|(number, _)| *number);
     done.into_iter().map(|(_, result)| result).collect()
