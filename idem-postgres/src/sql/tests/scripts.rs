@@ -29,7 +29,7 @@ fn read(script: &str) -> String {
 pub(super) fn sections() -> Vec<Section> {
     let mut sections = Vec::new();
     for script in SCRIPTS {
-        for section in read(script).split("\nPREPARE it ").skip(1) {
+        for section in format!("\n{}", read(script)).split("\nPREPARE it ").skip(1) {
             let (head, steps) = section.split_once(";\n").expect("a statement");
             let (types, subjects) = head.split_once("AS").expect("the names of statements");
             let subjects = subjects.split('|').map(|name| name.trim().to_owned()).collect();
