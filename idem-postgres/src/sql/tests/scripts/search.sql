@@ -15,12 +15,14 @@ BEGIN; CREATE TEMP TABLE found AS EXECUTE it ('{many}', '{}', '{}'); SELECT coun
 --> 100
 
 PREPARE it (text, bytea, bigint) AS search_same_request;
+-- Neither the table nor the primary key has these rows in the order of their times.
 INSERT INTO keys (scope, key, fingerprint, created_at) VALUES
-  ('s', 'before', '1a', to_timestamp(-86400)), ('s', 'after', '1a', to_timestamp(86400)),
+  ('s', 'before', '1a', to_timestamp(-86400)), ('s', 'after', '1a', to_timestamp(86400)), ('s', 'same', '1a', to_timestamp(0)),
   ('s', 'later', '1a', to_timestamp(86401)), ('s', 'another', '1b', to_timestamp(0)), ('t', 'scope', '1a', to_timestamp(0));
 EXECUTE it ('s', '1a', 0);
 --> key
 --> after
+--> same
 --> before
 INSERT INTO keys (key, created_at) SELECT n, to_timestamp(0) FROM generate_series(1, 101) n;
 BEGIN; CREATE TEMP TABLE found AS EXECUTE it ('s', '1a', 0); SELECT count(*) FROM found;

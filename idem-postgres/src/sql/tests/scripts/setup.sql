@@ -46,3 +46,10 @@ ALTER TABLE inbox ALTER consumer SET DEFAULT 'c', ALTER received_at SET DEFAULT 
 CREATE VIEW decisions AS TABLE idempotency_key_decision;
 ALTER TABLE decisions ALTER scope SET DEFAULT 's', ALTER operation SET DEFAULT id(1),
   ALTER decision SET DEFAULT 'not_done', ALTER decided_by SET DEFAULT 'a', ALTER reason SET DEFAULT 'b';
+
+-- Statistics would change the plans in the middle of a run.
+ALTER TABLE idempotency_key SET (autovacuum_enabled = false);
+ALTER TABLE idempotency_key_part SET (autovacuum_enabled = false);
+ALTER TABLE idempotency_key_outbox SET (autovacuum_enabled = false);
+ALTER TABLE idempotency_key_inbox SET (autovacuum_enabled = false);
+ALTER TABLE idempotency_key_decision SET (autovacuum_enabled = false);
