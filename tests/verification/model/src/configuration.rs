@@ -58,6 +58,14 @@ pub(crate) fn base() -> Vec<Model> {
             .handler(Handler::FewerCommits)
             .reconciler()
             .failures(1),
+        model("a fallback: reconciler, failures", &two, &[AtMostOnce, Keyed])
+            .handler(Handler::Fallback)
+            .ticks(3)
+            .reconciler()
+            .failures(1),
+        model("a recorded value and a worker: failures", &two, &[Repeatable, Keyed])
+            .handler(Handler::Priced)
+            .failures(1),
         model("fewer commits, keyed: heartbeat", &two, &[Keyed]).handler(Handler::FewerCommits).heartbeat(),
         model("fewer commits, handler at most once: reconciler, failures", &two, &[WholeHandler])
             .handler(Handler::FewerCommits)

@@ -67,6 +67,10 @@ pub(crate) enum Handler {
     UnreadableFinding,
     /// The first mark is committed with the claim, and the last result, if it is keyed, with the answer.
     FewerCommits,
+    /// The second effect takes the place of the first one, if that is not done.
+    Fallback,
+    /// The first effect is a recorded value, and the second attempt is a worker without a client.
+    Priced,
 }
 
 /// A client's request: its content, and the fingerprint versions that its server knows.

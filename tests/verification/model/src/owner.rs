@@ -1,7 +1,7 @@
 //! The engine and its handler: the next statement of an attempt, and its reaction to the reply.
 
 use crate::{
-    machine::{Journal, Mark, Repeats},
+    machine::{How, Journal, Mark, Repeats},
     model::{Handler, Kind, Model},
     promise::Promise,
     rule::Rule,
@@ -119,9 +119,23 @@ impl Model {
         if !marked || known.token < world.attempts[number].fence.token {
             world.broken.note(Promise::S2);
         }
+        let was_told = world.attempts[0].at == At::Answered(Said::Failed);
+        if self.is_worker(number) && effect == 1 && was_told {
+            world.broken.note(Promise::Told);
+        }
         if known.results[at] != 0 {
             world.broken.note(Promise::S17);
         }
+    }
+
+    fn is_worker(&self, number: Number) -> bool {
+        self.bounds.handler == Handler::Priced && number == 1
+    }
+
+    /// Whether the journal has a result of an effect. A recorded value is none.
+    pub(crate) fn has_done(&self, journal: Journal) -> bool {
+        let is_value = self.bounds.handler == Handler::Priced && !self.breaks(Rule::ValuesAreNotDone);
+        (if is_value { journal.with(0, Mark::Blank) } else { journal }).holds_result()
     }
 
     /// Handles the reply to the statement that was sent at the tick `sent`.
@@ -150,7 +164,9 @@ impl Model {
                 // Of two attempts, the other one has recorded whatever the claim hands over.
                 let differs = self.bounds.handler == Handler::OtherInput && journal != Journal::default();
                 let is_own = fence.token == 1 || self.breaks(Rule::EarlyMarkIsOwn);
-                if differs && !self.breaks(Rule::InputCompared) {
+                if self.is_worker(number) && fence.token == 1 {
+                    At::Free
+                } else if differs && !self.breaks(Rule::InputCompared) {
                     At::ReleaseLease
                 } else if self.bounds.handler == Handler::FewerCommits && is_own && journal.0[0] == Mark::Open
                 {
@@ -160,6 +176,9 @@ impl Model {
                     self.next(number, attempt)
                 }
             }
+            (_, Reply::Write(seen)) if self.is_worker(number) && seen.how == How::Retried => {
+                said(Said::InProgress)
+            }
             (_, Reply::Write(seen)) => At::Take(seen),
             (_, Reply::StartAgain) => At::Claim,
             (_, Reply::Completed { life, response }) => said(Said::Replay { life, response }),
@@ -167,6 +186,10 @@ impl Model {
             (_, Reply::InDoubt) => said(Said::InDoubt),
             (_, Reply::Mismatch) => said(Said::Mismatch),
             (_, Reply::Unavailable) => said(Said::Unavailable),
+            // The client gets the refusal of the provider, unless the engine knows that the operation has done more.
+            (At::ReleaseLease, Reply::Done) if attempt.refused && self.breaks(Rule::ValuesAreNotDone) => {
+                said(Said::Failed)
+            }
             (At::ReleaseLease, _) => said(Said::LeaseReleased),
             (_, Reply::Lost) if self.breaks(Rule::LoserNeverClaims) => At::Claim,
             (_, Reply::Lost) => said(Said::InProgress),
@@ -221,6 +244,9 @@ impl Model {
             At::Withdraw { effect, skip } => {
                 attempt.checkpoint += 1 + skip;
                 attempt.journal = attempt.journal.with(effect, Mark::Blank);
+                if self.bounds.handler == Handler::Fallback && effect == 0 && attempt.refused {
+                    return self.next(usize::from(by) - 1, attempt);
+                }
                 if self.is_whole_handler() { self.nothing_done(attempt) } else { self.fail(attempt.journal) }
             }
             At::Complete => At::Answered(Said::Success { life: attempt.fence.life, response: by }),
@@ -233,7 +259,7 @@ impl Model {
 
     /// The next step after a handler failed. With a recorded result or an open effect, only the lease is released.
     pub(crate) fn fail(&self, journal: Journal) -> At {
-        let recorded = journal.holds_result() && !self.breaks(Rule::ReleaseNothingRecorded);
+        let recorded = self.has_done(journal) && !self.breaks(Rule::ReleaseNothingRecorded);
         if recorded || journal.open().next().is_some() { At::ReleaseLease } else { At::Release }
     }
 
@@ -256,7 +282,13 @@ impl Model {
     pub(crate) fn next(&self, number: Number, attempt: &mut Attempt) -> At {
         (attempt.again, attempt.marked) = (false, 0);
         let count = self.effects.len();
+        let [first, second] = attempt.journal.0;
+        let falls_back = first == Mark::Blank
+            && (attempt.refused || second != Mark::Blank && !self.breaks(Rule::PathKept));
         for turn in 0..count {
+            if self.bounds.handler == Handler::Fallback && turn != usize::from(falls_back) {
+                continue;
+            }
             let at = if self.bounds.reversed && number % 2 == 1 { count - 1 - turn } else { turn };
             let effect = u8::try_from(at).expect("two effects");
             match attempt.journal.0[at] {

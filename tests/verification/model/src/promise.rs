@@ -7,7 +7,7 @@ use stateright::Property;
 
 use crate::{
     machine::{Mark, NEVER, RowState},
-    model::Model,
+    model::{Handler, Model},
     solo,
     store::RECONCILER,
     world::{At, EFFECTS, Said, World},
@@ -55,6 +55,8 @@ promises! {
     S19 "S19" "a sweep deletes only records that have ended and expired" |_, _| true;
     OneOperation "one" "one request runs in one operation" |_, _| true;
     WrittenRecord "handed" "a claim returns the record of the winning write" |_, _| true;
+    Path "path" "an effect and its fallback never both happen" one_path;
+    Told "told" "a worker begins no effect after the client was told that nothing was done" |_, _| true;
     L1 "L1" "a lone retry after the lease gets an answer, or in doubt; a released lease is over at once, and a freed record expires at once" solo::ends;
 }
 
@@ -107,11 +109,18 @@ fn single_effects(model: &Model, world: &World) -> bool {
     })
 }
 
+fn one_path(model: &Model, world: &World) -> bool {
+    model.bounds.handler != Handler::Fallback
+        || world.known.windows.iter().all(|window| window.effects.contains(&0))
+}
+
 fn success_called(model: &Model, world: &World) -> bool {
     delivered(world).all(|(life, _)| {
         life != 0 && {
             let window = world.known.of[usize::from(life) - 1].window;
-            (0..model.effects.len()).all(|effect| world.known.windows[usize::from(window)].called[effect])
+            let called = world.known.windows[usize::from(window)].called;
+            (0..model.effects.len()).all(|effect| called[effect])
+                || model.bounds.handler == Handler::Fallback && called.contains(&true)
         }
     })
 }
@@ -152,7 +161,7 @@ fn failed_is_clean(model: &Model, world: &World) -> bool {
     let window = world.known.of[usize::from(world.known.lives) - 1].window;
     let happened = world.known.windows[usize::from(window)].effects;
     let effect = |effect: usize| !model.effects[effect].is_repeatable() && happened[effect] > 0;
-    !row.journal().holds_result() && !(0..model.effects.len()).any(effect)
+    !model.has_done(row.journal()) && !(0..model.effects.len()).any(effect)
 }
 
 fn freed_is_untouched(_: &Model, world: &World) -> bool {

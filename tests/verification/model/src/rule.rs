@@ -142,4 +142,6 @@ rules! {
     UnstoredIsDoubt,
     FindingReopens,
     EarlyMarkIsOwn,
+    PathKept,
+    ValuesAreNotDone,
 }

@@ -3,7 +3,7 @@
 use crate::{
     action::Action,
     machine::{self, Mark, Row, RowState},
-    model::Model,
+    model::{Handler, Model},
     owner::{Number, id},
     promise::Promise,
     rule::Rule,
@@ -89,6 +89,8 @@ impl Model {
             // The effect happened, whether or not its result is committed. So no later checkpoint may call it open.
             attempt.journal = attempt.journal.with(effect, Mark::Result(id(number)));
         }
+        attempt.refused |= matches!(action, Action::NotDone(_))
+            && matches!(self.bounds.handler, Handler::Fallback | Handler::Priced);
         attempt.at = match (action, attempt.at) {
             (Action::DoNothing(_), _) => self.nothing_done(attempt),
             (Action::Fail(_), _) => self.fail(attempt.journal),

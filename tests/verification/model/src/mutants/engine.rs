@@ -5,7 +5,7 @@ use crate::{
     configuration::{NEWER, SAME},
     model::{
         Handler,
-        Kind::{AtMostOnce, Keyed, WholeHandler},
+        Kind::{AtMostOnce, Keyed, Repeatable, WholeHandler},
     },
     rule::Rule,
 };
@@ -73,6 +73,18 @@ pub(super) const ALL: &[Mutant] = &[
     mutant("a later owner takes the mark of the first claim for its own", &[Rule::EarlyMarkIsOwn])
         .on(&[Keyed])
         .handler(Handler::FewerCommits),
+    mutant("a retry calls an effect whose fallback has begun", &[Rule::PathKept])
+        .on(&[Keyed, Keyed])
+        .handler(Handler::Fallback)
+        .ticks(3)
+        .failures(1)
+        .only("path"),
+    mutant("a recorded value keeps an operation open", &[Rule::ValuesAreNotDone])
+        .on(&[Repeatable, Keyed])
+        .handler(Handler::Priced)
+        .ticks(3)
+        .failures(1)
+        .only("told"),
     mutant("a resumed run goes on with another input", &[Rule::InputCompared])
         .on(&[AtMostOnce, AtMostOnce])
         .handler(Handler::OtherInput),

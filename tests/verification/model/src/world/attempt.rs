@@ -27,6 +27,8 @@ pub(crate) struct Attempt {
     pub(crate) again: bool,
     /// Effects with an unknown outcome after which the handler continued.
     pub(crate) passed: [bool; EFFECTS],
+    /// A provider has said that it did nothing. Set only for the handlers that depend on it.
+    pub(crate) refused: bool,
     /// The first call of a batch is made, and its result is not recorded yet.
     pub(crate) calling: bool,
     /// Its one renewal has been sent. The model allows no more.
@@ -109,6 +111,7 @@ impl Attempt {
             asked: None,
             again: false,
             passed: [false; EFFECTS],
+            refused: false,
             calling: false,
             renewed: false,
             ran,
