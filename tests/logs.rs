@@ -57,7 +57,10 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         "the claim is lost; another owner may have the key",
         "panicked",
         "in doubt",
-        "the call failed; nothing was done",
+        "a call of the store failed",
+        "rolled back after an effect or a step, which stays done",
+        "after=\"charge\"",
+        "add `Idempotency::store_requests` and `Worker::finish_all`",
         "a stuck operation could not be settled",
         "answered key=Key(",
         "no answer yet",
@@ -68,6 +71,7 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
     }
     // The span of a run contains the operation, the token and the outcome of the claim.
     assert!(log.contains("outcome=\"reissued\" operation=") && log.contains(" token=1}"), "{log}");
+    assert_eq!(log.matches("its request was not stored").count(), 2, "once from each worker: {log}");
     assert!(!log.contains("secret"), "{log}");
 }
 
@@ -112,6 +116,17 @@ async fn decide_everything() -> Result<(), BoxError> {
     };
     let loser = engine.run(id("key-secret-2")?, same(), &policy, work).await;
     assert!(matches!(loser, Ok(idem::engine::Answer::InProgress { .. })));
+
+    let unbooked = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
+        op.effect("charge", Effect::repeatable(), async |_| Ok("result-secret".to_owned())).await?;
+        let refused = idem::error::StoreError::new(StoreErrorKind::Unavailable, "commit");
+        Err(op.join_transaction().await?.failed(refused).into())
+    };
+    assert!(engine.run(id("key-secret-9")?, same(), &policy, unbooked).await.is_err());
+    let worker = Worker::new(&store).grace(Duration::ZERO);
+    for _ in 0..3 {
+        worker.pass().await?;
+    }
 
     let crash = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
         op.at_most_once().await?;

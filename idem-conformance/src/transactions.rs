@@ -290,6 +290,9 @@ async fn step_is_done_once(stage: &Stage<impl Transactions>) {
     let harness = Arc::clone(&stage.harness);
     let failed = run(&stage.engine, async move |mut operation: Operation| {
         harness.step(&mut operation, "step", Play::through()).await?;
+        // Now, since the end of a failed run writes the journal again.
+        let record = harness.store().find(operation.id()).await?;
+        assert!(record.is_some_and(|record| record.point.is_some()), "the step's commit has its checkpoint");
         Err::<Completed, BoxError>("killed".into())
     })
     .await;

@@ -1,6 +1,9 @@
 //! Everything that a person can see of one operation.
 
-use idem_core::{admin::Doubt, store::State};
+use idem_core::{
+    admin::{Doubt, Notes},
+    store::State,
+};
 use serde::Serialize;
 
 use crate::{Case, Desk, Refused, Summary, shape_of, utc};
@@ -69,7 +72,9 @@ impl Desk {
         match record.state.ended_at() {
             Some(ended_at) => events.push((ended_at, "ended".to_owned())),
             None if record.lease_until <= case.now => {
-                events.push((record.lease_until, "the lease was over: the owner has gone".to_owned()));
+                let has_failed = Notes::of(record).failure().is_some();
+                let why = if has_failed { " after a run had failed" } else { ": the owner has gone" };
+                events.push((record.lease_until, format!("the lease was over{why}")));
             }
             None => {}
         }

@@ -111,7 +111,7 @@ impl Stuck {
     }
 
     /// Returns whether retries cannot finish the operation, although it is not in doubt: its handler made a
-    /// mistake that it would make again, or failed in its own code in the third or a later run, without a new
+    /// mistake that it would make again, or the third or a later run has failed without a new
     /// result. [`Notes::failure`] says why. The next request still runs the handler, so a deploy can help.
     pub fn is_blocked(&self) -> bool {
         !self.in_doubt && self.point.as_ref().is_some_and(|point| point.starts_with(BLOCKED))

@@ -12,6 +12,7 @@
 //! | `idem_claims_lost_total` | counter | `at`: `renew` `checkpoint` `complete` `release` `begin` `commit` `lease` | runs that lost their claim to another owner or at the end of their lease |
 //! | `idem_unknown_total` | counter | `operation` | calls whose outcome was unknown and that were repeated |
 //! | `idem_unsettled_total` | counter | `operation` | calls whose outcome could not be confirmed in time |
+//! | `idem_stalled_total` | counter | | runs that had begun an effect, waited long for the store, and went on without their caller |
 //! | `idem_corrupt_total` | counter | `operation` | corrupt records |
 //! | `idem_unseen_total` | counter | | requests that the caller marked as retries and that had no record, or no mark of at-most-once work; they are in doubt |
 //! | `idem_renewals_failed_total` | counter | | renewals that failed and were tried again |
@@ -30,6 +31,7 @@ mod begin;
 mod failed;
 mod finish;
 mod prepared;
+mod unconfirmed;
 mod waiting;
 
 use std::{
@@ -136,6 +138,9 @@ impl Engine {
     /// Runs `work` once for this key, or returns the recorded answer.
     ///
     /// The claim is committed before the work starts. The answer is committed before this function returns.
+    ///
+    /// Once an effect has begun, the run waits for a slow or absent store until the policy's `max_execution`.
+    /// This function then returns `Unknown` or [`Answer::InProgress`], and the run goes on.
     ///
     /// # Errors
     /// [`RunError::Work`] holds the error of the work, and [`RunError::Panicked`] reports a panic. [`RunError::Engine`] has one

@@ -75,9 +75,23 @@ pub(crate) fn failure(id: &KeyId, failed: &StoreError) {
         }
         StoreErrorKind::Invalid => error!(key = ?id, error = %failed, "the store refused an invalid call"),
         StoreErrorKind::ClaimLost | StoreErrorKind::TooLate | StoreErrorKind::Unavailable => {
-            warn!(key = ?id, error = %failed, "the call failed; nothing was done");
+            warn!(key = ?id, error = %failed, "a call of the store failed");
         }
     }
+}
+
+/// `after` is the last effect, step or value of an operation that has done something.
+pub(crate) fn rolled_back(claim: &Claim, after: Option<&str>, failed: &StoreError) {
+    if after.is_some() {
+        warn!(key = ?claim.id(), after, error = %failed, "the transaction was rolled back after an effect or a step, which stays done");
+    } else {
+        warn!(key = ?claim.id(), error = %failed, "the transaction was rolled back");
+    }
+}
+
+pub(crate) fn stalled(claim: &Claim, failed: Option<&StoreError>) {
+    counter!("idem_stalled_total").increment(1);
+    warn!(key = ?claim.id(), error = failed.map(display), "the run waits for the store, and goes on without its caller");
 }
 
 pub(crate) fn corrupt(id: &KeyId, operation: &'static str, why: &dyn Error) {
@@ -181,6 +195,17 @@ pub(crate) fn tended(job: &'static str, id: &KeyId, settled: &Result<bool, BoxEr
             warn!(key = ?id, job, error = why.to_string(), "a stuck operation could not be settled; trying again later");
         }
     }
+}
+
+/// `route` is that of the stored request.
+pub(crate) fn unfinishable(id: &KeyId, route: Option<&str>) {
+    let remedy = match route {
+        Some(_) => "give the worker a handler with `Worker::finish_all`",
+        None => {
+            "add `Idempotency::store_requests` and `Worker::finish_all`; its request was not stored, or has over 256 KiB"
+        }
+    };
+    warn!(key = ?id, route, remedy, "a client has abandoned an operation that this worker cannot finish, and that may have charged; further ones are only listed");
 }
 
 pub(crate) fn swept(records: u64) {

@@ -35,6 +35,12 @@ pub(crate) struct Journal {
     pub(crate) route: Option<String>,
     /// Why the operation cannot go on, for operators.
     pub(crate) failure: Option<String>,
+    /// The last error of a call or a commit. It stays until a result is added.
+    pub(crate) error: Option<String>,
+    /// The client was told that nothing was done, so only its retry may begin an effect.
+    pub(crate) is_given_up: bool,
+    /// How many of the results are recorded values, if all of them are.
+    values: usize,
     /// The operation needs version 2 of the stored form.
     pub(crate) is_extended: bool,
     /// Shared, so that a copy of a long journal is cheap.
@@ -48,7 +54,8 @@ impl Journal {
     /// Prepares the journal for a run of this route.
     pub(crate) fn resume(&mut self, route: Option<String>) {
         self.route = self.route.take().or(route);
-        self.failure = None;
+        self.error = self.failure.take().or(self.error.take());
+        self.is_given_up = false;
         self.seal();
     }
 
@@ -86,6 +93,22 @@ impl Journal {
     /// Returns whether no effect is open and no result is recorded.
     pub(crate) fn is_blank(&self) -> bool {
         self.entries().all(Entry::is_blank)
+    }
+
+    /// Returns whether an effect is open, or an effect or a step has a result. Recorded values do not count.
+    pub(crate) fn has_done(&self) -> bool {
+        self.open().is_some() || self.results() > self.values
+    }
+
+    /// The same without the marks that no call has followed.
+    pub(crate) fn has_called(&self) -> bool {
+        self.effects.iter().any(|entry| entry.open.is_some() && !entry.is_uncalled())
+            || self.results() > self.values
+    }
+
+    fn results(&self) -> usize {
+        let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.entries.len());
+        sealed + self.effects.iter().filter(|entry| entry.result.is_some()).count()
     }
 
     /// Returns whether `later` still has every result of this journal. `None` is also refused while a named effect is open.
@@ -155,6 +178,18 @@ impl Journal {
     pub(crate) fn result(&mut self, name: &str, result: Box<RawValue>) {
         let entry = self.own(name);
         (entry.open, entry.result, entry.note, entry.unsettled) = (None, Some(result), None, true);
+        self.error = None;
+    }
+
+    /// Adds a recorded value.
+    pub(crate) fn value(&mut self, name: &str, value: Box<RawValue>) {
+        self.result(name, value);
+        self.values += 1;
+    }
+
+    /// Notes whether a call without a mark is known not to be done. The next checkpoint stores it.
+    pub(crate) fn set_refused(&mut self, name: &str, was_refused: bool) {
+        self.own(name).was_refused = was_refused;
     }
 
     /// Puts an effect in doubt that has no usable result of the type `expected`. `done`: its call succeeded.
@@ -193,7 +228,7 @@ impl Journal {
 
     /// Records that an effect happened, with its result, or that it did not happen.
     pub(crate) fn settle(&mut self, name: &str, result: Option<Box<RawValue>>) {
-        self.failure = None;
+        (self.failure, self.error) = (None, None);
         let entry = self.own(name);
         entry.note = result.is_some().then(|| entry.note.take().unwrap_or_default());
         (entry.open, entry.result) = (None, result);

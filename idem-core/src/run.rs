@@ -7,6 +7,7 @@ pub(crate) mod ending;
 pub(crate) mod failure;
 pub(crate) mod lease;
 pub(crate) mod operation;
+pub(crate) mod patience;
 #[cfg(feature = "__probe")]
 pub(crate) mod probe;
 mod results;
@@ -16,12 +17,15 @@ pub(crate) mod transaction;
 mod unseen;
 
 use std::{
-    sync::{Arc, Mutex as StdMutex, PoisonError, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex as StdMutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
 use tokio::{
-    sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore},
+    sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore, watch},
     time::Instant,
 };
 
@@ -36,7 +40,7 @@ use crate::{
 use early::EarlyMark;
 use ending::{End, Kept};
 use lease::Lease;
-use settle::settle;
+use patience::Stall;
 
 pub(crate) struct Run {
     pub(crate) store: Arc<dyn KeyStore>,
@@ -55,6 +59,12 @@ pub(crate) struct Run {
     pub(crate) stranded: Semaphore,
     /// The work has begun to collect the writes of a transaction.
     pub(crate) expects_transaction: AtomicBool,
+    /// The answer of the work is a refusal that need not be stored.
+    pub(crate) frees_key: AtomicBool,
+    /// The run has ended, and has left its operation open.
+    is_left_open: AtomicBool,
+    /// Set when the caller should no longer wait for this run.
+    stall: watch::Sender<Option<Stall>>,
     /// The record may lack the last writes of an earlier owner.
     doubts_unseen: AtomicBool,
     failure: StdMutex<Option<Failure>>,
@@ -68,6 +78,7 @@ pub(crate) struct Run {
 
 /// The owner's view of the record.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Progress {
     pub(crate) journal: Journal,
     early: Option<EarlyMark>,
@@ -79,6 +90,10 @@ pub(crate) struct Progress {
     pub(crate) dropped_transaction: bool,
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
+    /// The work has asked for an effect or a step.
+    pub(crate) has_acted: bool,
+    /// The work has returned.
+    pub(crate) is_ending: bool,
     /// The effects whose findings did not decode, each with the type that was asked for.
     pub(crate) reopen: Vec<(String, &'static str)>,
 }
@@ -102,7 +117,7 @@ impl Progress {
 
     pub(crate) fn check_blocked(&self) -> Result<(), Error> {
         if self.is_blocked {
-            return Err(Error::new(ErrorKind::Invalid, "an earlier error has blocked this run; nothing ran"));
+            return Err(Error::new(ErrorKind::Invalid, "an earlier error has blocked this run"));
         }
         Ok(())
     }
@@ -137,6 +152,9 @@ impl Run {
             is_stopping: AtomicBool::new(false),
             stranded: Semaphore::new(0),
             expects_transaction: AtomicBool::new(false),
+            frees_key: AtomicBool::new(false),
+            is_left_open: AtomicBool::new(false),
+            stall: watch::Sender::new(None),
             doubts_unseen: AtomicBool::new(false),
             failure: StdMutex::new(None),
             started: sent,
@@ -149,6 +167,8 @@ impl Run {
                 refused: None,
                 dropped_transaction: false,
                 is_blocked: false,
+                has_acted: false,
+                is_ending: false,
                 reopen: Vec::new(),
             })),
         })
@@ -192,6 +212,12 @@ impl Run {
         Arc::strong_count(&self.handle) > 1
     }
 
+    /// Returns whether a worker may have seen this operation without a lease, and could finish it.
+    pub(crate) fn may_be_listed(&self) -> bool {
+        self.request.request.is_some()
+            && (self.claim.fence().token > 1 || self.started.elapsed() >= self.policy.lease_span())
+    }
+
     pub(crate) fn is_closed(&self) -> bool {
         self.calls.is_closed()
     }
@@ -217,18 +243,18 @@ impl Run {
 
     /// Writes the end of the run.
     pub(crate) async fn end(&self, progress: &mut Progress, end: End) -> Result<(), Error> {
-        if let Err(error) = self.withdraw_early(progress).await {
+        if let Err(error) = self.withdraw_early(progress, true).await {
             return Err(self.failed(progress, error));
         }
-        let (store, claim, within) = (&self.store, &*self.claim, self.policy.settle_span());
-        let retention = self.policy.retention_span();
+        let (store, claim, retention) = (&self.store, &*self.claim, self.policy.retention_span());
         let result = match &end {
             End::Complete(kept) => {
-                settle(within, "complete", || store.complete(claim, &kept.stored, retention)).await
+                let complete = || store.complete(claim, &kept.stored, retention);
+                self.write(progress.is_owed(), "complete", complete).await
             }
-            End::Free => settle(within, "release", || store.release(claim, Duration::ZERO)).await,
-            End::Fail => settle(within, "release", || store.release(claim, retention)).await,
-            End::ReleaseLease => settle(within, "renew", || store.renew(claim, Duration::ZERO)).await,
+            End::Free => self.write(false, "release", || store.release(claim, Duration::ZERO)).await,
+            End::Fail => self.write(false, "release", || store.release(claim, retention)).await,
+            End::ReleaseLease => self.write(false, "renew", || store.renew(claim, Duration::ZERO)).await,
         };
         match result {
             Ok(()) => {
@@ -242,6 +268,7 @@ impl Run {
     /// Notes an end that is committed.
     pub(crate) fn note_end(&self, progress: &mut Progress, end: End) {
         self.report(end.name());
+        self.is_left_open.store(matches!(end, End::ReleaseLease), Ordering::Relaxed);
         if matches!(end, End::ReleaseLease) && progress.journal.open() == Some(Open::Never) {
             event::left_in_doubt(&self.claim);
         }

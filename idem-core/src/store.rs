@@ -12,7 +12,10 @@ pub mod transaction {
 
     pub use crate::run::transaction::{InStep, InTransaction, Step};
     #[doc(hidden)]
-    pub use crate::run::transaction::{StepTransaction, run_step};
+    pub use crate::run::{
+        patience::Patience,
+        transaction::{StepTransaction, run_step},
+    };
 }
 
 use std::{fmt::Debug, sync::Arc, time::Duration};

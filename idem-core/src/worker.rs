@@ -3,23 +3,21 @@
 mod finish;
 mod lane;
 mod look_up;
+mod running;
 mod waits_for;
 
 use std::{
     collections::HashMap,
     fmt,
-    future::pending,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Mutex, Once, PoisonError, atomic::Ordering},
     time::Duration,
 };
 
-use async_trait::async_trait;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     sync::watch,
-    task::JoinHandle,
-    time::{Instant, sleep_until, timeout_at},
+    time::{Instant, sleep_until, timeout},
 };
 use tracing::warn;
 
@@ -33,7 +31,10 @@ use crate::{
 };
 pub use finish::Handler;
 use lane::Lane;
+use look_up::Findings;
 pub use look_up::{Case, Finding, OpenEffect};
+use running::spawn;
+pub use running::{Running, Stop, Task};
 use waits_for::WaitsFor;
 
 /// The records that one statement deletes, so that no lock is held for long.
@@ -41,10 +42,13 @@ const SWEPT_AT_ONCE: u32 = 1000;
 /// The operations of one kind that are listed at once. Only their names are read.
 const LISTED: u32 = 1000;
 
+/// The time limit of each look-up, and the time for which a lane waits for a handler.
+const WITHIN: Duration = Duration::from_secs(30);
+
 enum Job {
     LookUp(look_up::Effect),
     LookUpAnswer(look_up::Answer),
-    Finish(Handler),
+    Finish(Box<Handler>),
 }
 
 /// A background task for all work that no client waits for. Start one in each process.
@@ -55,7 +59,7 @@ enum Job {
 /// |---|---|
 /// | effects whose outcome is unknown | [`look_up`](Self::look_up) |
 /// | handlers that run at most once, whose outcome is unknown | [`look_up_answer`](Self::look_up_answer) |
-/// | requests whose clients do not come back | [`finish`](Self::finish) |
+/// | requests whose clients do not come back | [`finish_all`](Self::finish_all) or [`finish`](Self::finish) |
 /// | messages in an outbox | [`with`](Self::with) a relay |
 ///
 /// Each effect and each route has a lane of its own. So a provider that is down or hangs holds up only its own operations. After a
@@ -87,7 +91,13 @@ pub struct Worker {
     every: Duration,
     grace: Duration,
     at_once: usize,
-    lanes: HashMap<WaitsFor, Lane>,
+    lanes: HashMap<WaitsFor, Arc<Lane>>,
+    /// The handler for all other routes, and the lanes of those that it has met.
+    fallback: Option<Handler>,
+    met: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
+    findings: Findings,
+    /// The warnings about an operation that nothing finishes: without a stored request, and with one.
+    warned: [Once; 2],
     tasks: Vec<Box<dyn Task>>,
 }
 
@@ -119,6 +129,10 @@ impl Worker {
             grace: Self::GRACE,
             at_once: Self::AT_ONCE,
             lanes: HashMap::new(),
+            fallback: None,
+            met: Mutex::default(),
+            findings: Findings::default(),
+            warned: [Once::new(), Once::new()],
             tasks: Vec::new(),
         }
     }
@@ -151,7 +165,7 @@ impl Worker {
     /// Settles the effects with this name whose outcome is unknown, by asking their provider. A look-up fails after 30 seconds.
     ///
     /// The next request with the key continues the operation with the finding. If an operation has several such effects, each of
-    /// them needs a look-up.
+    /// them needs a look-up. The worker keeps their findings in memory until it has all of them.
     #[must_use]
     pub fn look_up<T, F, Fut>(self, effect: EffectName<T>, look: F) -> Self
     where
@@ -204,11 +218,21 @@ impl Worker {
     /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (the completer).
     #[must_use]
     pub fn finish(self, route: impl Into<String>, handler: Handler) -> Self {
-        self.lane(WaitsFor::Client(route.into()), Job::Finish(handler))
+        self.lane(WaitsFor::Client(route.into()), Job::Finish(Box::new(handler)))
+    }
+
+    /// Like [`finish`](Self::finish), for every route that has no handler of its own. Each gets its own lane.
+    ///
+    /// An operation keeps the retention of its first request. Its other limits are those of the handler's policy.
+    /// If several services share the table, name the routes of each with [`finish`](Self::finish) instead.
+    #[must_use]
+    pub fn finish_all(mut self, handler: Handler) -> Self {
+        self.fallback = Some(handler);
+        self
     }
 
     fn lane(mut self, waits_for: WaitsFor, job: Job) -> Self {
-        self.lanes.insert(waits_for, Lane::new(job));
+        self.lanes.insert(waits_for, Arc::new(Lane::new(job)));
         self
     }
 
@@ -316,23 +340,32 @@ impl Worker {
     /// Lists the stuck operations, and returns the lanes that have one to do. A lane that is still busy with its last list gets no
     /// other.
     async fn due(&self) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
-        let put_off = self.lanes.values().map(|lane| lane.put_off.load(Ordering::Relaxed)).max();
+        let put_off = {
+            let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
+            self.lanes.values().chain(met.values()).map(|lane| lane.put_off.load(Ordering::Relaxed)).max()
+        };
         let stuck = self.store.stuck(LISTED.saturating_add(put_off.unwrap_or_default())).await?;
         event::stuck(&stuck);
-        let mut by_lane: HashMap<WaitsFor, Vec<Stuck>> = HashMap::new();
+        self.findings.keep_listed(&stuck);
+        let mut by_lane: HashMap<WaitsFor, (Arc<Lane>, Vec<Stuck>)> = HashMap::new();
         for stuck in stuck.into_iter().filter(|stuck| stuck.stuck_for >= self.grace) {
-            if let Some(waits_for) = WaitsFor::of(&stuck).and_then(|wanted| self.lane_for(&wanted).cloned()) {
-                by_lane.entry(waits_for).or_default().push(stuck);
+            match WaitsFor::of(&stuck).and_then(|wanted| self.lane_for(&wanted)) {
+                Some((name, lane)) => by_lane.entry(name).or_insert((lane, Vec::new())).1.push(stuck),
+                None if stuck.in_doubt => {}
+                None => {
+                    let [unstored, stored] = &self.warned;
+                    let warned = if stuck.route.is_some() { stored } else { unstored };
+                    warned.call_once(|| event::unfinishable(&stuck.id, stuck.route.as_deref()));
+                }
             }
         }
-        let lanes = by_lane.into_iter().filter_map(|(waits_for, stuck)| {
-            let lane = self.lanes.get(&waits_for)?;
+        let lanes = by_lane.into_iter().filter_map(move |(waits_for, (lane, stuck))| {
             if lane.job.running() >= self.at_once {
                 warn!(?waits_for, "handlers that hang take all places; the other operations wait");
                 return None;
             }
-            let backoff = lane.backoff.try_lock().ok()?;
-            Some(lane.work(self, backoff, stuck))
+            let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
+            Some(async move { lane.work(self, &mut backoff, stuck).await })
         });
         Ok(lanes)
     }
@@ -349,61 +382,10 @@ impl fmt::Debug for Worker {
     }
 }
 
-/// Work that a [`Worker`] runs beside its own, such as the relay of an outbox.
-#[async_trait]
-pub trait Task: fmt::Debug + Send + Sync + 'static {
-    /// Runs until the worker stops, and returns soon after that.
-    async fn run(self: Box<Self>, stop: Stop);
-}
-
-/// Tells a [`Task`] when to stop.
-#[derive(Clone, Debug)]
-pub struct Stop(watch::Receiver<bool>);
-
-impl Stop {
-    /// Returns whether the task has to stop.
-    pub fn is_asked(&self) -> bool {
-        *self.0.borrow()
-    }
-
-    /// Waits until the task has to stop.
-    ///
-    /// # Cancel safety
-    /// Dropping the future has no effect.
-    pub async fn asked(&mut self) {
-        if self.0.wait_for(|asked| *asked).await.is_err() {
-            // The worker runs for ever, because its handle was dropped.
-            pending::<()>().await;
-        }
-    }
-}
-
-/// A worker that has started. Dropping this handle does not stop it.
-#[derive(Debug)]
-pub struct Running {
-    stop: watch::Sender<bool>,
-    parts: Vec<JoinHandle<()>>,
-}
-
-impl Running {
-    /// Stops the worker. Waits at most this long for its tasks, and then drops them.
-    ///
-    /// A look-up is dropped at once. A handler that has started goes on, so drain its engine after this.
-    ///
-    /// # Cancel safety
-    /// If the future is dropped, the tasks stop as soon as they can.
-    pub async fn stop(self, within: Duration) {
-        self.stop.send_replace(true);
-        let until = Instant::now() + within;
-        for mut part in self.parts {
-            if timeout_at(until, &mut part).await.is_err() {
-                part.abort();
-            }
-        }
-    }
-}
-
-#[expect(clippy::disallowed_methods, reason = "the worker stops the tasks of its parts")]
-fn spawn(part: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
-    tokio::spawn(part)
+async fn in_time<T, E: Into<BoxError>>(
+    work: impl Future<Output = Result<T, E>> + Send,
+) -> Result<T, BoxError> {
+    let ended =
+        timeout(WITHIN, work).await.map_err(|_| "a look-up or a handler did not end within 30 seconds")?;
+    ended.map_err(Into::into)
 }

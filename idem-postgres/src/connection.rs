@@ -11,7 +11,9 @@ mod gate;
 mod guest;
 mod hosts;
 mod kind;
+mod lines;
 mod opening;
+mod role;
 mod server;
 mod sessions;
 mod standby;
@@ -22,10 +24,11 @@ pub(crate) use call::{ATTEMPTS, Call, delete};
 pub use citus::Distribution;
 pub(crate) use columns::{Columns, bigint, micros, since_1970};
 pub use driver::{DriverError, Transaction};
-pub(crate) use error::{Failure, after_sending, answered, connecting, in_time};
+pub(crate) use error::{Failure, after_sending, answered, code_of, connecting, in_time};
 pub(crate) use foreign::Foreign;
 pub use hosts::Hosts;
 pub(crate) use kind::{Kind, Turn};
+pub(crate) use lines::Line;
 pub(crate) use server::Backend;
 pub(crate) use sessions::{Session, Sessions};
 pub(crate) use standby::{MAY_CONFIRM, NEEDED};
@@ -36,3 +39,6 @@ type Manager = <sqlx::Postgres as sqlx::Database>::TransactionManager;
 
 /// At a higher isolation level, a statement that waited for a row would not see its newest version.
 pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
+
+/// How many connections a transaction tries, besides those that other code has spoiled. Each has a call timeout.
+const CONNECTIONS: u32 = 4;

@@ -63,7 +63,7 @@ statements! {
     OutboxAdd OutboxClaim OutboxBacklog OutboxMark OutboxRemove OutboxFail OutboxGiveBack
     DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDepth OutboxSweep
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
-    Identity Outcome BeforeCommit
+    Identity Outcome BeforeCommit RoleOfStore RoleOfApplication
 }
 
 #[cfg(feature = "__test")]

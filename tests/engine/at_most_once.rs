@@ -68,7 +68,7 @@ async fn an_operation_in_doubt_that_did_not_happen_runs_again_behind_its_number(
     rig.store.resolve(&seen, &Decision::NotDone, &decided(), LEASE).await.expect("in doubt");
     assert!(executed(&rig.run(at_most_once(), pay).await, "paid"));
     let record = rig.record().await;
-    assert_eq!((rig.runs(), record.checkpoint, record.operation), (2, 2, seen.operation));
+    assert_eq!((rig.runs(), record.checkpoint, record.operation), (2, seen.checkpoint + 1, seen.operation));
 }
 
 #[tokio::test(start_paused = true)]

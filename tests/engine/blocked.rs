@@ -74,8 +74,9 @@ async fn a_skipped_effect_or_a_changed_type_blocks_until_the_code_is_right_again
 }
 
 #[tokio::test(start_paused = true)]
-async fn work_that_keeps_failing_is_blocked_but_not_by_a_provider_that_is_down() {
-    for (does, third) in [(Does::Charges, Some("no table ordrs")), (Does::Hides, None)] {
+async fn work_that_keeps_failing_is_blocked_also_if_its_provider_fails() {
+    let down = "`charge`: the effect may have been done: the connection broke";
+    for (does, third) in [(Does::Charges, Some("no table ordrs")), (Does::Hides, Some(down))] {
         let (rig, gateway) = (Rig::new(), Gateway::default());
         for expected in [None, None, third] {
             assert!(charge_and_fail(&rig, &gateway, "charge".into(), does).await.is_err());
@@ -125,6 +126,6 @@ async fn input_and_reference_have_a_fixed_stored_form() {
     let rig = Rig::new();
     let name = EffectName::new("charge").input(&("order 7", 500)).reference("order 7");
     assert!(charge_and_fail(&rig, &Gateway::default(), name, Does::Charges).await.is_err());
-    let stored = r#"{"v":2,"effects":[{"name":"charge","result":"charge 1","input":"931f8a7960313e91f1be39316493d532","reference":"order 7"}]}"#;
+    let stored = r#"{"v":2,"effects":[{"name":"charge","result":"charge 1","input":"931f8a7960313e91f1be39316493d532","reference":"order 7"},{"name":"idem:notes {\"failure\":null,\"effects\":{},\"error\":\"no table ordrs\"}"}]}"#;
     assert_eq!(rig.record().await.point.expect("a point").data(), stored);
 }

@@ -227,8 +227,9 @@ async fn nothing_is_called_behind_a_mark_that_cannot_be_settled() {
             rig.faulty.fail(Call::Checkpoint, StoreErrorKind::Unavailable);
         }
         let ran = charge(&rig, &gateway, effect, Does::Charges).await;
-        assert_eq!(work_error(&ran), Some(ErrorKind::EffectNotDone), "{ran:?}");
-        assert_eq!(gateway.calls().len(), 0);
+        assert_eq!(engine_error(&ran), Some(ErrorKind::Unknown), "it still withdraws the mark: {ran:?}");
+        assert_eq!(rig.engine.drain(Duration::from_hours(1)).await, 0);
+        assert_eq!((gateway.calls().len(), rig.record().await.state.name()), (0, "failed"));
     }
 }
 
@@ -246,8 +247,9 @@ async fn a_result_that_cannot_be_settled_is_not_said_to_be_recorded() {
         let _: String = got.await?;
         Ok(op.complete(answer(201, "")).await?)
     });
-    assert_eq!(work_error(&ran.await), Some(ErrorKind::Unknown));
-    // The mark was committed after all, so a retry in another process finds it.
+    assert_eq!(engine_error(&ran.await), Some(ErrorKind::Unknown));
+    // The result was committed after all, so a retry in another process finds it.
+    rig.clock.advance(LEASE);
     let other = rig.other();
     let outside = gateway.clone();
     let ran = rig.run_on(&other, resumable(), async move |mut op: Operation| {

@@ -112,12 +112,13 @@ async fn a_mark_that_was_dropped_is_not_carried_on_by_another_effect() {
         let calls_inside: Arc<AtomicUsize> = Arc::clone(&calls);
         let ran = rig.run(resumable(), async move |mut op: Operation| {
             let call = async |_| Ok(calls_inside.fetch_add(1, Ordering::SeqCst));
-            let _: usize = op.effect("charge", effect, call).await?;
+            let again = op.effect::<usize, _, _>("charge", effect, call).await;
+            assert_eq!(again.err().map(|it| it.kind()), Some(ErrorKind::EffectNotDone));
             let _: u8 = op.effect("log", Effect::repeatable(), async |_| panic!("it is recorded")).await?;
             Ok(op.complete(answer(201, "paid")).await?)
         });
         assert!(executed(&ran.await, "paid"), "{effect:?}");
-        assert_eq!(calls.load(Ordering::SeqCst), 1);
+        assert_eq!(calls.load(Ordering::SeqCst), 0, "the first run went on without it");
     }
 }
 
@@ -164,11 +165,15 @@ async fn dropped_in_its_withdrawal_an_effect_is_still_not_done() {
 async fn dropped_while_it_is_recorded_a_result_is_not_lost() {
     for effect in [KEYED, ONCE] {
         let rig = Rig::new();
-        let ran = dropped_after_its_call(&rig, effect, || Ok(7), "again").await;
-        assert!(executed(&ran, "7"), "the same run has it: {ran:?}");
+        // The held write outlasts the caller.
+        let _unknown = dropped_after_its_call(&rig, effect, || Ok(7), "again").await;
+        tokio::time::sleep(Duration::from_mins(1)).await;
+        let ran = again(&rig, effect, &Arc::default()).await;
+        assert!(crate::rig::replayed(&ran, "7"), "the same run has it: {ran:?}");
         for then in ["answer", "fail"] {
             let (rig, calls) = (Rig::new(), Arc::default());
             let _released = dropped_after_its_call(&rig, effect, || Ok(7), then).await;
+            tokio::time::sleep(Duration::from_mins(1)).await;
             let ran = again(&rig, effect, &calls).await;
             assert!(executed(&ran, "7"), "so has the next one: {ran:?}");
         }

@@ -23,6 +23,8 @@ mod looking_up;
 mod meaning;
 mod naming;
 mod overload;
+mod paths;
+mod patience;
 mod results;
 mod rig;
 mod shop;

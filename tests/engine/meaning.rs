@@ -181,13 +181,14 @@ async fn at_most_once_work_that_did_nothing_takes_its_mark_back_first() {
     assert_eq!((rig.faulty.seen(Call::Checkpoint), rig.faulty.seen(Call::Release)), (2, 2));
     assert!(executed(&rig.run(at_most_once(), pay).await, "paid"));
 
-    // If the mark cannot be withdrawn, it may still be in the record.
+    // If the mark cannot be withdrawn before the run's time is over, it may still be in the record.
     let rig = Rig::new();
     rig.faulty.pass(Call::Checkpoint);
-    for _ in 0..200 {
+    for _ in 0..10_000 {
         rig.faulty.lose_request(Call::Checkpoint);
     }
     let ran = rig.run::<_, _, Ending>(at_most_once(), async |_| Ok(Ending::NotDone)).await;
     assert!(ran.is_ok() || engine_error(&ran).is_some(), "{ran:?}");
+    assert_eq!(rig.engine.drain(std::time::Duration::from_hours(1)).await, 0);
     assert_eq!(after(&rig).await, After::InDoubt);
 }

@@ -101,7 +101,7 @@ async fn every_way_out_leaves_the_result_and_no_open_mark() {
         ("begins", 201, 3..=3, true),
         ("alone", 201, 3..=3, true),
         ("completes", 201, 3..=3, true),
-        ("fails", 503, 3..=3, true),
+        ("fails", 503, 4..=4, true), // with its error
         ("records", 201, 5..=6, true),
         ("once", 201, 5..=5, true),
         ("refuses", 402, 3..=3, false),

@@ -12,6 +12,7 @@
 
 mod calls;
 mod commits;
+mod generated;
 mod harnesses;
 mod kit;
 mod manual;

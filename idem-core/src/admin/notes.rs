@@ -20,13 +20,13 @@ impl Notes {
         match record.journal() {
             Ok(journal) => Self {
                 effects: journal.entries().map(|entry| (entry.name.clone(), entry.clone())).collect(),
-                failure: journal.failure.filter(|_| record.state == State::InProgress),
+                failure: journal.failure.or(journal.error).filter(|_| record.state == State::InProgress),
             },
             Err(error) => Self { failure: Some(error.to_string()), effects: HashMap::new() },
         }
     }
 
-    /// Returns the last failure of an operation that no retry can finish.
+    /// Returns why the last run of an open operation failed: the error of a call, a commit or the handler.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }

@@ -15,6 +15,7 @@ use tracing::Instrument as _;
 use super::{
     Answer, IN_PROGRESS, RunError,
     finish::finish,
+    unconfirmed::{not_started, withdraw},
     waiting::{Group, Member},
 };
 #[cfg(feature = "__probe")]
@@ -30,6 +31,7 @@ use crate::{
         Run,
         early::EarlyMark,
         ending::{End, Returned},
+        patience::Stall,
         settle::{catch_panic, settle_claim},
         shield::shield,
     },
@@ -56,11 +58,34 @@ pub(super) struct Begin<E> {
 /// The result of a claim.
 #[expect(clippy::large_enum_variant, reason = "the caller takes it apart at once")]
 pub(super) enum Begun<E> {
-    Running(JoinHandle<Result<Answer, RunError<E>>>),
+    Running(Started<E>),
     /// The key is not free. The work is returned, so that the caller can claim again.
     NotFree(Begin<E>, Answer),
     /// The key is free, but all permits are taken.
     Full,
+}
+
+/// A run in its own task.
+pub(super) struct Started<E> {
+    task: JoinHandle<Result<Answer, RunError<E>>>,
+    run: Arc<Run>,
+}
+
+impl<E: Send> Started<E> {
+    /// Waits until the run ends, or goes on without its caller.
+    pub(super) async fn answer(self) -> Result<Answer, RunError<E>> {
+        let unknown = |message: &'static str| Error::new(ErrorKind::Unknown, message);
+        tokio::select! {
+            biased;
+            ended = self.task => {
+                ended.unwrap_or_else(|_| Err(unknown("the runtime stopped before the run ended").into()))
+            }
+            stall = self.run.stalled() => match stall {
+                Stall::Transaction => Ok(IN_PROGRESS),
+                Stall::Write => Err(unknown("a write is not confirmed yet, and the run goes on").reported().into()),
+            },
+        }
+    }
 }
 
 impl<E: Send + 'static> Begin<E> {
@@ -104,7 +129,9 @@ impl<E: Send + 'static> Begin<E> {
             // The claim may have been taken, but nothing ran.
             Err(error) if error.kind() == StoreErrorKind::Unknown => {
                 let message = "the claim is not confirmed, and nothing ran; retry with the same key";
-                return Err(Error::new(ErrorKind::Unavailable, message).with_source(error).reported());
+                let error = not_started(&self.request, message).with_source(error).reported();
+                withdraw(self.store, self.request, self.policy, permit);
+                return Err(error);
             }
             Err(error) => return Err(Error::from(error).reported()),
         };
@@ -114,7 +141,7 @@ impl<E: Send + 'static> Begin<E> {
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
         let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit);
-        let has_client = only.is_none();
+        let (has_client, watched) = (only.is_none(), Arc::clone(&run));
         let running = async move {
             run.renew_late_claim().await;
             // The first owner has begun the operation, so no record existed before.
@@ -145,7 +172,7 @@ impl<E: Send + 'static> Begin<E> {
             answer
         };
         #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
-        Ok(Begun::Running(tokio::spawn(running.in_current_span())))
+        Ok(Begun::Running(Started { task: tokio::spawn(running.in_current_span()), run: watched }))
     }
 
     fn not_free(self, outcome: ClaimOutcome) -> Begun<E> {
@@ -170,17 +197,19 @@ pub(super) fn full() -> Error {
 
 /// Returns why the work must not start, and how to end the run.
 fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -> Option<(End, Error)> {
-    let unavailable = |message: &'static str| Error::new(ErrorKind::Unavailable, message);
     let (operation, origin) = (run.claim.fence().operation, run.claim.origin());
-    if only.is_some_and(|only| only != operation || origin == Origin::Retried) {
+    // The client was told that nothing was done.
+    let is_given_up = origin == Origin::Retried
+        || read.as_ref().is_ok_and(|journal| journal.is_given_up && !journal.has_done());
+    if only.is_some_and(|only| only != operation || is_given_up) {
         let end = match origin {
             // This claim began the operation.
             Origin::New | Origin::Expired => End::Free,
-            // The client was told that nothing was done.
-            Origin::Retried => End::Fail,
-            Origin::Reissued | Origin::TakenOver => End::ReleaseLease,
+            _ if is_given_up => End::Fail,
+            Origin::Retried | Origin::Reissued | Origin::TakenOver => End::ReleaseLease,
         };
-        return Some((end, unavailable("the operation has ended since it was listed; nothing ran")));
+        let message = "the operation has ended since it was listed; nothing ran";
+        return Some((end, Error::new(ErrorKind::Unavailable, message)));
     }
     let error = match read {
         Err(error) => error,
@@ -188,7 +217,9 @@ fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -
             Error::new(ErrorKind::Corrupt, "the store gave a new owner an effect that must not be repeated")
         }
         // Another owner may have taken over the key, or even completed the operation.
-        Ok(_) if run.lease.is_over() => unavailable("the lease was over before the answer; nothing ran"),
+        Ok(_) if run.lease.is_over() => {
+            not_started(&run.request, "the lease was over before the answer; nothing ran")
+        }
         Ok(_) => return None,
     };
     if error.kind() == ErrorKind::Corrupt {
@@ -202,7 +233,7 @@ fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -
 async fn abort<E>(run: &Run, end: End, error: Error) -> RunError<E> {
     let mut progress = run.lock().await;
     // The removal of a mark may have failed.
-    let end = if progress.journal.is_blank() { end } else { End::ReleaseLease };
+    let end = if progress.journal.has_done() { End::ReleaseLease } else { end };
     // If this write fails too, the key is free after the lease.
     let _ = run.end(&mut progress, end).await;
     error.into()

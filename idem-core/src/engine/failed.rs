@@ -1,4 +1,4 @@
-//! Explains a run that ends without an answer: once in the log, and in the record if no retry can help.
+//! Explains a run that ends without an answer: once in the log, and in the record.
 
 use std::{any::Any, error::Error as StdError};
 
@@ -8,16 +8,25 @@ use crate::{
     error::ErrorKind,
     event::{self, Failure},
     journal::Entry,
-    run::{Progress, Run, ending::Returned},
+    run::{
+        Progress, Run,
+        ending::{End, Returned},
+    },
 };
 
-/// From this run on, work that fails in its own code without a new result counts as blocked.
+/// From this run on, work that fails without a new result counts as blocked.
 const BLOCKED_FROM_RUN: u64 = 3;
 
 /// Logs why the run has no answer, unless that is logged already, and returns the failure.
-pub(super) fn explain<E: 'static>(run: &Run, progress: &Progress, returned: &Returned<E>) -> Option<Failure> {
+pub(super) fn explain<E: 'static>(
+    run: &Run,
+    progress: &Progress,
+    end: &End,
+    returned: &Returned<E>,
+) -> Option<Failure> {
     let noted = run.failure();
     let failure = match returned {
+        _ if matches!(end, End::Complete(_)) => return None,
         _ if noted.as_ref().is_some_and(Failure::is_permanent) => noted?,
         Returned::Panicked => Failure::of_work("the work panicked", true),
         Returned::Stopped => Failure::of(&Error::new(ErrorKind::Unknown, "the engine stopped this run")),
@@ -25,6 +34,9 @@ pub(super) fn explain<E: 'static>(run: &Run, progress: &Progress, returned: &Ret
             let failure = as_error(error).and_then(Failure::returned).or(noted);
             failure.unwrap_or_else(|| Failure::of_work("the work returned an error", false))
         }
+        Returned::Ended(Ending::NotDone) if matches!(end, End::ReleaseLease) => noted.unwrap_or_else(|| {
+            Failure::of_work("the work, or an extractor, refused the request of an open operation", false)
+        }),
         // Such as an extractor that refuses a request: the client's mistake is no failure of the service.
         Returned::Ended(Ending::NotDone | Ending::NotStarted) => noted?,
         Returned::Ended(Ending::Unfinished) => {
@@ -55,21 +67,27 @@ fn as_error(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
     }
 }
 
-/// Writes the failure into the record if the operation needs an operator. The next checkpoint removes it.
-pub(super) async fn block(run: &Run, progress: &mut Progress, failure: Failure) {
+/// Writes the failure into the record, and lists the operation as blocked if it needs an operator.
+pub(super) async fn note(run: &Run, progress: &mut Progress, failure: Failure) {
     // Not before the end of the run, because the work may ask for the finding again with another type.
     for (effect, expected) in progress.reopen.drain(..) {
         if progress.journal.entry(&effect).is_some_and(Entry::is_finding) {
             progress.journal.doubt(&effect, expected, false);
         }
     }
-    // A provider or a store that is down comes back by itself.
-    let is_own = matches!(failure.kind, None | Some(ErrorKind::RolledBack));
+    let is_of_work = matches!(
+        failure.kind,
+        None | Some(ErrorKind::RolledBack | ErrorKind::EffectNotDone | ErrorKind::EffectUnknown)
+    );
     let keeps_failing =
-        is_own && run.claim.fence().token >= BLOCKED_FROM_RUN && !progress.journal.has_advanced();
+        is_of_work && run.claim.fence().token >= BLOCKED_FROM_RUN && !progress.journal.has_advanced();
     if failure.is_permanent() || keeps_failing {
         progress.journal.failure = Some(failure.text());
-        // If this fails, the operation is still listed as abandoned, and the next run tries again.
-        let _ = run.settle_journal(progress, "settled").await;
+    } else if is_of_work {
+        progress.journal.error = Some(failure.text());
+    } else {
+        return;
     }
+    // If this fails, the operation is still listed as abandoned, and the next run tries again.
+    let _ = run.settle_journal(progress, "settled").await;
 }

@@ -4,7 +4,7 @@ use std::sync::{Arc, atomic::Ordering};
 
 use super::{
     Answer, IN_PROGRESS, RunError,
-    failed::{block, explain},
+    failed::{explain, note},
 };
 use crate::{
     Error, StoredResponse,
@@ -13,7 +13,7 @@ use crate::{
     event::{self, Failure},
     journal::HANDLER,
     run::{
-        Run, Stage,
+        Progress, Run, Stage,
         ending::{End, Kept, Returned, judge},
     },
 };
@@ -43,6 +43,12 @@ pub(super) async fn finish<E: 'static>(
     let mut progress = run.lock().await;
     let (mut refused, mut cause) = (None, None);
     if matches!(progress.stage, Stage::Running) {
+        progress.is_ending = true;
+        let has_begun =
+            progress.has_acted || progress.journal.has_done() && !progress.journal.is_at_most_once();
+        if has_client && !has_begun && run.frees_key.load(Ordering::Relaxed) {
+            returned = Returned::Ended(Ending::NotDone);
+        }
         progress.dropped_transaction |= run.expects_transaction.load(Ordering::Relaxed);
         if progress.dropped_transaction && returned.is_success() {
             // A commit that failed has a cause of its own.
@@ -86,17 +92,11 @@ pub(super) async fn finish<E: 'static>(
             _ => progress.refused,
         };
         let end = judge(&progress, has_client, run.claim.fence().token == 1, &returned, kept);
-        if let End::Complete(kept) = &end {
-            if progress.dropped_transaction && !progress.journal.is_blank() {
-                event::refused_after_effect(&run.claim, kept.stored.status());
-            }
-        } else if let Some(failure) = explain(run, &progress, &returned) {
-            cause = Some(failure.text());
-            if matches!(end, End::ReleaseLease) {
-                block(run, &mut progress, failure).await;
-            }
+        let failure = explain(run, &progress, &end, &returned);
+        cause = prepare_end(run, &mut progress, &end, failure).await;
+        if matches!(progress.stage, Stage::Running) {
+            let _ = run.end(&mut progress, end).await;
         }
-        let _ = run.end(&mut progress, end).await;
     }
     match &progress.stage {
         Stage::Completed(kept) => Ok(executed(run, kept, &returned)),
@@ -113,6 +113,31 @@ pub(super) async fn finish<E: 'static>(
                 .into())
         }
     }
+}
+
+/// Logs and records what the last write does not say. Returns why the run has no answer.
+async fn prepare_end(
+    run: &Run,
+    progress: &mut Progress,
+    end: &End,
+    failure: Option<Failure>,
+) -> Option<String> {
+    let is_left_open = matches!(end, End::ReleaseLease);
+    if let End::Complete(kept) = end {
+        if progress.dropped_transaction && progress.journal.has_done() {
+            event::refused_after_effect(&run.claim, kept.stored.status());
+        }
+        return None;
+    }
+    let cause = failure.as_ref().map(Failure::text);
+    if let Some(failure) = failure.filter(|_| is_left_open) {
+        note(run, progress, failure).await;
+    } else if matches!(end, End::Fail) && run.may_be_listed() {
+        // A worker that has listed the operation may still claim it, and then it is in progress again.
+        progress.journal.is_given_up = true;
+        let _ = run.settle_journal(progress, "settled").await;
+    }
+    cause
 }
 
 /// Returns the answer if no answer is committed. `why` is set if the answer of the work does not count.

@@ -1,8 +1,14 @@
 //! A run with more options than `Engine::run` has.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    any::TypeId,
+    fmt,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
+    sync::Arc,
+    time::Duration,
+};
 
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::time::Instant;
 use tracing::Instrument as _;
 
 use super::{
@@ -144,7 +150,8 @@ impl<'e> Prepared<'e> {
         let work: Work<E> =
             Box::new(|operation| Box::pin(async move { work(operation).await.map(Into::into) }));
         let id = self.id.clone();
-        match self.answer(work).await {
+        let handler = BuildHasherDefault::<DefaultHasher>::new().hash_one((TypeId::of::<F>(), &self.route));
+        match self.answer(work, handler).await {
             Err(RunError::Engine(error)) if !error.is_reported => {
                 event::failed(Some(&id), &Failure::of(&error), false);
                 Err(error.reported().into())
@@ -153,13 +160,13 @@ impl<'e> Prepared<'e> {
         }
     }
 
-    async fn answer<E: Send + 'static>(self, work: Work<E>) -> Result<Answer, RunError<E>> {
+    async fn answer<E: Send + 'static>(self, work: Work<E>, handler: u64) -> Result<Answer, RunError<E>> {
         let Self { engine, id, same, policy, request, route, only, first, resent, wait } = self;
         policy.check().map_err(Error::from)?;
         let mut claim =
             ClaimRequest::new(id.clone(), same.clone(), policy.lease_span(), policy.retention_span())
                 .map_err(Error::from)?;
-        claim.request = request;
+        (claim.request, claim.handler) = (request, handler);
         if let Some(first) = first.filter(|_| !resent && engine.store.takes_marks()) {
             claim.mark = first_mark(first, route.clone(), &policy)?;
         }
@@ -169,7 +176,7 @@ impl<'e> Prepared<'e> {
         let span = event::span(&id);
         if wait.is_zero() {
             return match begin.run(None).instrument(span).await? {
-                Begun::Running(run) => ended(run).await,
+                Begun::Running(run) => run.answer().await,
                 Begun::NotFree(_, answer) => Ok(answer),
                 Begun::Full => Err(full().into()),
             };
@@ -195,7 +202,7 @@ impl<'e> Prepared<'e> {
                     query.pause();
                     drop(query);
                     drop(member); // it no longer waits
-                    return ended(run).await;
+                    return run.answer().await;
                 }
                 Ok(Begun::NotFree(again, answer @ Answer::InProgress { .. })) => {
                     query.pause();
@@ -221,12 +228,6 @@ impl<'e> Prepared<'e> {
             return Err(if is_first { refusal } else { try_again().with_source(refusal) }.into());
         }
     }
-}
-
-async fn ended<E>(run: JoinHandle<Result<Answer, RunError<E>>>) -> Result<Answer, RunError<E>> {
-    run.await.unwrap_or_else(|_| {
-        Err(Error::new(ErrorKind::Unknown, "the runtime stopped before the run ended").into())
-    })
 }
 
 fn try_again() -> Error {

@@ -17,7 +17,10 @@ const USED: &str = "the name is already used; in a loop, name each effect by its
 const OTHER_INPUT: &str = "an earlier run began this effect with another input, so nothing was called; name \
     effects by their item, and keep what can change between two runs with `Operation::record`";
 const SKIPPED: &str = "a recorded effect or step was skipped; if the handler decides on live data, keep the \
-    decision with `Operation::record`; if the effect was renamed or removed, put it back";
+    decision with `Operation::record`; a loop needs a fixed order, which a `HashSet` or `HashMap` lacks even if \
+    it is recorded; if the effect was renamed or removed, put it back";
+const PASSED_OVER: &str = "an earlier run went on after this had failed, or this run has skipped that one, so \
+    nothing was called; for items that do not depend on each other, use `Operation::effects`";
 
 /// The recorded state of an effect that a run is about to begin.
 pub(crate) enum EntryState {
@@ -69,6 +72,23 @@ impl Journal {
         Ok(entry.open.map_or(EntryState::Nothing, EntryState::Open))
     }
 
+    /// Checks that no earlier run has gone on after these entries had failed, as a handler with a fallback
+    /// does. `is_marked`: their calls have marks, so a blank entry was not done.
+    ///
+    /// # Errors
+    /// `EffectNotDone` or `EffectUnknown`, whichever the earlier run got.
+    pub(crate) fn check_not_passed_over(&self, labels: &[Label<'_>], is_marked: bool) -> Result<(), Error> {
+        let Some(unused) = self.first_unused() else { return Ok(()) };
+        let entries = || labels.iter().filter_map(|label| self.entry(label.name));
+        let Some(failed) = entries().find(|entry| entry.is_blank()) else { return Ok(()) };
+        let is_unknown =
+            |entry: &Entry| entry.open.is_some() || entry.is_blank() && !is_marked && !entry.was_refused;
+        let kind =
+            if entries().any(is_unknown) { ErrorKind::EffectUnknown } else { ErrorKind::EffectNotDone };
+        let message = format!("`{}` is recorded and not reached yet: {PASSED_OVER}", unused.name);
+        Err(Error::new(kind, message).in_effect(&failed.name))
+    }
+
     /// Checks that all these effects, which have no entry yet, may begin.
     ///
     /// # Errors
@@ -106,10 +126,12 @@ impl Journal {
     /// # Errors
     /// `Invalid` if an earlier owner recorded an effect that this run has not asked for yet.
     pub(crate) fn check_used(&self) -> Result<(), Error> {
+        self.first_unused()
+            .map_or(Ok(()), |unused| Err(Error::new(ErrorKind::Invalid, SKIPPED).in_effect(&unused.name)))
+    }
+
+    fn first_unused(&self) -> Option<&Entry> {
         let sealed = self.sealed.as_ref().and_then(|sealed| sealed.entries.get(sealed.used));
-        match sealed.or_else(|| self.effects.iter().find(|entry| entry.is_unused())) {
-            Some(unused) => Err(Error::new(ErrorKind::Invalid, SKIPPED).in_effect(&unused.name)),
-            None => Ok(()),
-        }
+        sealed.or_else(|| self.effects.iter().find(|entry| entry.is_unused()))
     }
 }

@@ -52,6 +52,10 @@ impl Effect {
         Self { is_deferred: !matches!(self.repeat, Repeat::Never), ..self }
     }
 
+    pub(crate) fn is_marked(self) -> bool {
+        self.repeat != Repeat::Always
+    }
+
     /// # Errors
     /// [`Invalid`] if the window is shorter than twice the policy's margin, or longer than its retention.
     pub(crate) fn check(self, policy: &Policy) -> Result<(), Invalid> {

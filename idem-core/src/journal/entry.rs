@@ -8,6 +8,7 @@ use serde_json::value::RawValue;
 /// Stores search the stored bytes, so `result` has to follow `name` in an entry that has one.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Entry {
     pub(crate) name: String,
     #[serde(skip_serializing_if = "Option::is_none", default)]
@@ -21,6 +22,9 @@ pub(crate) struct Entry {
     /// Stored apart from the entry, since version 1 has no field for it.
     #[serde(skip)]
     pub(crate) note: Option<Note>,
+    /// The last call had no mark, and was not done. Stored like the note.
+    #[serde(skip)]
+    pub(super) was_refused: bool,
     /// This run has read or produced the result.
     #[serde(skip)]
     pub(super) passed: bool,
@@ -48,7 +52,7 @@ pub(crate) enum Open {
 }
 
 /// Says that the result of an effect is a finding that no run has read yet, or that it waits for one.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Note {
     /// The call is known to have succeeded.

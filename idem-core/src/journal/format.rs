@@ -34,11 +34,24 @@ struct Stored {
     effects: Vec<Entry>,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Notes {
     failure: Option<String>,
     effects: BTreeMap<String, Note>,
+    #[serde(skip_serializing_if = "is_default")]
+    error: Option<String>,
+    /// A number and no flag, so that it is void once an older release has added a result and kept the notes.
+    #[serde(skip_serializing_if = "is_default")]
+    values: usize,
+    #[serde(skip_serializing_if = "is_default")]
+    given_up: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    refused: Vec<String>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// The final entries of a long journal. They are encoded once, and no work of a run visits all of them.
@@ -88,10 +101,25 @@ impl Journal {
         let notes = effects.extract_if(.., |entry| entry.is_blank() && entry.name.starts_with(NOTES)).last();
         let notes = notes.and_then(|entry| serde_json::from_str(entry.name.strip_prefix(NOTES)?).ok());
         let mut notes: Notes = notes.unwrap_or_default();
-        for entry in effects.iter_mut().filter(|entry| !entry.is_blank()) {
-            entry.note = notes.effects.remove(&entry.name);
+        for entry in &mut effects {
+            if entry.is_blank() {
+                entry.was_refused = notes.refused.contains(&entry.name);
+            } else {
+                entry.note = notes.effects.remove(&entry.name);
+            }
         }
-        Ok(Self { route, effects, checkpoint, is_extended: v == 2, failure: notes.failure, sealed: None })
+        let results = effects.iter().filter(|entry| entry.result.is_some()).count();
+        Ok(Self {
+            route,
+            effects,
+            checkpoint,
+            is_extended: v == 2,
+            failure: notes.failure,
+            error: notes.error,
+            is_given_up: notes.given_up,
+            values: if notes.values == results { results } else { 0 },
+            sealed: None,
+        })
     }
 
     /// Returns the next checkpoint. It has the name of the first open effect, so that a worker can tell which provider to ask.
@@ -114,8 +142,16 @@ impl Journal {
     fn notes(&self) -> serde_json::Result<Option<Entry>> {
         let effects =
             self.effects.iter().filter_map(|entry| entry.note.clone().map(|note| (entry.name.clone(), note)));
-        let notes = Notes { failure: self.failure.clone(), effects: effects.collect() };
-        if notes.failure.is_none() && notes.effects.is_empty() {
+        let refused = self.effects.iter().filter(|entry| entry.was_refused && entry.is_blank());
+        let notes = Notes {
+            failure: self.failure.clone(),
+            effects: effects.collect(),
+            error: self.error.clone().filter(|_| self.failure.is_none()),
+            values: if self.values == self.results() { self.values } else { 0 },
+            given_up: self.is_given_up,
+            refused: refused.map(|entry| entry.name.clone()).collect(),
+        };
+        if notes == Notes::default() {
             return Ok(None);
         }
         Ok(Some(Entry::named(format!("{NOTES}{}", serde_json::to_string(&notes)?))))

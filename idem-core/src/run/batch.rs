@@ -2,17 +2,21 @@
 
 use std::{
     collections::HashSet,
+    panic::{AssertUnwindSafe, resume_unwind},
     sync::{Arc, atomic::Ordering},
+    time::Duration,
 };
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::time::Instant;
 
 use super::{Run, results::replay};
 use crate::{
     Effect, Error, Fault,
     error::{ErrorKind, Invalid},
     journal::{EntryState, Label, effect::EffectName, name_used},
+    store::Repeat,
     values::provider_key::ProviderKey,
 };
 
@@ -39,42 +43,69 @@ impl Run {
         effect.check(&self.policy)?;
         let labels: Vec<Label<'_>> = names.iter().map(EffectName::label).collect::<Result<_, _>>()?;
         let _calling = self.calling().await?;
-        let mut results: Vec<Option<T>> = self.begin_batch(&labels, effect).await?;
-        let mut waiting = labels.into_iter().zip(items).zip(&mut results);
-        let (mut calls, mut failure, call) = (FuturesUnordered::new(), None::<Error>, &call);
+        let (mut results, open): (Vec<Option<T>>, _) = self.begin_batch(&labels, effect).await?;
+        let missing = labels.into_iter().zip(items).zip(&mut results).filter(|(_, result)| result.is_none());
+        // Repeats come first, since their window has begun in an earlier run.
+        let (repeats, others): (Vec<_>, Vec<_>) =
+            missing.partition(|((label, _), _)| open.contains(label.name));
+        let (mut repeats, mut others) = (repeats.into_iter(), others.into_iter());
+        let (mut calls, mut failure, mut panic, call) = (FuturesUnordered::new(), None::<Error>, None, &call);
+        // A record has one window for all open effects, which begins anew when none is open.
+        let shared_for = match effect.repeat {
+            Repeat::Until(window) => Some(window.saturating_sub(self.policy.margin()) / 10),
+            Repeat::Always | Repeat::Never | Repeat::Again | Repeat::Keep => None,
+        };
+        let mut joins_until = None;
         loop {
+            if calls.is_empty() {
+                let span = shared_for.map(|span| if repeats.len() > 0 { Duration::ZERO } else { span });
+                joins_until = span.map(|span| Instant::now() + span);
+            }
+            let may_join =
+                |calls: usize| calls == 0 || joins_until.is_none_or(|until| Instant::now() < until);
             while failure.is_none()
+                && panic.is_none()
                 && calls.len() < concurrency
-                && let Some(((label, item), result)) = waiting.find(|(_, result)| result.is_none())
+                && let Some(((label, item), result)) =
+                    repeats.next().or_else(|| may_join(calls.len()).then(|| others.next()).flatten())
             {
                 if self.is_closed() || self.is_stopping.load(Ordering::Relaxed) {
                     let message = "the engine stopped this run; retry with the same key";
                     failure = Some(Error::new(ErrorKind::Unknown, message));
                     break;
                 }
-                calls.push(async move {
+                let calling = AssertUnwindSafe(async move {
                     let called = self.effect(None, label, effect, move |key| call(item, key)).await;
                     called.map(|value| *result = Some(value)).map_err(|error| error.in_effect(label.name))
                 });
+                calls.push(calling.catch_unwind());
             }
             // Calls in flight go on after a failure, since a dropped call would be in doubt.
             let Some(called) = calls.next().await else { break };
+            let called = called.unwrap_or_else(|payload| {
+                panic.get_or_insert(payload);
+                Ok(())
+            });
             // "Not done" must not hide that another effect may have been done.
             if failure.as_ref().is_none_or(|first| first.kind() == ErrorKind::EffectNotDone) {
                 failure = called.err().or(failure);
             }
         }
-        drop(calls);
+        drop((calls, repeats, others));
+        if let Some(payload) = panic {
+            resume_unwind(payload);
+        }
         failure.map_or_else(|| Ok(results.into_iter().flatten().collect()), Err)
     }
 
-    /// Checks the whole list before its first call, and returns the results of earlier runs.
-    async fn begin_batch<T: DeserializeOwned + Send>(
+    /// Checks the whole list before its first call, and returns the results and the open effects of earlier runs.
+    async fn begin_batch<'a, T: DeserializeOwned + Send>(
         &self,
-        labels: &[Label<'_>],
+        labels: &[Label<'a>],
         effect: Effect,
-    ) -> Result<Vec<Option<T>>, Error> {
-        let mut progress = self.lock_running().await?;
+    ) -> Result<(Vec<Option<T>>, HashSet<&'a str>), Error> {
+        let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
+        progress.has_acted = true;
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
         for &label in labels {
             let failed = |error: Error| error.in_effect(label.name);
@@ -91,11 +122,16 @@ impl Run {
                 EntryState::Result(json) => {
                     replay(&mut progress, label.name, &json).map(Some).map_err(failed)
                 }
-                EntryState::Open(_) | EntryState::Nothing => Ok(None),
+                EntryState::Open(_) => {
+                    open.insert(label.name);
+                    Ok(None)
+                }
+                EntryState::Nothing => Ok(None),
             });
         }
         // Only now, so that one run reopens all wrong findings.
         let results = results.into_iter().collect::<Result<_, _>>()?;
+        progress.journal.check_not_passed_over(labels, effect.is_marked())?;
         if !new.is_empty() {
             progress.journal.admit(&new, self.limits())?;
         }
@@ -109,6 +145,6 @@ impl Run {
             }
             return Err(self.put_in_doubt(&mut progress, &new).await);
         }
-        Ok(results)
+        Ok((results, open))
     }
 }

@@ -10,7 +10,6 @@ use crate::{
     Effect, Error, Policy,
     error::StoreError,
     journal::{Journal, Open},
-    run::settle::settle,
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -68,12 +67,16 @@ impl Progress {
 }
 
 impl Run {
-    /// Withdraws the early mark, if there is one.
-    pub(crate) async fn withdraw_early(&self, progress: &mut Progress) -> Result<(), StoreError> {
+    /// Withdraws the early mark, if there is one. The run must not end with it, so its end `is_owed` this write.
+    pub(crate) async fn withdraw_early(
+        &self,
+        progress: &mut Progress,
+        is_owed: bool,
+    ) -> Result<(), StoreError> {
         if let Some(early) = &mut progress.early {
             early.mark = None;
             let send = || self.store.checkpoint(&self.claim, &early.blank, Repeat::Always);
-            Box::pin(settle(self.policy.settle_span(), "checkpoint", send)).await?;
+            Box::pin(self.write(is_owed, "checkpoint", send)).await?;
             progress.early = None;
         }
         Ok(())

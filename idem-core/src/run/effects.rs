@@ -12,7 +12,7 @@ use crate::{
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{EntryState, HANDLER, Label, Limits, Open},
-    run::{settle::settle, shield::shield},
+    run::shield::shield,
     store::{RecoveryPoint, Repeat},
     values::provider_key::ProviderKey,
 };
@@ -37,6 +37,7 @@ impl Run {
         let key = ProviderKey::new(self.claim.id(), self.claim.fingerprint(), name);
         let open = {
             let mut progress = self.lock_running().await?;
+            progress.has_acted = true;
             let is_unseen = self.doubts(effect) && progress.journal.entry(name).is_none();
             let open = match self.begin_entry(&mut progress, label).await? {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
@@ -46,6 +47,8 @@ impl Run {
                 }
                 EntryState::Nothing => None,
             };
+            progress.journal.check_not_passed_over(&[label], effect.is_marked())?;
+            progress.journal.set_refused(name, false);
             effect.check(&self.policy)?;
             self.mark(&mut progress, name, effect, open).await?;
             open
@@ -60,7 +63,7 @@ impl Run {
             Ok(value) => return self.keep(name, value, Some(effect)).await,
             Err(Fault::NotDone(error)) if open.is_none() => {
                 // A failed write is repeated before the next effect and before the end of the run.
-                let _ = self.withdraw(name).await;
+                let _ = self.withdraw(name, effect).await;
                 Error::new(ErrorKind::EffectNotDone, "the effect was not done; retry with the same key")
                     .with_source(error)
             }
@@ -191,11 +194,12 @@ impl Run {
     }
 
     /// Records that nothing was done, even if the caller is dropped.
-    async fn withdraw(self: &Arc<Self>, name: &str) -> Result<(), Error> {
+    async fn withdraw(self: &Arc<Self>, name: &str, effect: Effect) -> Result<(), Error> {
         let (run, name) = (Arc::clone(self), name.to_owned());
         let withdrawing = async move {
             let mut progress = run.lock_running().await?;
             progress.journal.not_called(&name);
+            progress.journal.set_refused(&name, !effect.is_marked());
             run.settle_earlier(&mut progress).await
         };
         shield(withdrawing).await
@@ -220,8 +224,8 @@ impl Run {
         repeat: Repeat,
     ) -> Result<(), Error> {
         let send = || self.store.checkpoint(&self.claim, point, repeat);
-        let written = match self.withdraw_early(progress).await {
-            Ok(()) => settle(self.policy.settle_span(), "checkpoint", send).await,
+        let written = match self.withdraw_early(progress, false).await {
+            Ok(()) => self.write(progress.is_owed(), "checkpoint", send).await,
             failed => failed,
         };
         match written {

@@ -79,7 +79,7 @@ pub(crate) enum End {
     Complete(Kept),
     /// Nothing was done. The next request begins a new operation.
     Free,
-    /// Nothing is recorded. The next request runs the work again.
+    /// Nothing but values is recorded. The next request runs the work again.
     Fail,
     /// The next request continues from the recovery point, or learns of the doubt.
     ReleaseLease,
@@ -120,9 +120,9 @@ pub(crate) fn judge<E>(
         (_, Some(kept)) if !progress.is_refused() => End::Complete(kept),
         // The client may never retry. A worker can only finish an operation that has not ended.
         (Returned::Stopped, _) => End::ReleaseLease,
-        _ if !has_client || !journal.is_blank() => End::ReleaseLease,
+        _ if !has_client || journal.has_done() => End::ReleaseLease,
         (Returned::Ended(Ending::NotStarted), _) => End::Free,
-        (Returned::Ended(Ending::NotDone), _) if is_first && !journal.has_begun() => End::Free,
+        (Returned::Ended(Ending::NotDone), _) if is_first && !progress.has_acted => End::Free,
         _ => End::Fail,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     error::Error as StdError,
-    sync::{Arc, PoisonError},
+    sync::{Arc, PoisonError, atomic::Ordering},
 };
 
 use super::Run;
@@ -66,6 +66,18 @@ pub struct CurrentRun(Option<Arc<Run>>);
 impl CurrentRun {
     pub fn get() -> Self {
         Self(CURRENT.try_with(Arc::clone).ok())
+    }
+
+    /// Says that the answer of the work need not be stored if the run has begun nothing.
+    pub fn leave_key_free(&self) {
+        if let Some(run) = &self.0 {
+            run.frees_key.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the run has ended, and has left its operation for a retry or a worker to finish.
+    pub fn is_left_open(&self) -> bool {
+        self.0.as_ref().is_some_and(|run| run.is_left_open.load(Ordering::Relaxed))
     }
 
     /// Runs `work` so that [`report_failure`] finds the run.

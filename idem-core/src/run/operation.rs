@@ -5,7 +5,7 @@ use std::{fmt, pin::Pin, sync::Arc};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
-    Effect, Error, Fault, KeyId, StoredResponse,
+    BoxError, Effect, Error, Fault, KeyId, StoredResponse,
     error::ErrorKind,
     journal::effect::EffectName,
     run::{
@@ -103,6 +103,9 @@ impl Operation {
     /// So [`record`](Self::record) each decision that rests on live data, and name the
     /// [`input`](EffectName::input) of the call. For a list, use [`effects`](Self::effects).
     ///
+    /// If a run goes on after this effect was not done, such as to another provider, later runs get the same
+    /// kind of error without a call. Do not go to another provider after `EffectUnknown`.
+    ///
     /// The value is stored as JSON, without the fields that serde skips. If it is larger than
     /// [`Policy::max_result`](crate::Policy::max_result), or would come back as another value, like
     /// `Some(())`, the call is not repeated, and the operation is in doubt.
@@ -165,7 +168,10 @@ impl Operation {
     ///
     /// The whole list is checked before the first call. Name each effect by its item: then the order of the
     /// list may differ between two runs. After a failure no further effect begins, and the calls in flight
-    /// are awaited and recorded. The next run makes the missing calls.
+    /// are awaited and recorded, also after a panic. The next run makes the missing calls.
+    ///
+    /// Keyed calls that overlap share the window of the first one. So after a tenth of the window, no call
+    /// begins until those in flight have ended, and each keeps at least nine tenths of its own.
     ///
     /// ```
     /// use std::{collections::HashMap, time::Duration};
@@ -234,10 +240,41 @@ impl Operation {
     where
         T: Serialize + DeserializeOwned + Send,
     {
+        self.record_with(name, async move || Ok(value)).await
+    }
+
+    /// Like [`record`](Self::record), but `read` runs only if no earlier run has recorded its value. So a retry
+    /// does not depend on what the read needs, such as an item that has left the catalogue.
+    ///
+    /// ```
+    /// # async fn price_of(_: &str) -> std::io::Result<u64> { Ok(500) }
+    /// # async fn work(mut op: idem_core::Operation, item: &str) -> Result<(), idem_core::Error> {
+    /// let cents: u64 = op.record_with("price", async || Ok(price_of(item).await?)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// `read` must change nothing. An operation that has only recorded values counts as not done.
+    ///
+    /// # Errors
+    /// `EffectNotDone` with the error of `read`, which [`Error::downcast`] returns. The errors of
+    /// [`record`](Self::record).
+    ///
+    /// # Cancel safety
+    /// As for [`record`](Self::record).
+    pub async fn record_with<T, F, Fut>(
+        &mut self,
+        name: impl Into<EffectName<T>> + Send,
+        read: F,
+    ) -> Result<T, Error>
+    where
+        T: Serialize + DeserializeOwned + Send,
+        F: FnOnce() -> Fut + Send,
+        Fut: Future<Output = Result<T, BoxError>> + Send,
+    {
         let (run, name) = (&self.run, name.into());
         let failed = |error: Error| run.noted(error.in_effect(&name.name));
         let label = name.label().map_err(|invalid| failed(invalid.into()))?;
-        run.record(label, value).await.map_err(failed)
+        run.record(label, read).await.map_err(failed)
     }
 
     /// Marks the rest of the work as one effect that is never repeated.

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::{Progress, Run};
 use crate::{
-    Effect, Error,
+    BoxError, Effect, Error,
     error::{ErrorKind, Invalid},
     event,
     journal::{Entry, EntryState, Label, value::round_trip},
@@ -15,18 +15,29 @@ use crate::{
 };
 
 impl Run {
-    /// Returns the value that an earlier run recorded, or commits this one.
-    pub(crate) async fn record<T>(self: &Arc<Self>, label: Label<'_>, value: T) -> Result<T, Error>
+    /// Returns the value that an earlier run recorded, or reads one and commits it.
+    pub(crate) async fn record<T, Fut>(
+        self: &Arc<Self>,
+        label: Label<'_>,
+        read: impl FnOnce() -> Fut + Send,
+    ) -> Result<T, Error>
     where
         T: Serialize + DeserializeOwned + Send,
+        Fut: Future<Output = Result<T, BoxError>> + Send,
     {
-        let calling = self.calling().await?;
-        let recorded = self.begin_without_call(&mut *self.lock_running().await?, label).await?;
-        drop(calling);
-        match recorded {
-            Some(recorded) => Ok(recorded),
-            None => self.keep(label.name, value, None).await,
+        {
+            let _calling = self.calling().await?;
+            let mut progress = self.lock_running().await?;
+            if let Some(recorded) = self.begin_without_call(&mut progress, label).await? {
+                return Ok(recorded);
+            }
+            progress.journal.check_not_passed_over(&[label], true)?;
         }
+        let value = read().await.map_err(|error| {
+            Error::new(ErrorKind::EffectNotDone, "the read failed; retry with the same key")
+                .with_source(error)
+        })?;
+        self.keep(label.name, value, None).await
     }
 
     /// Begins a step or a recorded value, or returns its result from an earlier run.
@@ -76,7 +87,8 @@ impl Run {
             let mut progress = run.lock_running().await?;
             let journal = &mut progress.journal;
             match encoded.and_then(|json| journal.check_room(json.get().len(), run.limits()).map(|()| json)) {
-                Ok(json) => journal.result(&name, json),
+                Ok(json) if called.is_some() => journal.result(&name, json),
+                Ok(json) => journal.value(&name, json),
                 Err(invalid) if called.is_some() => {
                     journal.doubt(&name, expected, true);
                     // A failed write is repeated before the next effect and before the end of the run.

@@ -17,6 +17,7 @@ use crate::{
     run::{
         ProgressGuard, Run,
         ending::{Completed, End, Kept},
+        patience::Patience,
         settle::catch_panic,
         shield::shield,
     },
@@ -93,7 +94,7 @@ impl InTransaction {
         mut progress: ProgressGuard,
         calling: OwnedSemaphorePermit,
     ) -> Result<Self, Error> {
-        if let Err(error) = run.withdraw_early(&mut progress).await {
+        if let Err(error) = run.withdraw_early(&mut progress, false).await {
             return Err(run.failed(&mut progress, error));
         }
         // The store lets a paused owner hold the row only for the rest of the lease.
@@ -105,6 +106,12 @@ impl InTransaction {
     #[doc(hidden)]
     pub fn deferred(&self) -> Option<&RecoveryPoint> {
         self.deferred.as_ref()
+    }
+
+    /// Returns how long to wait for the transaction. Not a stable interface.
+    #[doc(hidden)]
+    pub fn patience(&self) -> Patience {
+        Patience::of(&self.run, &self.progress)
     }
 
     /// Returns the claim. The first statement and the last ones have to match its fence.
@@ -145,10 +152,26 @@ impl InTransaction {
     ///
     /// # Cancel safety
     /// If the future is dropped after its first poll, the commit continues, and the engine waits for it.
-    pub async fn complete<F, C>(mut self, response: StoredResponse, commit: F) -> Result<Completed, Error>
+    pub async fn complete<F, C>(self, response: StoredResponse, commit: F) -> Result<Completed, Error>
     where
         F: FnOnce(StoredResponse) -> C + Send,
         C: Future<Output = Result<(), StoreError>> + Send + 'static,
+    {
+        self.complete_or_repeat(response, commit, || None::<C>).await
+    }
+
+    /// The same for a transaction that the store can run again. If a commit without an answer was rolled back,
+    /// `again` may return the next one. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn complete_or_repeat<C, A>(
+        mut self,
+        response: StoredResponse,
+        commit: impl FnOnce(StoredResponse) -> C + Send,
+        mut again: impl FnMut() -> Option<A> + Send + 'static,
+    ) -> Result<Completed, Error>
+    where
+        C: Future<Output = Result<(), StoreError>> + Send + 'static,
+        A: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         if let Err(invalid) = response.check_headers() {
             self.progress.refused = Some(ErrorKind::Invalid);
@@ -161,19 +184,23 @@ impl InTransaction {
         let (run, mut progress) = self.committing()?;
         let owner = Arc::clone(&run);
         let committing = async move {
-            let kept = match catch_panic("commit", commit).await {
-                Ok(()) => kept,
-                Err(error) if error.kind() == StoreErrorKind::Unknown => {
-                    match run.settle_commit(&mut progress, error).await? {
-                        Outcome::Ended(stored) if stored == kept.stored => kept,
-                        Outcome::Ended(stored) => Kept { sent: Some(stored.clone()), stored },
-                        Outcome::StillOwned(_) => {
-                            progress.refused.get_or_insert(ErrorKind::RolledBack);
-                            return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK));
-                        }
-                    }
+            let mut committed = catch_panic("commit", commit).await;
+            let kept = loop {
+                let unknown = match committed {
+                    Ok(()) => break kept,
+                    Err(error) if error.kind() == StoreErrorKind::Unknown => error,
+                    Err(error) => return Err(run.failed_in_transaction(&mut progress, error, true)),
+                };
+                match Box::pin(run.settle_commit(&mut progress, unknown)).await? {
+                    Outcome::Ended(stored) if stored == kept.stored => break kept,
+                    Outcome::Ended(stored) => break Kept { sent: Some(stored.clone()), stored },
+                    Outcome::StillOwned(_) => {}
                 }
-                Err(error) => return Err(run.failed_in_transaction(&mut progress, error, true)),
+                let Some(commit) = again().map(Box::pin) else {
+                    progress.refused.get_or_insert(ErrorKind::RolledBack);
+                    return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK));
+                };
+                committed = catch_panic("commit", commit).await;
             };
             run.note_end(&mut progress, End::Complete(kept));
             run.tell_that_it_ended();

@@ -97,6 +97,9 @@ pub struct ClaimRequest {
     /// in the claim. Not a stable interface.
     #[doc(hidden)]
     pub mark: Option<(RecoveryPoint, Repeat)>,
+    /// The same number for all requests of this process that run the same handler. Not a stable interface.
+    #[doc(hidden)]
+    pub handler: u64,
 }
 
 impl ClaimRequest {
@@ -124,6 +127,7 @@ impl ClaimRequest {
             retention,
             request: None,
             mark: None,
+            handler: 0,
         })
     }
 
@@ -145,6 +149,7 @@ impl ClaimRequest {
             retention: self.retention,
             request: self.request.clone(),
             mark: self.mark.clone(),
+            handler: self.handler,
         }
     }
 }

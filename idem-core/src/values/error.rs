@@ -84,7 +84,7 @@ impl StoreErrorKind {
         match self {
             Self::ClaimLost => "the claim is lost or belongs to another store",
             Self::TooLate => "the time for a repeat of the effect is over",
-            Self::Unavailable => "nothing was done; retry",
+            Self::Unavailable => "nothing was written; retry",
             Self::Unknown => "the call may have happened; repeat the same call",
             Self::Corrupt => "the record is corrupt; nothing ran",
             Self::Invalid => "the call is invalid",

@@ -92,6 +92,8 @@ impl Policy {
     }
 
     /// Sets how long a write with an unknown outcome is sent again. The default is [`Self::SETTLE_WITHIN`].
+    ///
+    /// After an effect, only the caller stops waiting then. The run goes on until its `max_execution`.
     #[must_use]
     pub const fn settle_within(mut self, settle_within: Duration) -> Self {
         self.settle_within = settle_within;

@@ -33,6 +33,8 @@ pub struct Handler {
     work: Work,
     /// Each run has a clone.
     runs: Arc<()>,
+    /// The policy is not that of the route.
+    is_fallback: bool,
 }
 
 type Work = Arc<dyn Fn(Bytes) -> Result<Begin, BoxError> + Send + Sync>;
@@ -61,7 +63,19 @@ impl Handler {
                 Box::pin(async move { working.await.map(Into::into).map_err(Into::into) })
             }))
         };
-        Self { engine: engine.clone(), policy, work: Arc::new(begin), runs: Arc::default() }
+        Self {
+            engine: engine.clone(),
+            policy,
+            work: Arc::new(begin),
+            runs: Arc::default(),
+            is_fallback: false,
+        }
+    }
+
+    /// Returns a copy of a handler for all routes, which counts its own runs.
+    pub(super) fn for_one_route(&self) -> Self {
+        let (engine, policy, work) = (self.engine.clone(), self.policy.clone(), Arc::clone(&self.work));
+        Self { engine, policy, work, runs: Arc::default(), is_fallback: true }
     }
 
     /// Runs the handler under the key of the record. Returns `false` if another owner has the key.
@@ -86,7 +100,12 @@ impl Handler {
             }
         };
         let same = Fingerprints::new(seen.fingerprint);
-        match self.engine.prepare(seen.id, same, &self.policy).only(seen.operation).run(work).await {
+        let mut policy = self.policy.clone();
+        if self.is_fallback {
+            let least = policy.lease_span().saturating_add(policy.settle_span());
+            policy = policy.retention(seen.retention().max(least));
+        }
+        match self.engine.prepare(seen.id, same, &policy).only(seen.operation).run(work).await {
             Ok(Answer::Executed(_) | Answer::NotKept | Answer::Replayed(_)) => Ok(true),
             Ok(Answer::InProgress { .. } | Answer::InDoubt { .. } | Answer::Mismatch) => Ok(false),
             Ok(Answer::Unfinished) => Err("the handler gave no final answer".into()),

@@ -3,22 +3,20 @@
 use std::{
     collections::{HashMap, HashSet},
     panic::AssertUnwindSafe,
-    sync::atomic::{AtomicU32, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use tokio::{
-    sync::{Mutex, MutexGuard},
-    time::{Instant, timeout},
-};
+use tokio::{sync::Mutex, time::Instant};
 use uuid::Uuid;
 
-use super::{Job, Report, Worker};
+use super::{Job, Report, Worker, in_time};
 use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 
-/// The time limit of a look-up, and the time for which a lane waits for a handler.
-const WITHIN: Duration = Duration::from_secs(30);
 /// The pause after the first failure of an operation, which doubles up to [`LONGEST_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_mins(1);
 /// After an outage, each operation is tried again within this time.
@@ -30,7 +28,7 @@ const MOST_UNSETTLED: u32 = 8;
 pub(super) struct Lane {
     pub(super) job: Job,
     /// The lock is taken while the lane is busy.
-    pub(super) backoff: Mutex<Backoff>,
+    pub(super) backoff: Arc<Mutex<Backoff>>,
     /// The number of operations that have failed. They are at the beginning of each list, and must not hide the others.
     pub(super) put_off: AtomicU32,
 }
@@ -41,16 +39,11 @@ pub(super) struct Backoff(HashMap<(KeyId, OperationId), (Instant, Duration)>);
 
 impl Lane {
     pub(super) fn new(job: Job) -> Self {
-        Self { job, backoff: Mutex::default(), put_off: AtomicU32::new(0) }
+        Self { job, backoff: Arc::default(), put_off: AtomicU32::new(0) }
     }
 
     /// Takes up the operations whose turn has come, until too many of them in a row are not settled.
-    pub(super) async fn work(
-        &self,
-        worker: &Worker,
-        mut backoff: MutexGuard<'_, Backoff>,
-        mut stuck: Vec<Stuck>,
-    ) -> Report {
+    pub(super) async fn work(&self, worker: &Worker, backoff: &mut Backoff, mut stuck: Vec<Stuck>) -> Report {
         let at_once = worker.at_once.saturating_sub(self.job.running()).max(1);
         backoff.keep_due(&mut stuck);
         let trying: Vec<_> = stuck.into_iter().map(|stuck| self.settle(worker, stuck)).collect();
@@ -79,20 +72,16 @@ impl Lane {
 
     async fn settle(&self, worker: &Worker, stuck: Stuck) -> (Stuck, Result<bool, BoxError>) {
         let trying = AssertUnwindSafe(self.try_once(worker, &stuck)).catch_unwind();
-        let settled = match timeout(WITHIN, trying).await {
-            Ok(Ok(settled)) => settled,
-            Ok(Err(_)) => Err("a look-up or a handler panicked".into()),
-            Err(_) => Err("a look-up or a handler did not end within 30 seconds".into()),
-        };
+        let settled = trying.await.unwrap_or_else(|_| Err("a look-up or a handler panicked".into()));
         (stuck, settled)
     }
 
     /// Returns `false` if the record has changed since it was listed, or if another owner has the key.
     async fn try_once(&self, worker: &Worker, stuck: &Stuck) -> Result<bool, BoxError> {
         // The list has only names, so that memory does not grow with the number of operations that wait.
-        let Some(seen) = stuck.find(&*worker.store).await? else { return Ok(false) };
+        let Some(seen) = in_time(stuck.find(&*worker.store)).await? else { return Ok(false) };
         match &self.job {
-            Job::Finish(handler) => handler.finish(seen).await,
+            Job::Finish(handler) => in_time(handler.finish(seen)).await,
             Job::LookUp(_) => worker.look_up_effects(&seen).await,
             Job::LookUpAnswer(look) => worker.look_up_handler(&seen, look).await,
         }

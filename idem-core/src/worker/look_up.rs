@@ -1,18 +1,23 @@
 //! Look-ups, which settle operations in doubt.
 
-use std::{fmt, pin::Pin};
+use std::{
+    collections::HashMap,
+    fmt,
+    pin::Pin,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::{Job, Worker, waits_for::WaitsFor};
+use super::{Job, Worker, in_time, waits_for::WaitsFor};
 use crate::{
     BoxError, KeyId, Policy, StoredResponse,
-    admin::{Decided, Decision, Doubt, Notes},
+    admin::{Decided, Decision, Doubt, Notes, Stuck},
     engine::ProviderKey,
     error::StoreErrorKind,
     journal::{HANDLER, value::round_trip},
-    store::{MAX_SPAN, OperationId, Record},
+    store::{OperationId, Record},
 };
 
 /// The effect that a look-up has to find.
@@ -75,6 +80,24 @@ type Found<T> = Pin<Box<dyn Future<Output = Result<Finding<T>, BoxError>> + Send
 pub(super) type Effect = Box<dyn Fn(OpenEffect) -> Found<Box<RawValue>> + Send + Sync>;
 pub(super) type Answer = Box<dyn Fn(Record) -> Found<StoredResponse> + Send + Sync>;
 
+/// The findings about operations that wait for more. A store settles all effects of an operation at once.
+///
+/// They hold for one version of a record, since any write may come from a run that has called again.
+#[derive(Default)]
+pub(super) struct Findings(Mutex<HashMap<(OperationId, u64), ByEffect>>);
+
+type ByEffect = HashMap<String, Option<Box<RawValue>>>;
+
+impl Findings {
+    pub(super) fn keep_listed(&self, stuck: &[Stuck]) {
+        self.all().retain(|seen, _| stuck.iter().any(|stuck| (stuck.operation, stuck.version) == *seen));
+    }
+
+    fn all(&self) -> MutexGuard<'_, HashMap<(OperationId, u64), ByEffect>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 impl Job {
     pub(super) fn look_up<T, F, Fut>(look: F) -> Self
     where
@@ -107,12 +130,12 @@ impl Job {
 }
 
 impl Worker {
-    /// Looks up each open effect of a record, and settles all of them or none.
+    /// Looks up each open effect of a record that has no finding yet, and settles them when all have one.
     pub(super) async fn look_up_effects(&self, seen: &Record) -> Result<bool, BoxError> {
         let (mut doubt, notes) = (Doubt::of(seen)?, Notes::of(seen));
         for effect in doubt.open() {
-            let lane = self.lane_for(&WaitsFor::Effect(effect.clone())).and_then(|lane| self.lanes.get(lane));
-            let Some(Job::LookUp(look)) = lane.map(|lane| &lane.job) else {
+            let lane = self.lane_for(&WaitsFor::Effect(effect.clone()));
+            let Some(Job::LookUp(look)) = lane.as_ref().map(|(_, lane)| &lane.job) else {
                 return Err(format!("the effect `{effect}` is in doubt too, and has no look-up").into());
             };
             let provider_key = doubt.provider_key(&effect);
@@ -122,10 +145,17 @@ impl Worker {
                 name: effect.clone(),
                 reference: notes.reference(&effect).map(Into::into),
             };
-            doubt = match found(&**look, open).await? {
-                Some(result) => doubt.happened(&effect, &result)?,
+            let version = (seen.operation, seen.version);
+            let known = self.findings.all().get(&version).and_then(|known| known.get(&effect).cloned());
+            let finding = match known {
+                Some(finding) => finding,
+                None => found(&**look, open).await?,
+            };
+            doubt = match &finding {
+                Some(result) => doubt.happened(&effect, result)?,
                 None => doubt.did_not_happen(&effect)?,
             };
+            self.findings.all().entry(version).or_default().insert(effect, finding);
         }
         self.decide(seen, &doubt.resume()?).await
     }
@@ -135,7 +165,7 @@ impl Worker {
         let route = seen.request.as_ref().map(|request| WaitsFor::Client(request.route().to_owned()));
         let decision = match found(&**look, seen.clone()).await? {
             Some(answer) => Decision::Complete(answer),
-            None if route.is_some_and(|route| self.lanes.contains_key(&route)) => {
+            None if route.is_some_and(|route| self.lane_for(&route).is_some()) => {
                 let mut journal = seen.journal()?;
                 journal.settle(HANDLER, None);
                 Decision::Resume(journal.point("settled")?)
@@ -148,24 +178,25 @@ impl Worker {
     /// Returns `false` if the record has changed since it was seen.
     async fn decide(&self, seen: &Record, decision: &Decision) -> Result<bool, BoxError> {
         let decided = Decided::new("worker", "a look-up asked the provider")?;
-        // At least the retention that the route has chosen.
-        let retention = seen.expires_at.duration_since(seen.created_at).unwrap_or_default().min(MAX_SPAN);
-        let resolve = || self.store.resolve(seen, decision, &decided, retention);
-        let resolved = match resolve().await {
-            // The decision may have been written. The store recognises the repeat.
-            Err(error) if error.kind() == StoreErrorKind::Unknown => resolve().await,
-            resolved => resolved,
+        let resolve = || self.store.resolve(seen, decision, &decided, seen.retention());
+        let resolving = async {
+            let resolved = match resolve().await {
+                // The decision may have been written. The store recognises the repeat.
+                Err(error) if error.kind() == StoreErrorKind::Unknown => resolve().await,
+                resolved => resolved,
+            };
+            match resolved {
+                Err(error) if error.kind() == StoreErrorKind::ClaimLost => Ok(false),
+                resolved => resolved.map(|()| true),
+            }
         };
-        match resolved {
-            Err(error) if error.kind() == StoreErrorKind::ClaimLost => Ok(false),
-            resolved => Ok(resolved.map(|()| true)?),
-        }
+        in_time(resolving).await
     }
 }
 
 /// Asks the provider. Returns `None` if it did not happen.
 async fn found<C, T>(look: &(dyn Fn(C) -> Found<T> + Send + Sync), case: C) -> Result<Option<T>, BoxError> {
-    match look(case).await? {
+    match in_time(look(case)).await? {
         Finding::Happened(result) => Ok(Some(result)),
         Finding::DidNotHappen => Ok(None),
         Finding::StillUnknown => Err("the provider cannot tell yet".into()),

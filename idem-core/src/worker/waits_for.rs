@@ -1,6 +1,8 @@
 //! Finds the lane of a stuck operation.
 
-use super::Worker;
+use std::sync::{Arc, PoisonError};
+
+use super::{Job, Lane, Worker};
 use crate::{
     admin::Stuck,
     journal::{BLOCKED, HANDLER},
@@ -32,14 +34,21 @@ impl WaitsFor {
 }
 
 impl Worker {
-    /// The lane with exactly this name, or else the one with the longest prefix of an effect's name.
-    pub(super) fn lane_for(&self, wanted: &WaitsFor) -> Option<&WaitsFor> {
-        let fits = self.lanes.keys().filter_map(|lane| match (lane, wanted) {
-            (WaitsFor::Prefix(prefix), WaitsFor::Effect(name)) if name.starts_with(prefix) => {
-                Some((prefix.len(), lane))
+    /// The lane with exactly this name, or else the one with the longest prefix of an effect's name, or else a
+    /// new one for a route.
+    pub(super) fn lane_for(&self, wanted: &WaitsFor) -> Option<(WaitsFor, Arc<Lane>)> {
+        let fits = self.lanes.iter().filter_map(|(name, lane)| match (name, wanted) {
+            (WaitsFor::Prefix(prefix), WaitsFor::Effect(effect)) if effect.starts_with(prefix) => {
+                Some((prefix.len(), name, lane))
             }
-            _ => (lane == wanted).then_some((usize::MAX, lane)),
+            _ => (name == wanted).then_some((usize::MAX, name, lane)),
         });
-        fits.max_by_key(|&(length, _)| length).map(|(_, lane)| lane)
+        if let Some((_, name, lane)) = fits.max_by_key(|&(length, ..)| length) {
+            return Some((name.clone(), Arc::clone(lane)));
+        }
+        let handler = self.fallback.as_ref().filter(|_| matches!(wanted, WaitsFor::Client(_)))?;
+        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || Arc::new(Lane::new(Job::Finish(Box::new(handler.for_one_route()))));
+        Some((wanted.clone(), Arc::clone(met.entry(wanted.clone()).or_insert_with(new))))
     }
 }

@@ -39,6 +39,19 @@ impl Failure {
         }
     }
 
+    /// The same failure at the commit of the application's transaction. Its deferred constraints and triggers
+    /// fail there, with codes that would mean a wrong call or a damaged record in a statement of the store.
+    pub(crate) fn of_application(self) -> Self {
+        match self {
+            Self::Is(StoreErrorKind::Invalid | StoreErrorKind::Corrupt, error)
+                if Refusal::of(&error).is_some_and(|it| !it.code.starts_with("XX")) =>
+            {
+                Self::Is(StoreErrorKind::Unavailable, error)
+            }
+            other @ (Self::Again(_) | Self::Outdated(_) | Self::Locked(_) | Self::Is(..)) => other,
+        }
+    }
+
     fn source(&self) -> &sqlx::Error {
         let (Self::Again(error) | Self::Outdated(error) | Self::Locked(error) | Self::Is(_, error)) = self;
         error
@@ -140,9 +153,9 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         Some(refusal) if matches!(&*refusal.code, READ_ONLY | "0A000" | "3F000" | "42501" | "42P01") => {
             error.because(refusal.to_string()).with_source(refusal)
         }
-        Some(refusal) => {
-            error.because(format!("the server answered SQLSTATE {}", refusal.code)).with_source(refusal)
-        }
+        Some(refusal) => error
+            .because(format!("the server answered {}", code_of(&source).unwrap_or_default()))
+            .with_source(refusal),
         None if matches!(*source, sqlx::Error::Configuration(_)) => {
             error.because("not a Postgres URL; use postgres://user@host/database").with_source(source)
         }
@@ -154,6 +167,13 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         }
         None => error.with_source(source),
     }
+}
+
+/// The server's code, and the constraint that it is about. Unlike the message, neither can quote a value.
+pub(crate) fn code_of(error: &sqlx::Error) -> Option<String> {
+    let answer = error.as_database_error()?;
+    let constraint = answer.constraint().map(|name| format!(" for the constraint {name}"));
+    Some(format!("SQLSTATE {}{}", answer.code().unwrap_or_default(), constraint.unwrap_or_default()))
 }
 
 /// The error for a first connection that could not be made.

@@ -12,7 +12,10 @@ use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
 };
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::{
+    Deserialize,
+    de::{DeserializeOwned, IgnoredAny},
+};
 use sqlx::postgres::PgRow;
 use tokio::{
     runtime::Handle,
@@ -20,8 +23,8 @@ use tokio::{
 };
 
 use super::{
-    Backend, Call, Columns, DriverError, Failure, Kind, Sessions, Texts, Transaction, Turn,
-    transaction::CONNECTIONS,
+    Backend, Bind as _, Call, Columns, DriverError, Failure, Kind, Sessions, Texts, Transaction, Turn,
+    role::DENIED,
 };
 use crate::sql::Statement;
 
@@ -35,6 +38,12 @@ struct Identity {
     #[serde(flatten)]
     backend: Backend,
     has_standbys: bool,
+    has_role: bool,
+}
+
+#[derive(Deserialize)]
+struct Role {
+    theirs: Option<String>,
 }
 
 /// An open transaction. It is rolled back when it is dropped.
@@ -45,28 +54,32 @@ pub(crate) struct Foreign<T: Transaction> {
     identity: Identity,
     /// A statement has failed, or may still arrive.
     is_spoiled: bool,
+    _open: Arc<()>,
 }
 
 impl<T: Transaction> Foreign<T> {
-    pub(crate) async fn begin<E: Into<BoxError>>(
+    /// Awaits the driver's transaction. After the outer error, `begin` may be awaited again.
+    pub(crate) async fn awaited<E: Into<BoxError>>(
         sessions: &Sessions,
         begin: impl Future<Output = Result<T, E>> + Send,
-    ) -> Result<Self, StoreError> {
-        let queued = sessions.gate().queue();
-        let transaction = timeout(sessions.call_timeout() * CONNECTIONS, Box::pin(begin))
-            .await
-            .map_or_else(|late| Err(late.into()), |begun| begun.map_err(Into::into))
-            .map_err(|error: BoxError| {
-                StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
-                    .because("the driver began no transaction")
-                    .with_source(error)
-            })?;
-        drop(queued);
+    ) -> Result<Result<T, StoreError>, StoreError> {
+        let failed = |error: BoxError| {
+            StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
+                .because("the driver began no transaction")
+                .with_source(error)
+        };
+        let waited = timeout(sessions.pool_timeout(), Box::pin(begin)).await;
+        waited.map(|result| result.map_err(|error| failed(error.into()))).map_err(|late| failed(late.into()))
+    }
+
+    pub(crate) async fn begin(sessions: &Sessions, transaction: T) -> Result<Self, StoreError> {
+        let [_, open] = &sessions.gate().open;
         let mut tx = Self {
             transaction: Some(transaction),
             sessions: sessions.clone(),
             identity: Identity::default(),
             is_spoiled: false,
+            _open: Arc::clone(open),
         };
         tx.identity = tx.row(BEGINNING, Statement::Identity, Texts::default()).await?;
         tx.identity.check_place(sessions).await?;
@@ -79,9 +92,36 @@ impl<T: Transaction> Foreign<T> {
         statement: Statement,
         values: Texts,
     ) -> Result<Option<R>, Failure> {
+        let theirs = self.take_role(statement, self.identity.has_role).await?;
+        let row = self.send_plain(statement, values).await?;
+        self.give_back(theirs).await.map(|()| row)
+    }
+
+    async fn send_plain<R: DeserializeOwned>(
+        &mut self,
+        statement: Statement,
+        values: Texts,
+    ) -> Result<Option<R>, Failure> {
         let late = tokio::time::sleep_until(Instant::now() + self.sessions.call_timeout());
         let sessions = self.sessions.clone();
         self.send_until(sessions.catalogue().foreign(statement, sessions.form()), &values.0, late).await
+    }
+
+    /// Takes the role of the login if the present one lacks the right to the statement, and returns that one.
+    async fn take_role(&mut self, statement: Statement, may_differ: bool) -> Result<Option<String>, Failure> {
+        let Some(right) = self.sessions.catalogue().right(statement).filter(|_| may_differ) else {
+            return Ok(None);
+        };
+        let values = right.into_iter().fold(Texts::default(), Texts::bind);
+        let role: Option<Role> = self.send_plain(Statement::RoleOfStore, values).await?;
+        Ok(role.and_then(|role| role.theirs))
+    }
+
+    async fn give_back(&mut self, role: Option<String>) -> Result<(), Failure> {
+        if let Some(role) = role {
+            self.send_plain::<IgnoredAny>(Statement::RoleOfApplication, Texts::default().bind(role)).await?;
+        }
+        Ok(())
     }
 
     /// Like [`send`](Self::send), for a statement that always has a row.
@@ -104,7 +144,14 @@ impl<T: Transaction> Foreign<T> {
     ) -> Result<Option<R>, Failure> {
         let sessions = self.sessions.clone();
         let sql = sessions.catalogue().foreign(statement, sessions.form());
-        self.send_until(sql, &values.0, Box::pin(sessions.server().not_running(sql))).await
+        let theirs =
+            self.take_role(statement, self.identity.has_role || sessions.roles().may_differ()).await?;
+        let sent = self.send_until(sql, &values.0, Box::pin(sessions.server().not_running(sql))).await;
+        if sent.as_ref().is_err_and(|failure| failure.has_code(DENIED)) {
+            sessions.roles().denied();
+        }
+        let row = sent?;
+        self.give_back(theirs).await.map(|()| row)
     }
 
     async fn send_until<R: DeserializeOwned>(
@@ -147,6 +194,7 @@ impl<T: Transaction> Foreign<T> {
     /// Checks that it is still the same transaction. In another, a record would be written without its rows.
     pub(crate) async fn check_open(&mut self) -> Result<(), StoreError> {
         let now: Identity = self.row(COMMITTING, Statement::Identity, Texts::default()).await?;
+        self.identity.has_role = now.has_role;
         if now.xid == self.identity.xid {
             return Ok(());
         }
@@ -178,7 +226,7 @@ impl<T: Transaction> Foreign<T> {
             }
             // A worker of Citus may have committed although the coordinator has not.
             (Err(error), "aborted") if !self.sessions.citus().is_distributed() => {
-                Err(error.into_failure().not_done().into_error(COMMITTING))
+                Err(error.into_failure().of_application().not_done().into_error(COMMITTING))
             }
             // After a crash of the server, another transaction may have committed under this id.
             (Err(error), _) => Err(unknown().with_source(error)),

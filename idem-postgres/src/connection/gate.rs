@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -21,11 +21,25 @@ pub(crate) struct Gate {
     has_failed: AtomicBool,
     /// The last trial that failed, and its end.
     trial: tokio::sync::Mutex<Option<(Failure, Instant)>>,
+    /// Each open transaction of sqlx has a clone of the first, and each of another driver one of the second.
+    pub(super) open: [Arc<()>; 2],
 }
 
 impl Gate {
     pub(super) fn new(late_after: Duration) -> Self {
-        Self { late_after, waiting: Mutex::default(), has_failed: false.into(), trial: None.into() }
+        Self {
+            late_after,
+            waiting: Mutex::default(),
+            has_failed: false.into(),
+            trial: None.into(),
+            open: Default::default(),
+        }
+    }
+
+    /// Whether transactions of the store use the pool, so that a wait for it can end.
+    pub(crate) fn has_transactions(&self, of_other_drivers: bool) -> bool {
+        let [ours, foreign] = &self.open;
+        Arc::strong_count(if of_other_drivers { foreign } else { ours }) > 1
     }
 
     pub(crate) fn is_open(&self) -> bool {

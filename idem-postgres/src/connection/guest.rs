@@ -4,13 +4,16 @@ use std::io;
 
 use futures_util::FutureExt as _;
 use sqlx::{
-    Connection as _, SqlSafeStr as _,
+    Connection as _, Row as _, SqlSafeStr as _,
     postgres::{PgConnection, PgRow},
 };
 use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
-use super::{Backend, Bound, Failure, Manager, Sessions, Turn, after_sending};
+use super::{
+    Backend, Bound, Failure, Manager, Sessions, Turn, after_sending,
+    role::{DENIED, Roles},
+};
 use crate::sql::Statement;
 
 /// The role that has logged in may always end its own session.
@@ -25,10 +28,10 @@ impl Sessions {
         bind: impl FnOnce(Bound<'q>) -> Bound<'q> + Send,
     ) -> Result<Vec<PgRow>, Failure> {
         let sql = &self.sql(statement).text;
-        let query = bind(sqlx::query(sql.clone())).persistent(self.has_names());
+        let query = bind(sqlx::query(sql.clone()));
         let sent = tokio::select! {
             biased;
-            rows = query.fetch_all(&mut *connection) => rows.map_err(after_sending),
+            rows = self.fetch_as_store(connection, statement, query, self.roles().may_differ()) => rows.map_err(after_sending),
             () = Box::pin(self.server().not_running(sql.as_str())) => Err(Failure::timed_out()),
         };
         sent.map_err(|failure| {
@@ -38,6 +41,38 @@ impl Sessions {
             }
             failure.not_done()
         })
+    }
+
+    /// Sends a statement in an open transaction. If the role `may_differ` and lacks the right, the statement
+    /// runs in the role of the login, and the application gets its own back afterwards. The server checks rights
+    /// before a statement starts, so the change is a statement of its own.
+    pub(super) async fn fetch_as_store(
+        &self,
+        connection: &mut PgConnection,
+        statement: Statement,
+        query: Bound<'_>,
+        may_differ: bool,
+    ) -> Result<Vec<PgRow>, sqlx::Error> {
+        let text = |statement| sqlx::query(self.sql(statement).text.clone()).persistent(self.has_names());
+        let mut theirs: Option<String> = None;
+        if may_differ && let Some([schema, table, right]) = self.catalogue().right(statement) {
+            let switch = text(Statement::RoleOfStore).bind(schema).bind(table).bind(right);
+            theirs = Box::pin(switch.fetch_one(&mut *connection)).await?.try_get("theirs")?;
+        }
+        let rows =
+            query.persistent(self.has_names()).fetch_all(&mut *connection).await.inspect_err(|error| {
+                if error.as_database_error().is_some_and(|it| it.code().is_some_and(|code| code == DENIED)) {
+                    self.roles().denied();
+                }
+            })?;
+        if let Some(theirs) = theirs {
+            Box::pin(text(Statement::RoleOfApplication).bind(theirs).execute(connection)).await?;
+        }
+        Ok(rows)
+    }
+
+    pub(crate) fn roles(&self) -> &Roles {
+        &self.server().roles
     }
 
     /// Confirms that the synchronous standbys have what a statement in an open transaction has seen. Its row has

@@ -19,6 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     Backend, Failure, MAY_CONFIRM,
     citus::{Citus, INSTALLED},
+    role::MAY_SWITCH,
     server::Server,
 };
 use crate::{
@@ -192,7 +193,7 @@ impl Opener {
         let question = format!(
             "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
                AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND}, {STANDBYS},
-               NOT pg_is_in_recovery() AS is_primary, {INSTALLED},
+               NOT pg_is_in_recovery() AS is_primary, {INSTALLED}, {MAY_SWITCH} AS may_switch,
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
         );
         let rows = connection.fetch_all(AssertSqlSafe(question)).await?;
@@ -202,6 +203,7 @@ impl Opener {
             self.server.standby.set_awaited(row.try_get("is_awaited")?);
             self.server.reached(Backend::of(row)?.started);
         }
+        self.server.roles.greeted(row.try_get("may_switch")?);
         let is_planned = row.try_get("is_planned")?;
         if row.try_get("has_citus")? {
             self.citus.greet(&mut connection, is_planned).await?;

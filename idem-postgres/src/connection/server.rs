@@ -22,7 +22,7 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::standby::Standby;
+use super::{role::Roles, standby::Standby};
 
 const SIGHT: &str = "
 SELECT NOT pg_is_in_recovery(), current_setting('transaction_read_only') = 'off',
@@ -79,9 +79,10 @@ enum Look {
 
 pub(crate) struct Server {
     /// The application's pool.
-    pub(super) pool: PgPool,
+    pub(crate) pool: PgPool,
     pub(super) call_timeout: Duration,
     pub(crate) standby: Standby,
+    pub(super) roles: Roles,
     /// The real name of the database, once it was asked for. A pooler may give it another.
     pub(super) database: OnceLock<String>,
     /// The primary that a new connection has last reached, or 0.
@@ -97,6 +98,7 @@ impl Server {
             pool: pool.clone(),
             call_timeout,
             standby,
+            roles: Roles::default(),
             database: OnceLock::new(),
             started: 0.into(),
             last: Mutex::default(),

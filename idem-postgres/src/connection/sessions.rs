@@ -9,17 +9,19 @@ use std::{
     time::Duration,
 };
 
+use idem_core::Scope;
 use sqlx::postgres::{PgConnection, PgPool};
 use tokio::{
     runtime::Handle,
-    sync::oneshot,
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     time::{Instant, timeout},
 };
 
 use super::{
-    Failure, Turn,
+    CONNECTIONS, Failure, Turn,
     citus::Citus,
     gate::Gate,
+    lines::Lines,
     opening::{Opener, Own},
     server::Server,
 };
@@ -50,6 +52,9 @@ struct Shared {
     /// The size of the pool.
     most: usize,
     gate: Gate,
+    lines: Lines,
+    /// The permits for transactions that all scopes share, where calls have groups and where they have none.
+    permits: [Arc<Semaphore>; 2],
     #[cfg(feature = "__test")]
     always_grouped: std::sync::atomic::AtomicBool,
     state: Mutex<State>,
@@ -76,12 +81,20 @@ impl Sessions {
     /// Opens no connection yet. Call it within a runtime, and [`settled`](Self::settled) once the schema is known.
     pub(crate) fn new(pool: &PgPool, settings: &Settings) -> Self {
         let opener = Opener::new(pool, settings);
+        let late_after = opener.server.moment().min(Duration::from_secs(1));
+        let most = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
         let shared = Arc::new(Shared {
-            gate: Gate::new(opener.server.moment().min(Duration::from_secs(1))),
+            gate: Gate::new(late_after),
+            lines: Lines::new(late_after, settings.call_timeout),
+            // A quarter of the places for transactions stays for scopes that have none.
+            permits: [true, false].map(|has_groups| {
+                let places = most.saturating_sub(usual(most, has_groups));
+                Arc::new(Semaphore::new((places - places.div_ceil(4)).min(Semaphore::MAX_PERMITS)))
+            }),
             opener,
             runtime: Handle::current(),
             call_timeout: settings.call_timeout,
-            most: usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX),
+            most,
             #[cfg(feature = "__test")]
             always_grouped: false.into(),
             state: Mutex::default(),
@@ -174,6 +187,21 @@ impl Sessions {
 
     pub(crate) fn gate(&self) -> &Gate {
         &self.0.gate
+    }
+
+    pub(crate) fn lines(&self) -> &Lines {
+        &self.0.lines
+    }
+
+    /// Waits until a transaction of this scope may take a connection of the pool.
+    pub(crate) async fn permit(&self, scope: &Scope) -> Option<OwnedSemaphorePermit> {
+        let [with_groups, without] = &self.0.permits;
+        self.0.lines.permit(if self.0.has_groups() { with_groups } else { without }, scope).await
+    }
+
+    /// How long one attempt waits for a connection of a full pool.
+    pub(crate) fn pool_timeout(&self) -> Duration {
+        self.0.call_timeout * CONNECTIONS
     }
 
     /// Opens a first connection if only that can tell whether commits have to be confirmed.
@@ -323,15 +351,18 @@ impl Shared {
         self.opener.is_direct() && !self.opener.citus.is_distributed()
     }
 
-    /// The number of connections while no call waits long. Without groups, each call needs a connection for itself.
     fn usual(&self) -> usize {
-        let half = self.most / 2;
-        if self.has_groups() { USUAL.min(half) } else { half }.max(1)
+        usual(self.most, self.has_groups())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The number of connections while no call waits long. Without groups, each call needs a connection for itself.
+fn usual(most: usize, has_groups: bool) -> usize {
+    if has_groups { USUAL.min(most / 2) } else { most / 2 }.max(1)
 }
 
 impl Drop for Shared {

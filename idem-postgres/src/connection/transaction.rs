@@ -16,17 +16,18 @@ use tokio::{
     time::{Instant, timeout, timeout_at},
 };
 
-use super::{BEGIN, Backend, Bound, Failure, Manager, Sessions, guest::end_session, in_time, server::Server};
+use super::{
+    BEGIN, Backend, Bound, CONNECTIONS, Failure, Manager, Sessions, after_sending, guest::end_session,
+    in_time, role::DENIED, server::Server,
+};
 use crate::sql::Statement;
-
-/// How many connections are tried, besides those that other code has spoiled.
-pub(super) const CONNECTIONS: u32 = 4;
 
 /// An open transaction. It is rolled back when it is dropped.
 pub(crate) struct Tx {
     held: Held,
     server: Arc<Server>,
     backend: Backend,
+    _open: Arc<()>,
 }
 
 enum Held {
@@ -57,6 +58,9 @@ impl Tx {
                 }
                 Err(failure) => failure,
             };
+            if failure.has_code(DENIED) {
+                sessions.roles().note_set_by_pool();
+            }
             *if failure.is_passing() { &mut spoiled } else { &mut failed } += 1;
             // One broken connection may be an accident. Silence and a second one are not.
             if failure.is_timeout() || failed + spoiled == 2 {
@@ -120,7 +124,13 @@ impl Tx {
     }
 
     fn of(sessions: &Sessions, held: Held) -> Self {
-        Self { held, server: Arc::clone(sessions.server()), backend: Backend::default() }
+        let [open, _] = &sessions.gate().open;
+        Self {
+            held,
+            server: Arc::clone(sessions.server()),
+            backend: Backend::default(),
+            _open: Arc::clone(open),
+        }
     }
 
     async fn first<'q>(
@@ -129,25 +139,39 @@ impl Tx {
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<PgRow, Failure> {
-        let mut rows =
-            self.send(sessions, statement, bind, Instant::now() + self.server.call_timeout).await?;
+        let roles = sessions.roles();
+        let may_differ =
+            if matches!(self.held, Held::Ours { .. }) { roles.is_set_by_pool() } else { roles.may_differ() };
+        let query = bind(sqlx::query(sessions.sql(statement).text.clone()));
+        let until = Instant::now() + self.server.call_timeout;
+        let rows = in_time(until, sessions.fetch_as_store(self, statement, query, may_differ)).await;
+        let mut rows = rows.map_err(|failure| self.failed(failure))?;
         let row = rows.pop().ok_or_else(|| Failure::unsent(sqlx::Error::RowNotFound))?;
         self.backend = Backend::of(&row).map_err(Failure::unsent)?;
         self.server.standby.note(&row);
         Ok(row)
     }
 
-    /// Sends a statement. After any failure, nothing of the transaction was done.
+    /// Sends a statement, and waits as long as the server is seen at work on it. After any failure, nothing of
+    /// the transaction was done.
     pub(crate) async fn send<'q>(
         &mut self,
         sessions: &Sessions,
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
-        until: Instant,
     ) -> Result<Vec<PgRow>, Failure> {
-        let query = bind(sqlx::query(sessions.sql(statement).text.clone()));
-        let rows = in_time(until, query.persistent(sessions.has_names()).fetch_all(&mut **self)).await;
-        rows.map_err(|it| if it.spares_connection() { it } else { self.spoiled(it.not_done()) })
+        let sql = &sessions.sql(statement).text;
+        let (query, may_differ) = (bind(sqlx::query(sql.clone())), sessions.roles().may_differ());
+        let rows = tokio::select! {
+            biased;
+            rows = sessions.fetch_as_store(self, statement, query, may_differ) => rows.map_err(after_sending),
+            () = Box::pin(sessions.server().not_running(sql.as_str())) => Err(Failure::timed_out()),
+        };
+        rows.map_err(|failure| self.failed(failure))
+    }
+
+    fn failed(&mut self, failure: Failure) -> Failure {
+        if failure.spares_connection() { failure } else { self.spoiled(failure.not_done()) }
     }
 
     /// Returns when the transaction is lost although its connection has not said so.
@@ -164,7 +188,7 @@ impl Tx {
     /// Commits, and has the commit confirmed by the synchronous standbys.
     pub(crate) async fn commit(mut self, until: Instant) -> Result<(), Failure> {
         let server = Arc::clone(&self.server);
-        let mut committed = in_time(until, Manager::commit(&mut self)).await;
+        let mut committed = in_time(until, Manager::commit(&mut self)).await.map_err(Failure::of_application);
         if committed.is_ok() {
             committed = server.standby.confirm(&mut self, until).await;
         }

@@ -4,6 +4,7 @@ use std::{
     borrow::Cow,
     fmt,
     ops::{Deref, DerefMut},
+    pin::pin,
     sync::Arc,
 };
 
@@ -14,7 +15,7 @@ use idem_core::{
     outbox::MessageCounter,
     store::{
         Claim, RecoveryPoint, Repeat,
-        transaction::{InTransaction, StepTransaction, run_step},
+        transaction::{InTransaction, Patience, StepTransaction, run_step},
     },
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -23,7 +24,7 @@ use tokio::task::JoinSet;
 use super::{Transaction, Tx};
 use crate::{
     PostgresStore,
-    connection::Texts,
+    connection::{Foreign, Line, Texts},
     keys::{
         transaction::{judge_fence, when_lost},
         write::{Write, fenced},
@@ -55,8 +56,12 @@ struct Written {
 impl PostgresStore {
     /// Like [`begin`](Self::begin), in the transaction of another driver that `begin` returns.
     ///
-    /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), so let it take the
-    /// connection from your pool too. It should lock no rows, as for [`begin_in`](Self::begin_in).
+    /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), and more after an
+    /// effect, as for [`begin`](Self::begin). So let it take the connection from your pool too. It should lock
+    /// no rows, as for [`begin_in`](Self::begin_in).
+    ///
+    /// While it is slow, or after it has failed, new operations of the same route are refused before their
+    /// effects.
     ///
     /// # Errors
     /// As for [`begin`](Self::begin). `RolledBack` also if `begin` fails or reaches another server than the
@@ -71,7 +76,7 @@ impl PostgresStore {
         operation: Operation,
     ) -> Result<OperationTx<T>, Error> {
         let operation = operation.join_transaction().await?;
-        match self.fence_with(begin, operation.claim(), "").await {
+        match self.fence_with(begin, operation.claim(), "", operation.patience()).await {
             Ok(tx) => {
                 let mut watch = JoinSet::new();
                 watch.spawn(operation.stop_when(when_lost(tx.foreign.lost())));
@@ -103,7 +108,8 @@ impl PostgresStore {
         F: AsyncFnOnce(&mut Tx<T>) -> Result<V, BoxError>,
     {
         let name = &*name.into();
-        let begin = |claim: Arc<Claim>| async move { self.fence_with(begin, &claim, name).await };
+        let begin =
+            |claim: Arc<Claim>, patience| async move { self.fence_with(begin, &claim, name, patience).await };
         Box::pin(run_step(operation, name, begin, work)).await
     }
 
@@ -112,8 +118,45 @@ impl PostgresStore {
         begin: impl Future<Output = Result<T, E>> + Send,
         claim: &Claim,
         step: &str,
+        mut patience: Patience,
     ) -> Result<Tx<T>, StoreError> {
-        let mut tx = self.transaction_with(Box::pin(begin)).await?;
+        let (handler, lines) = (patience.request().handler, self.sessions.lines());
+        let fenced = Box::pin(async {
+            let (mut begin, waiting) = (pin!(begin), lines.queue(Line::Handler(handler)));
+            let transaction = loop {
+                match patience.during(Foreign::awaited(&self.sessions, begin.as_mut())).await {
+                    Err(late)
+                        if patience.tries_again(&late, self.sessions.gate().has_transactions(true)).await => {
+                    }
+                    waited => break waited??,
+                }
+            };
+            drop(waiting);
+            self.fence(transaction, claim, step).await
+        })
+        .await;
+        match &fenced {
+            Ok(_) => lines.set_broken(handler, false),
+            // The retries of one operation that can never begin must not close its route again and again.
+            Err(error)
+                if error.kind() != StoreErrorKind::ClaimLost
+                    && patience.is_owed()
+                    && claim.fence().token == 1 =>
+            {
+                lines.set_broken(handler, true);
+            }
+            Err(_) => {}
+        }
+        fenced
+    }
+
+    async fn fence<T: Transaction>(
+        &self,
+        transaction: T,
+        claim: &Claim,
+        step: &str,
+    ) -> Result<Tx<T>, StoreError> {
+        let mut tx = self.adopt(transaction).await?;
         let values = fenced(Texts::default(), claim, &self.settings.lock_timeout_for(None));
         let fence: Fence = tx.foreign.row("begin", Statement::Fence, values).await?;
         judge_fence(fence.read_committed, fence.held)?;

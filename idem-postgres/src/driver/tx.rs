@@ -53,7 +53,11 @@ impl PostgresStore {
         &self,
         begin: impl Future<Output = Result<T, E>> + Send,
     ) -> Result<Tx<T>, StoreError> {
-        let foreign = Box::pin(Foreign::begin(&self.sessions, begin)).await?;
+        self.adopt(Foreign::awaited(&self.sessions, begin).await??).await
+    }
+
+    pub(super) async fn adopt<T: Transaction>(&self, transaction: T) -> Result<Tx<T>, StoreError> {
+        let foreign = Box::pin(Foreign::begin(&self.sessions, transaction)).await?;
         Ok(Tx { foreign, store: self.clone(), messages: None })
     }
 }

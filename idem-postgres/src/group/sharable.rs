@@ -2,25 +2,36 @@
 
 use std::{
     collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
 use sqlx::Row as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
-use crate::{
-    connection::{Call, Kind, Sessions},
-    sql::Statement,
-};
+use crate::{connection::Sessions, sql::Statement};
 
 /// A new trigger or function is noticed within this time. After half of it, the server is asked again.
 const VALID_FOR: Duration = Duration::from_secs(5);
 /// Further texts go alone, so that texts with values in them do not each cost a question.
 const MOST_TEXTS: usize = 256;
 
+/// The members of a shared transaction get the same value from these.
+const TIMES: [&str; 6] =
+    ["now", "current_timestamp", "current_time", "localtimestamp", "localtime", "transaction_timestamp"];
+const IDS: [&str; 3] = ["pg_current_xact_id", "txid_current", "xmin"];
+/// These read what a hook of the pool may have set for the handler's task.
+const SETTINGS: [&str; 3] = ["current_setting", "current_schema", "current_schemas"];
+
 #[derive(Default)]
-pub(super) struct Verdicts(Mutex<HashMap<String, Verdict>>);
+pub(crate) struct Verdicts {
+    known: Mutex<HashMap<String, Verdict>>,
+    /// The store has made the pool, so all its connections have the same session.
+    has_no_hooks: AtomicBool,
+}
 
 #[derive(Clone, Copy)]
 struct Verdict {
@@ -29,6 +40,10 @@ struct Verdict {
 }
 
 impl Verdicts {
+    pub(crate) fn note_no_hooks(&self) {
+        self.has_no_hooks.store(true, Relaxed);
+    }
+
     /// One caller asks the server. The others do not wait for it.
     pub(super) async fn allow(&self, sessions: &Sessions, sql: &str) -> bool {
         let asked = {
@@ -45,31 +60,68 @@ impl Verdicts {
             known.insert(sql.to_owned(), Verdict { asked: now, sharable_until });
             now
         };
-        let is_sharable = Box::pin(ask(sessions, sql)).await;
+        let is_sharable = Box::pin(ask(sessions, sql, self.has_no_hooks.load(Relaxed))).await;
         let sharable_until = if is_sharable { asked + VALID_FOR } else { asked };
         self.known().insert(sql.to_owned(), Verdict { asked, sharable_until });
         is_sharable
     }
 
     fn known(&self) -> MutexGuard<'_, HashMap<String, Verdict>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-async fn ask(sessions: &Sessions, sql: &str) -> bool {
+/// Asks on a connection of the pool, which shows the role that a hook gives to this task.
+async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
     let lower = sql.to_ascii_lowercase();
     // `WITH … SELECT … INTO` creates a table, and names with escapes are not read.
     let is_plain = starts_with(sql, &["insert", "update", "delete", "merge", "with"])
         && !words(&lower).any(|word| matches!(word, "temp" | "temporary" | "pg_temp"))
         && !lower.contains("\"\"")
-        && !lower.contains("u&");
+        && !lower.contains("u&")
+        && !may_compare_times(&lower);
     if !is_plain {
         return false;
     }
-    let names: Vec<&str> = words(&lower).chain(sql.split('"')).collect();
-    let rows =
-        Call::start(sessions, Kind::Check).answer(Statement::Sharable, |query| query.bind(&names)).await;
-    rows.is_ok_and(|rows| rows.first().is_some_and(|row| row.try_get("is_sharable").unwrap_or(false)))
+    let (qualified, bare): (Vec<_>, Vec<_>) =
+        names(&lower, words(&lower)).chain(names(sql, sql.split('"'))).partition(|it| it.1);
+    let [qualified, bare]: [Vec<&str>; 2] =
+        [qualified, bare].map(|names| names.into_iter().map(|it| it.0).collect());
+    // With hooks, a name without a schema may stand for a table of any schema.
+    let (on_path, anywhere) = if has_no_hooks { (&*bare, &[][..]) } else { (&[][..], &*bare) };
+    let on_path: Vec<_> = on_path.iter().copied().filter(|name| !qualified.contains(name)).collect();
+    let only_inserts = !words(&lower).any(|word| matches!(word, "update" | "delete" | "merge"));
+    let refused = [&IDS[..], if has_no_hooks { &[] } else { &SETTINGS }].concat();
+    let query = sqlx::query(sessions.sql(Statement::Sharable).text.clone()).persistent(sessions.has_names());
+    let query = query
+        .bind([&*qualified, &bare].concat())
+        .bind(on_path)
+        .bind(anywhere)
+        .bind(only_inserts)
+        .bind(refused);
+    let Ok(Ok(row)) = timeout(sessions.call_timeout(), query.fetch_one(&sessions.server().pool)).await else {
+        return false;
+    };
+    if !has_no_hooks && row.try_get("has_role").unwrap_or(true) {
+        sessions.roles().note_set_by_pool();
+    }
+    row.try_get("is_sharable").unwrap_or(false)
+}
+
+/// Pairs each of these parts of a text with whether a dot precedes it.
+fn names<'a>(text: &'a str, parts: impl Iterator<Item = &'a str>) -> impl Iterator<Item = (&'a str, bool)> {
+    parts.map(|name| {
+        let before = text.split_at(name.as_ptr().addr() - text.as_ptr().addr()).0;
+        (name, before.trim_end_matches('"').ends_with('.'))
+    })
+}
+
+/// Whether the time of the transaction can decide which rows are written, and not only be a value in them.
+fn may_compare_times(lower: &str) -> bool {
+    let is_time = |word: &str| TIMES.contains(&word);
+    let may_search =
+        words(lower).any(|word| matches!(word, "select" | "conflict" | "merge" | "with" | "join"));
+    words(lower).skip_while(|word| !may_search && *word != "where").any(is_time)
 }
 
 pub(crate) fn controls_transaction(sql: &str) -> bool {

@@ -9,6 +9,7 @@ use std::{
 };
 
 use idem_core::{error::StoreErrorKind, store::RecoveryPoint};
+use metrics::counter;
 use sqlx::Row as _;
 use tokio::{
     runtime::Handle,
@@ -42,7 +43,7 @@ type Outcome = Option<Result<(), Failure>>;
 pub(crate) struct WriteSets {
     sessions: Sessions,
     outbox: Outbox,
-    verdicts: Verdicts,
+    pub(crate) verdicts: Verdicts,
     queue: Mutex<Queue>,
 }
 
@@ -70,14 +71,15 @@ impl WriteSets {
 
     pub(crate) async fn commit(self: &Arc<Self>, writes: &Arc<Writes>) -> Outcome {
         let trips = |writes: &Writes| (writes.statements.len() + writes.messages.len().min(1)).max(1);
+        let count = |ran: &'static str| counter!("idem_write_sets_total", "ran" => ran).increment(1);
         // On Citus the members would be on different shards.
-        if trips(writes) >= FULL || self.sessions.citus().is_distributed() {
-            return None;
-        }
+        let mut is_sharable = trips(writes) < FULL && !self.sessions.citus().is_distributed();
         for statement in &writes.statements {
-            if !self.verdicts.allow(&self.sessions, statement.sql.as_str()).await {
-                return None;
-            }
+            is_sharable = is_sharable && self.verdicts.allow(&self.sessions, statement.sql.as_str()).await;
+        }
+        if !is_sharable || self.sessions.roles().is_set_by_pool() {
+            count("alone");
+            return None;
         }
         let (reply, mut told) = oneshot::channel();
         let number = {
@@ -96,7 +98,9 @@ impl WriteSets {
             told.await
         };
         // The task has ended with its runtime, perhaps during the commit.
-        outcome.unwrap_or_else(|_| Some(Err(Failure::timed_out())))
+        let outcome = outcome.unwrap_or_else(|_| Some(Err(Failure::timed_out())));
+        count(if outcome.is_some() { "shared" } else { "again" });
+        outcome
     }
 
     fn start_if(self: &Arc<Self>, is_due: &dyn Fn(&Queue) -> bool) {

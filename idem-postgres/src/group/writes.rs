@@ -12,7 +12,11 @@ use sqlx::{
     postgres::{PgArguments, PgConnection},
 };
 
-use crate::{Message, MessageId, connection::after_sending, outbox::Outbox};
+use crate::{
+    Message, MessageId,
+    connection::{Failure, after_sending, code_of},
+    outbox::Outbox,
+};
 
 pub(crate) const COMMITTING: &str = "commit";
 
@@ -34,29 +38,40 @@ pub(crate) struct Writes {
     pub(crate) retention: Duration,
 }
 
+/// Why the statements were not all done.
+pub(crate) enum Unsent {
+    /// Such as a deadlock or a lost connection.
+    Passing(StoreError),
+    Lasting(StoreError),
+}
+
 impl Writes {
     /// Sends the statements and the messages.
-    pub(crate) async fn send(
-        &self,
-        outbox: &Outbox,
-        connection: &mut PgConnection,
-    ) -> Result<(), StoreError> {
+    pub(crate) async fn send(&self, outbox: &Outbox, connection: &mut PgConnection) -> Result<(), Unsent> {
         for (index, statement) in self.statements.iter().enumerate() {
             let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
             let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
             let query = query.persistent(statement.is_persistent && outbox.sessions.has_names());
             let done = query.execute(&mut *connection).await.map_err(|error| {
-                let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
-                failed(
-                    &code.map_or("got no answer".to_owned(), |code| format!("failed with SQLSTATE {code}")),
-                )
-                .with_source(after_sending(error).not_done().into_error(COMMITTING))
+                let why =
+                    code_of(&error).map_or("got no answer".to_owned(), |code| format!("failed with {code}"));
+                let failure = after_sending(error);
+                let is_passing = matches!(
+                    failure,
+                    Failure::Again(_) | Failure::Locked(_) | Failure::Is(StoreErrorKind::Unknown, _)
+                );
+                let error = failed(&why).with_source(failure.not_done().into_error(COMMITTING));
+                if is_passing { Unsent::Passing(error) } else { Unsent::Lasting(error) }
             })?;
             if statement.needs_one_row && done.rows_affected() != 1 {
-                return Err(failed(&format!("affected {} rows instead of 1", done.rows_affected())));
+                return Err(Unsent::Lasting(failed(&format!(
+                    "affected {} rows instead of 1",
+                    done.rows_affected()
+                ))));
             }
         }
-        outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone()).await
+        let added = outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone());
+        added.await.map_err(Unsent::Lasting)
     }
 }
 

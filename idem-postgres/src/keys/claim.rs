@@ -14,7 +14,7 @@ use uuid::Uuid;
 use crate::{
     connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Turn, bigint, micros},
     keys::transaction::Open,
-    row::claim::{FirstMark, Found, Write, judge},
+    row::claim::{FirstMark, Found, Write, is_resumed, judge},
     sql::Statement,
     store::PostgresStore,
 };
@@ -62,17 +62,24 @@ pub(crate) async fn claim(
 pub(crate) async fn at_gate(
     store: &PostgresStore,
     request: &ClaimRequest,
+    since: Instant,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
     let rows = Values::of(store, request).look(&store.call(Kind::Claim)).await?;
     match first(&rows, request)? {
         Found::Answer(outcome) => Ok(Some(outcome)),
         Found::Write(Write::Reissue, _) => claim(store, request, Turn::End, Instant::now()).await.map(Some),
-        Found::Write(..) | Found::Again => match store.sessions.gate().pass(Open::trial(store)).await {
-            Ok(()) => Ok(None),
-            Err(failure) => Err(StoreError::new(StoreErrorKind::Unavailable, "claim")
-                .because("no transaction can begin on the pool, so no operation is started")
-                .with_source(failure.into_error("begin"))),
-        },
+        Found::Write(..) | Found::Again => {
+            let refused = |why| StoreError::new(StoreErrorKind::Unavailable, "claim").because(why);
+            // An operation that is resumed may have charged, and its transaction shows whether the line works.
+            if !rows.first().is_some_and(is_resumed) {
+                let until = since + store.sessions.patience(Turn::Claim);
+                store.sessions.lines().pass(request, until).await.map_err(refused)?;
+            }
+            store.sessions.gate().pass(Open::trial(store)).await.map(|()| None).map_err(|failure| {
+                refused("no transaction can begin on the pool, so no operation is started")
+                    .with_source(failure.into_error("begin"))
+            })
+        }
     }
 }
 

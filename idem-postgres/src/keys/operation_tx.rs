@@ -22,7 +22,7 @@ use crate::{
 /// answer, or not at all. Pass `&mut tx` where your code takes `&mut PgConnection`. Do not write through the pool meanwhile:
 /// such a write may happen twice.
 ///
-/// The isolation level is READ COMMITTED. You may use savepoints. Do not send a `COMMIT` yourself, since later statements would
+/// The isolation level is READ COMMITTED. You may use savepoints, and set a role or a search path. Do not send a `COMMIT` yourself, since later statements would
 /// be committed alone. A dropped transaction is rolled back. The handler may then still end the operation with a refusal, such as
 /// 409, but not with a success, since its rows are gone: the client gets a 503, and the log gives the reason.
 ///
@@ -65,7 +65,7 @@ impl OperationTx {
         theirs: Option<Transaction<'static, Postgres>>,
     ) -> Result<Self, Error> {
         let operation = operation.join_transaction_with_results().await?;
-        let open = match Open::begin(store, operation.claim(), "", theirs).await {
+        let open = match Open::begin(store, operation.claim(), "", theirs, &mut operation.patience()).await {
             Ok(open) => open,
             Err(error) => return Err(operation.failed(error)),
         };
@@ -82,9 +82,13 @@ impl PostgresStore {
     /// and the fence. The server ends the transaction if it is idle for longer than the rest of the lease, at the earliest
     /// after a second. A shorter limit of the server, or of a transaction that you have begun, stays.
     ///
+    /// After an effect or a step, it waits for a connection until the policy's `max_execution`, and renews the
+    /// lease meanwhile. It gives up sooner if no transaction of the store has been open for a whole lease. So do
+    /// not hold another connection of the pool during this call.
+    ///
     /// # Errors
     /// `ClaimLost` if another owner has the key, the run has ended, or the record is not in this store. `RolledBack` if the
-    /// server did not answer, or if the row was locked for longer than the lock timeout: nothing was done. `Invalid` if the run
+    /// server did not answer, or if the row was locked for longer than the lock timeout. `Invalid` if the run
     /// has not reached every recorded effect and step.
     ///
     /// # Cancel safety

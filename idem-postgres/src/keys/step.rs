@@ -114,8 +114,8 @@ impl PostgresStore {
         F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
     {
         let name = &*name.into();
-        let begin = |claim: Arc<Claim>| async move {
-            Ok(StepTx { open: Open::begin(self, &claim, name, None).await? })
+        let begin = |claim: Arc<Claim>, mut patience| async move {
+            Ok(StepTx { open: Open::begin(self, &claim, name, None, &mut patience).await? })
         };
         Box::pin(run_step(operation, name, begin, work)).await
     }

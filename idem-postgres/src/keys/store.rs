@@ -26,8 +26,8 @@ impl KeyStore for PostgresStore {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         check_claim(request)?;
         let since = Instant::now();
-        if !self.sessions.gate().is_open()
-            && let Some(outcome) = Box::pin(claim::at_gate(self, request)).await?
+        if !(self.sessions.gate().is_open() && self.sessions.lines().are_open(request))
+            && let Some(outcome) = Box::pin(claim::at_gate(self, request, since)).await?
         {
             return Ok(outcome);
         }

@@ -1,19 +1,22 @@
 //! A transaction that records a step or ends an operation. The fence comes first, then your work, then the record and the commit.
 
-use std::sync::Arc;
+use std::{pin::pin, sync::Arc};
 
 use idem_core::{
     Error,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter, MessageId},
-    store::{Claim, RecoveryPoint, Repeat},
+    store::{Claim, RecoveryPoint, Repeat, transaction::Patience},
 };
 use sqlx::{Connection as _, Postgres, Transaction};
-use tokio::time::{Instant, timeout};
+use tokio::{
+    sync::OwnedSemaphorePermit,
+    time::{Instant, timeout},
+};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Failure, Tx},
+    connection::{Bound, Columns, Failure, Sessions, Tx},
     keys::write::{Write, fenced},
     sql::Statement,
     store::PostgresStore,
@@ -29,6 +32,7 @@ pub(crate) struct Open {
     pub(super) store: PostgresStore,
     claim: Arc<Claim>,
     messages: MessageCounter,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Open {
@@ -38,14 +42,27 @@ impl Open {
         claim: &Arc<Claim>,
         step: &str,
         theirs: Option<Transaction<'static, Postgres>>,
+        patience: &mut Patience,
     ) -> Result<Self, StoreError> {
         let wait = store.settings.lock_timeout_for(None);
         let bind = |query: Bound<'static>| fenced(query, claim, &wait);
-        let begun = match theirs {
-            Some(theirs) => Tx::join(&store.sessions, theirs, Statement::Fence, bind).await,
-            None => Tx::begin(&store.sessions, Statement::Fence, bind).await,
+        let (sessions, failed) = (&store.sessions, |failure: Failure| failure.into_error(BEGINNING));
+        let ((tx, fence), permit) = if let Some(theirs) = theirs {
+            (Tx::join(sessions, theirs, Statement::Fence, bind).await.map_err(failed)?, None)
+        } else {
+            let permit = permit(sessions, claim, patience).await?;
+            loop {
+                match patience
+                    .during(Box::pin(Tx::begin(sessions, Statement::Fence, bind)))
+                    .await
+                    .map_err(failed)
+                {
+                    Err(error)
+                        if patience.tries_again(&error, sessions.gate().has_transactions(false)).await => {}
+                    begun => break (begun?, permit),
+                }
+            }
         };
-        let (tx, fence) = begun.map_err(|failure| failure.into_error(BEGINNING))?;
         let fence = Columns::of(&fence, BEGINNING);
         judge_fence(fence.value("read_committed")?, fence.value("held")?)?;
         Ok(Self {
@@ -53,6 +70,7 @@ impl Open {
             store: store.clone(),
             claim: Arc::clone(claim),
             messages: MessageCounter::new(claim, step),
+            _permit: permit,
         })
     }
 
@@ -92,16 +110,15 @@ impl Open {
         answer: Write<'_>,
     ) -> Result<(), StoreError> {
         if let Some(point) = deferred {
-            let until = Instant::now() + self.store.settings.call_timeout;
-            self.write(Write::Checkpoint(point, Repeat::Always), until).await?;
+            self.write(Write::Checkpoint(point, Repeat::Always)).await?;
         }
         self.commit(&[answer]).await
     }
 
     /// Returns the verdict, or `None` if the fence is not current.
-    async fn write(&mut self, write: Write<'_>, until: Instant) -> Result<Option<String>, StoreError> {
+    async fn write(&mut self, write: Write<'_>) -> Result<Option<String>, StoreError> {
         let bind = |query: Bound<'static>| write.bind(query, &self.claim, &self.store.settings);
-        let written = self.tx.send(&self.store.sessions, write.statement(), bind, until).await;
+        let written = self.tx.send(&self.store.sessions, write.statement(), bind).await;
         let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
         rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()
     }
@@ -110,7 +127,6 @@ impl Open {
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
     pub(crate) async fn commit(mut self, writes: &[Write<'_>]) -> Result<(), StoreError> {
-        let until = Instant::now() + self.store.settings.call_timeout;
         // Its session was ended after a statement that got no answer. The record must not be written alone.
         if !self.tx.is_in_transaction() {
             return Err(
@@ -119,7 +135,7 @@ impl Open {
         }
         let mut verdict: Option<String> = None;
         for &write in writes {
-            verdict = self.write(write, until).await?;
+            verdict = self.write(write).await?;
             if verdict.as_deref() != Some("gap") {
                 break;
             }
@@ -132,7 +148,27 @@ impl Open {
                 StoreError::new(StoreErrorKind::Invalid, COMMITTING).because("a savepoint is still open")
             );
         }
+        let until = Instant::now() + self.store.settings.call_timeout;
         self.tx.commit(until).await.map_err(|failure| failure.into_error(COMMITTING))
+    }
+}
+
+/// Waits until the scope may take a connection, and keeps its place in line over all attempts.
+async fn permit(
+    sessions: &Sessions,
+    claim: &Claim,
+    patience: &mut Patience,
+) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
+    let mut permit = pin!(sessions.permit(claim.id().scope()));
+    loop {
+        if let Ok(permit) = patience.during(timeout(sessions.pool_timeout(), &mut permit)).await {
+            return Ok(permit);
+        }
+        let late = StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
+            .because("other transactions of this scope hold its share of the pool");
+        if !patience.tries_again(&late, sessions.gate().has_transactions(false)).await {
+            return Err(late);
+        }
     }
 }
 

@@ -1,12 +1,16 @@
 //! An end whose statements are known in advance, so that waiting operations can share one transaction.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use idem_core::{
     Error, Operation, StoredResponse,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::MessageCounter,
+    store::transaction::Patience,
 };
 use sqlx::{Execute, Postgres};
 
@@ -14,11 +18,14 @@ use crate::{
     Message,
     group::{
         controls_transaction,
-        writes::{COMMITTING, Query, Writes, refusal},
+        writes::{COMMITTING, Query, Unsent, Writes, refusal},
     },
     keys::{transaction::Open, write::Write},
     store::PostgresStore,
 };
+
+/// How often a write set runs again after a commit that got no answer and was rolled back.
+const REPEATS: usize = 3;
 
 /// Statements and messages that are committed together with the answer, or not at all.
 ///
@@ -27,7 +34,8 @@ use crate::{
 ///
 /// Write sets in one transaction run one after the other, at READ COMMITTED, and see the same `now()`. If a
 /// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone. A
-/// write set that might change its session, such as through a trigger, always runs alone.
+/// write set always runs alone if it might change its session, such as through a trigger, or might do something
+/// else in a shared transaction. The counter `idem_write_sets_total` tells how often.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
@@ -95,14 +103,18 @@ impl WriteSet {
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let (mut counter, deferred) = (MessageCounter::new(&claim, ""), operation.deferred().cloned());
         let messages = messages.into_iter().map(|message| (counter.id(&message), message)).collect();
-        let commit = |response| async move {
-            let writes = Arc::new(Writes { claim, deferred, statements, messages, response, retention });
-            match store.write_sets.commit(&writes).await {
-                Some(committed) => committed.map_err(|failure| failure.into_error(COMMITTING)),
-                None => Box::pin(writes.commit_alone(&store)).await,
-            }
+        let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
+        let (mut repeats, again) = (0..REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
+        let again = move || {
+            let (store, patience, sent) = again.clone();
+            let writes: Arc<Writes> = repeats.next().and(sent.get().cloned())?;
+            Some(async move { writes.commit_alone(&store, patience).await })
         };
-        operation.complete(response, commit).await
+        let commit = |response| async move {
+            let writes = Writes { claim, deferred, statements, messages, response, retention };
+            sent.get_or_init(|| Arc::new(writes)).commit(&store, patience).await
+        };
+        operation.complete_or_repeat(response, commit, again).await
     }
 
     fn push<'q>(mut self, mut query: impl Execute<'q, Postgres>, needs_one_row: bool) -> Self {
@@ -122,16 +134,48 @@ impl WriteSet {
 }
 
 impl Writes {
-    /// Does what a handler does with [`PostgresStore::begin`].
-    async fn commit_alone(&self, store: &PostgresStore) -> Result<(), StoreError> {
-        let mut open = Open::begin(store, &self.claim, "", None).await?;
-        let lost = open.lost();
-        tokio::select! {
-            biased;
-            sent = self.send(&store.outbox, &mut open.tx) => sent?,
-            error = lost => return Err(error),
+    async fn commit(
+        self: &Arc<Self>,
+        store: &PostgresStore,
+        mut patience: Patience,
+    ) -> Result<(), StoreError> {
+        let shared = patience.during(store.write_sets.commit(self)).await;
+        match shared.map(|committed| committed.map_err(|failure| failure.into_error(COMMITTING))) {
+            // Its group has got no connection.
+            Some(Err(error))
+                if error.kind() == StoreErrorKind::Unavailable
+                    && patience.tries_again(&error, true).await => {}
+            Some(committed) => return committed,
+            None => {}
         }
-        open.complete(self.deferred.as_ref(), Write::Complete(&self.response, self.retention)).await
+        Box::pin(self.commit_alone(store, patience)).await
+    }
+
+    /// Does what a handler does with [`PostgresStore::begin`], and again after a deadlock or a lost connection.
+    async fn commit_alone(&self, store: &PostgresStore, mut patience: Patience) -> Result<(), StoreError> {
+        loop {
+            let mut open = Open::begin(store, &self.claim, "", None, &mut patience).await?;
+            let lost = open.lost();
+            let sent = tokio::select! {
+                biased;
+                sent = self.send(&store.outbox, &mut open.tx) => sent,
+                error = lost => Err(Unsent::Passing(error)),
+            };
+            match sent {
+                Ok(()) => {
+                    return open
+                        .complete(self.deferred.as_ref(), Write::Complete(&self.response, self.retention))
+                        .await;
+                }
+                Err(Unsent::Lasting(error)) => return Err(error),
+                Err(Unsent::Passing(error)) => {
+                    drop(open);
+                    if !patience.tries_again(&error, false).await {
+                        return Err(error);
+                    }
+                }
+            }
+        }
     }
 }
 

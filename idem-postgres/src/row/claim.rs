@@ -76,3 +76,8 @@ pub(crate) fn judge(row: &PgRow, id: &KeyId, mark: Option<&RecoveryPoint>) -> Re
         _ => return Err(columns.corrupt("the record's state is unknown")),
     })
 }
+
+/// Whether the judgement is that of an open operation that the claim would take over.
+pub(crate) fn is_resumed(row: &PgRow) -> bool {
+    Columns::of(row, "claim").value::<&str>("judged").is_ok_and(|judged| judged == "stale")
+}

@@ -28,6 +28,7 @@ impl Sql {
 
 pub(crate) struct Catalogue {
     tables: Tables,
+    schema: String,
     /// For each statement in each form: what sqlx sends, and what other drivers send.
     built: [[(OnceLock<Sql>, OnceLock<String>); 2]; Statement::ALL.len()],
 }
@@ -35,7 +36,11 @@ pub(crate) struct Catalogue {
 #[expect(clippy::indexing_slicing, reason = "each statement has an entry for each form")]
 impl Catalogue {
     pub(crate) fn of(settings: &Settings) -> Self {
-        Self { tables: Tables::of(settings), built: std::array::from_fn(|_| Default::default()) }
+        Self {
+            tables: Tables::of(settings),
+            schema: settings.schema.clone().unwrap_or_default(),
+            built: std::array::from_fn(|_| Default::default()),
+        }
     }
 
     pub(crate) fn sql(&self, statement: Statement, form: Form) -> &Sql {
@@ -49,6 +54,21 @@ impl Catalogue {
     pub(crate) fn foreign(&self, statement: Statement, form: Form) -> &str {
         let build = || self.text(statement, form, Parameters::Text).as_json();
         self.built[statement as usize][form as usize].1.get_or_init(build)
+    }
+
+    /// The schema, the table and the right on it that a statement needs in a transaction of the application.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few statements are sent there")]
+    pub(crate) fn right(&self, statement: Statement) -> Option<[&str; 3]> {
+        use Statement as S;
+        let (table, right) = match statement {
+            S::Fence | S::Checkpoint | S::CheckpointParts | S::Complete | S::GroupOfWriteSets => {
+                (&self.tables.keys, "UPDATE")
+            }
+            S::OutboxAdd => (&self.tables.outbox, "INSERT"),
+            S::InboxOnce => (&self.tables.inbox, "INSERT"),
+            _ => return None,
+        };
+        Some([&self.schema, table, right])
     }
 
     /// Replaces a statement by a mutant.

@@ -44,7 +44,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep
         // Write sets share no transaction there, and the others name no table.
         | S::GroupOfWriteSets | S::Sharable | S::Privileges | S::Place | S::Identity | S::Outcome
-        | S::BeforeCommit => return None,
+        | S::BeforeCommit | S::RoleOfStore | S::RoleOfApplication => return None,
     })
 }
 

@@ -1,6 +1,6 @@
 //! What the store asks of a session, and sets in it.
 
-use super::text::Text;
+use super::text::{Parameters, Text};
 
 /// The columns from which `Backend::of` reads.
 pub(crate) const BACKEND: &str =
@@ -23,10 +23,32 @@ pub(super) fn identity() -> Text {
         "
 SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
   ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
-  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys, current_setting('role') <> 'none' AS has_role,
   {DURABLE}"
     );
     Text::query(String::new(), select)
+}
+
+/// Takes the role of the login for this transaction, if another role lacks the right `$3` on the table `$2` in the
+/// schema `$1`. Then it returns that role. Without a right to the schema, the name of the table is an error.
+pub(super) fn role_of_store(parameters: Parameters) -> Text {
+    let [schema, table, right] = parameters.from(1, ["text", "text", "text"]);
+    let with = format!(
+        "
+WITH r AS MATERIALIZED (
+  SELECT CASE WHEN NOT has_schema_privilege({schema}, 'USAGE') THEN current_setting('role')
+              WHEN NOT has_any_column_privilege({table}, {right}) THEN current_setting('role') END AS theirs)"
+    );
+    Text::query(
+        with,
+        "SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) END AS ours FROM r",
+    )
+}
+
+/// Gives the transaction its role `$1` back.
+pub(super) fn role_of_application(parameters: Parameters) -> Text {
+    let [role] = parameters.from(1, ["text"]);
+    Text::query(String::new(), format!("SELECT set_config('role', {role}, true) AS theirs"))
 }
 
 /// What has become of the transaction `$1`, and where the store's own connections lead.

@@ -60,6 +60,8 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::LatestDecisions => search::latest_decisions(decision).into(),
         S::Place => search::PLACE.into(),
         S::Identity => session::identity(),
+        S::RoleOfStore => session::role_of_store(parameters),
+        S::RoleOfApplication => session::role_of_application(parameters),
         S::Outcome => session::outcome().into(),
         S::BeforeCommit => session::before_commit().into(),
     }

@@ -41,10 +41,15 @@ SELECT has_written, (SELECT count(*) FROM u) AS ended, {BACKEND}, {STANDBYS} FRO
 ///
 /// Each word counts as the name of a function and of a table, in any schema. Partitions and the tables that a
 /// foreign key changes count too. A function in SQL or a procedural language can do anything, whatever it declares.
+///
+/// Of the words `$2`, only the table on the search path counts. The words `$3` must not name two tables, since a
+/// hook may choose between them. `$4`: the statement only inserts. `$5` are functions that must not be called. A
+/// unique index must not have a column from the time of the transaction, or one member's row would replace another's.
 pub(super) const SHARABLE: &str = "
 WITH RECURSIVE reached (id) AS (
   SELECT oid FROM pg_class WHERE relname = ANY ($1::text[]::name[]) AND relkind IN ('r', 'p', 'v', 'f')
     AND relnamespace <> 'information_schema'::regnamespace
+    AND (relname <> ALL ($2::text[]::name[]) OR pg_table_is_visible(oid))
   UNION
   SELECT child FROM reached JOIN (
     SELECT inhparent, inhrelid FROM pg_inherits
@@ -63,10 +68,20 @@ called (name) AS (
 SELECT NOT EXISTS (
     SELECT FROM pg_class c JOIN reached ON c.oid = id
     WHERE relkind NOT IN ('r', 'p') OR relpersistence = 't' OR relhasrules OR relrowsecurity
-      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND (NOT tgisinternal OR tgdeferrable)))
+      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND (NOT tgisinternal OR tgdeferrable)
+        AND (NOT $4::boolean OR tgtype & 4 = 4))
+      OR EXISTS (
+        SELECT FROM pg_index JOIN pg_attrdef ON adrelid = indrelid
+          JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+        WHERE indrelid = id AND (indisunique OR indisexclusion) AND (adnum = ANY (indkey) OR indexprs IS NOT NULL)
+          AND (attgenerated <> '' OR pg_get_expr(adbin, id) ~* 'now[(]|transaction_time|current_time|localtime')))
+  AND NOT EXISTS (
+    SELECT FROM pg_class a JOIN pg_class b USING (relname)
+    WHERE relname = ANY ($3::text[]::name[]) AND a.oid <> b.oid AND ARRAY[a.relkind, b.relkind] <@ '{r,p,S}')
+  AND NOT EXISTS (SELECT FROM called WHERE name = ANY ($5::text[]))
   AND NOT EXISTS (
     SELECT FROM called JOIN pg_proc ON proname = name::name JOIN pg_language l ON l.oid = prolang
     WHERE pronamespace <> 'pg_catalog'::regnamespace AND lanname NOT IN ('c', 'internal')
       OR provolatile = 'v' AND NOT 'internal'::regtype = ANY (proargtypes) AND proname NOT IN
         ('nextval', 'clock_timestamp', 'random', 'gen_random_uuid', 'uuid_generate_v4', 'uuidv4', 'uuidv7'))
-  AS is_sharable";
+  AS is_sharable, current_setting('role') <> 'none' AS has_role";

@@ -28,7 +28,9 @@ impl PostgresStore {
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
         let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
         let most = pool.get_max_connections() - u32::from(hosts.are_several());
-        Self::connect_with(hosts, pool.max_connections(most), Settings::new()).await
+        let store = Self::connect_with(hosts, pool.max_connections(most), Settings::new()).await?;
+        store.write_sets.verdicts.note_no_hooks();
+        Ok(store)
     }
 
     /// Like [`connect`](Self::connect), with your settings. Start from [`pool_options`](Self::pool_options).

@@ -95,7 +95,7 @@ async fn an_unfit_transaction_commits_nothing_and_says_why() {
         (ORDER, "ROLLBACK", Invalid, "other code"),
         (ORDER, "ROLLBACK; BEGIN", Invalid, "other code"),
         (ORDER, "SELECT 1 / 0", RolledBack, "25P02"),
-        (ORDER, ORDER, Invalid, "23505"),
+        (ORDER, ORDER, RolledBack, "23505"),
     ];
     for (before, after, kind, reason) in table {
         assert_refused(&order(&shop.store, &shop.driver, before, after).await, kind, reason);

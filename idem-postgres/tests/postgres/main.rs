@@ -8,6 +8,7 @@
 )]
 
 mod acts;
+mod booking;
 mod cancel;
 mod completing;
 mod connections;
@@ -34,6 +35,7 @@ mod statements;
 mod strays;
 mod suite;
 mod table;
+mod tenants;
 mod transactions;
 
 use idem_postgres::{PostgresStore, Settings};

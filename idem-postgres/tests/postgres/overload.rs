@@ -42,12 +42,13 @@ async fn charge_at_once(requests: usize, each: &str, settings: Settings, wait: D
     }))
     .await;
     let served = ran.iter().filter(|ran| matches!(ran, Ok(Answer::Executed(_)))).count();
-    assert_eq!(charges.load(Ordering::SeqCst), served, "every charge has its answer");
+    assert_eq!(engine.drain(Policy::MAX_EXECUTION).await, 0, "runs go on without their callers");
+    let paid = charges.load(Ordering::SeqCst);
     let recorded = rig.count("SELECT count(*) FROM idempotency_key WHERE status = 'completed'").await;
     // A claim whose answer was late may still be there. It charged nothing, so the client may try again.
     let marked =
         rig.count("SELECT count(*) FROM idempotency_key WHERE status = 'in_progress' AND repeat_until = '-infinity'").await;
-    assert_eq!((usize::try_from(recorded).ok(), marked), (Some(served), 0), "no charge is in doubt");
+    assert_eq!((usize::try_from(recorded).ok(), marked), (Some(paid), 0), "every charge has its answer");
     served
 }
 
@@ -69,7 +70,7 @@ async fn a_slow_disk_delays_a_rush_and_refuses_no_charge() {
 
 /// The README's handler, with the pool of `connect`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs a quiet machine: tests/verification/run overload"]
+#[ignore = "slow: tests/verification/run overload"]
 async fn an_overloaded_server_commits_an_order_for_every_charge() {
     let rig = slow("ROW").await;
     rig.sql("CREATE TABLE orders (item text)").await;
@@ -91,6 +92,7 @@ async fn an_overloaded_server_commits_an_order_for_every_charge() {
             .run(work)
     }))
     .await;
+    assert_eq!(engine.drain(Policy::MAX_EXECUTION).await, 0, "runs go on without their callers");
     let orders = rig.count("SELECT count(*) FROM orders").await;
     println!("{orders} of 1500 orders were served");
     assert_eq!(usize::try_from(orders), Ok(charges.load(Ordering::SeqCst).max(1)));

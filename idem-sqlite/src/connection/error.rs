@@ -9,6 +9,7 @@ use idem_core::error::{
 
 const NO_TABLES: &str = "the tables are missing; call migrate";
 const NO_DATABASE: &str = "the file is no SQLite database";
+const VIOLATED: &str = "a constraint is violated";
 const FULL: &str = "the disk is full";
 const BUSY: &str =
     "the database file is busy: another transaction held the write lock for longer than lock_timeout";
@@ -70,6 +71,11 @@ impl Failure {
         if self.kind == Invalid || self.reason == FULL { self } else { Self { kind: Unknown, ..self } }
     }
 
+    /// At the commit of a handler's transaction, a constraint is about the handler's rows, and no fault of the call.
+    pub(crate) fn at_commit_of_handler(self) -> Self {
+        if self.reason == VIOLATED { Self { kind: Unavailable, ..self } } else { self }
+    }
+
     pub(crate) fn of(self, operation: &'static str) -> StoreError {
         let error = StoreError::new(self.kind, operation).because(self.reason);
         match self.source {
@@ -96,7 +102,7 @@ impl From<sqlx::Error> for Failure {
             Some(11) => (Corrupt, CORRUPT),
             Some(13) => (Unavailable, FULL),
             Some(18) => (Invalid, "a record may have at most 1,000,000,000 bytes"),
-            Some(19) => (Invalid, "a constraint is violated"),
+            Some(19) => (Invalid, VIOLATED),
             Some(26) => (Invalid, NO_DATABASE),
             Some(1) => (Invalid, "SQLite refused the statement"),
             _ if matches!(error, sqlx::Error::ColumnDecode { .. }) => (Corrupt, "a column does not decode"),

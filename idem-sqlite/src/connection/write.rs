@@ -79,6 +79,11 @@ impl Database {
         self.verified(write).await
     }
 
+    /// The store's commits that this process has seen.
+    pub(crate) fn commits(&self) -> Option<i64> {
+        self.witness.latest().map(|meta| meta.commits)
+    }
+
     /// Takes the write lock. A long wait is logged, since its caller may give up before the error comes.
     pub(crate) async fn lock(&self, until: Instant) -> Result<Write, Failure> {
         let mut locking = pin!(self.take_lock(until));

@@ -32,14 +32,15 @@ impl SqliteStore {
     ///
     /// # Errors
     /// `ClaimLost` if another owner has the key, the run has ended, or the record is not in this store.
-    /// `RolledBack` if the file was busy for longer than the lock timeout. `Invalid` if the run has not
+    /// `RolledBack` if the file was busy for longer than the lock timeout; after an effect or a step, only if
+    /// nothing was committed for a whole lease. `Invalid` if the run has not
     /// reached every recorded effect and step.
     ///
     /// # Cancel safety
     /// A dropped call has done nothing, but a success can no longer end the operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
         let operation = operation.join_transaction().await?;
-        match Open::begin(self, operation.claim(), "").await {
+        match Open::begin(self, operation.claim(), "", operation.patience()).await {
             Ok(open) => Ok(OperationTx { open, operation }),
             Err(error) => Err(operation.failed(error)),
         }
@@ -76,9 +77,9 @@ impl OperationTx {
     /// Writes the answer and commits. The client gets this answer, even if the handler returns another one.
     ///
     /// # Errors
-    /// `RolledBack` if nothing was committed: a retry continues after the last step. `ClaimLost`. `Unknown`
+    /// `RolledBack` if nothing was committed, as after a violated deferred constraint: a retry continues after the last step. `ClaimLost`. `Unknown`
     /// if the disk failed during the commit and its outcome could not be found out in time. `Invalid` for a
-    /// header line that HTTP cannot carry, a violated deferred constraint, or an open savepoint.
+    /// header line that HTTP cannot carry, or an open savepoint.
     ///
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.

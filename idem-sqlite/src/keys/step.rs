@@ -52,8 +52,9 @@ impl SqliteStore {
         F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
     {
         let name = &*name.into();
-        let begin =
-            |claim: Arc<Claim>| async move { Ok(StepTx { open: Open::begin(self, &claim, name).await? }) };
+        let begin = |claim: Arc<Claim>, patience| async move {
+            Ok(StepTx { open: Open::begin(self, &claim, name, patience).await? })
+        };
         Box::pin(run_step(operation, name, begin, work)).await
     }
 }

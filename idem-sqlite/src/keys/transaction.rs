@@ -6,13 +6,14 @@ use idem_core::{
     Error,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter, MessageId},
-    store::{Claim, State},
+    store::{Claim, State, transaction::Patience},
 };
 use tokio::task::JoinSet;
 
 use crate::{
     SqliteStore,
     connection::{
+        Database,
         error::{Failure, told},
         pools::Holding,
         write::Write,
@@ -36,11 +37,15 @@ pub(super) struct Open {
 }
 
 impl Open {
-    pub(super) async fn begin(store: &SqliteStore, claim: &Claim, step: &str) -> Result<Self, StoreError> {
+    pub(super) async fn begin(
+        store: &SqliteStore,
+        claim: &Claim,
+        step: &str,
+        patience: Patience,
+    ) -> Result<Self, StoreError> {
         let database = &store.database;
         let beginning = async {
-            let mut write =
-                store.queue.leases.keep_during(claim, database.write(database.deadline())).await?;
+            let mut write = store.queue.leases.keep_during(claim, lock(database, patience)).await?;
             let records = Records::read(vec![claim.id()], &mut write).await?;
             let record = records.get(claim.id())?.map(|stored| &stored.record);
             if !record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress) {
@@ -85,6 +90,19 @@ impl Open {
         }
         told("commit", records.apply(&call, write.time(), &store.queue.leases, &mut write)).await??;
         told("commit", records.write(&mut write)).await?;
-        told("commit", write.commit(&store.database)).await
+        write.commit(&store.database).await.map_err(|failure| failure.at_commit_of_handler().of("commit"))
+    }
+}
+
+/// Waits for the write lock, for as long as the run is willing to.
+async fn lock(database: &Database, mut patience: Patience) -> Result<Write, Failure> {
+    loop {
+        let before = database.commits();
+        match patience.during(database.write(database.deadline())).await {
+            Err(failure)
+                if patience.tries_again(&failure.clone().of("begin"), database.commits() != before).await => {
+            }
+            locked => return locked,
+        }
     }
 }

@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use idem_core::{
-    KeyStore as _, admin::Admin as _, engine::Answer, error::StoreErrorKind, store::ClaimOutcome,
+    BoxError, Effect, Engine, KeyStore as _, Operation, Policy,
+    admin::Admin as _,
+    engine::{Answer, RunError},
+    error::{ErrorKind, StoreErrorKind},
+    store::ClaimOutcome,
 };
 use sqlx::Connection as _;
 use tokio::task::JoinSet;
@@ -116,4 +120,45 @@ async fn nothing_is_committed_after_a_transaction_has_ended_early() {
         );
     }
     complete(&rig.store, "later").await;
+}
+
+#[tokio::test]
+async fn what_is_done_is_booked_after_a_lock_that_outlasts_its_caller() {
+    for has_rows in [false, true] {
+        let rig = Rig::new().await;
+        let store = rig.another(Duration::from_secs(1)).await;
+        let (engine, (hand_over, lock)) = (Engine::new(store.clone()), tokio::sync::oneshot::channel());
+        let pool = rig.store.pool().clone();
+        let work = async move |mut op: Operation| {
+            op.effect("refund", Effect::at_most_once(), async |_| Ok(())).await?;
+            drop(hand_over.send(pool.begin_with("BEGIN IMMEDIATE").await?));
+            if !has_rows {
+                return Ok::<_, BoxError>(op.complete(answer()).await?);
+            }
+            let mut tx = store.begin(op).await?;
+            sqlx::query(ORDER).execute(&mut *tx).await?;
+            Ok(tx.complete(answer()).await?)
+        };
+        let policy = Policy::default().settle_within(Duration::from_secs(2));
+        let ran = engine.run(id("k"), request("k").fingerprints, &policy, work).await;
+        assert!(!matches!(ran, Ok(Answer::Executed(_))));
+        lock.await.unwrap().rollback().await.unwrap();
+        assert_eq!(engine.drain(Duration::from_mins(1)).await, 0);
+        assert!(is_replayed(&rig.store, "k").await, "{has_rows}");
+        assert_eq!(rig.count("orders").await, u64::from(has_rows));
+    }
+}
+
+#[tokio::test]
+async fn a_deferred_constraint_that_fails_is_a_rollback() {
+    let rig = Rig::new().await;
+    rig.sql("CREATE TABLE parcels (id INTEGER REFERENCES orders DEFERRABLE INITIALLY DEFERRED)").await;
+    let store = rig.store.clone();
+    let ran = run(store.clone(), "k", async move |op| {
+        let mut tx = store.begin(op).await?;
+        sqlx::query("INSERT INTO parcels VALUES (7)").execute(&mut *tx).await?;
+        Ok(tx.complete(answer()).await?)
+    });
+    let Err(RunError::Work(error)) = ran.await else { panic!("it was committed") };
+    assert_eq!(error.downcast_ref().map(idem_core::Error::kind), Some(ErrorKind::RolledBack));
 }

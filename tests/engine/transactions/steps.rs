@@ -61,7 +61,7 @@ async fn a_step_is_done_once_and_a_resumed_run_gets_its_result() {
     assert_eq!(rig.record().await.state, State::InProgress, "what is recorded is kept");
     assert!(executed(&run(false).await, "paid"));
     assert_eq!((first.load(Ordering::SeqCst), second.load(Ordering::SeqCst)), (1, 1));
-    assert_eq!(rig.record().await.checkpoint, 2);
+    assert_eq!(rig.record().await.checkpoint, 3, "two steps, and the error of the first run");
 }
 
 #[tokio::test(start_paused = true)]

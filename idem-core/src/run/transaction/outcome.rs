@@ -34,7 +34,9 @@ impl Run {
     ) -> Error {
         let kind = error.kind();
         if matches!(kind, StoreErrorKind::Unavailable | StoreErrorKind::Unknown) {
-            event::failure(self.claim.id(), &error);
+            let journal = &progress.journal;
+            let after = journal.recorded().last().filter(|_| journal.has_done()).map(|(name, _)| name);
+            event::rolled_back(&self.claim, after, &error);
             if ends {
                 progress.refused.get_or_insert(ErrorKind::RolledBack);
             }
@@ -58,7 +60,13 @@ impl Run {
     ) -> Result<Outcome, Error> {
         event::unknown(unknown.operation());
         let within = self.policy.settle_span();
-        match settle_claim(&*self.store, &self.request, within, true).await {
+        let settled = loop {
+            match settle_claim(&*self.store, &self.request, within, true).await {
+                Err(error) if progress.is_owed() && self.writes_again(&error).await => {}
+                settled => break settled,
+            }
+        };
+        match settled {
             Ok((ClaimOutcome::Completed(answer), _)) => Ok(Outcome::Ended(answer)),
             Ok((ClaimOutcome::Claimed(claim), sent)) if claim.fence() == self.claim.fence() => {
                 self.lease.renewed(sent);

@@ -9,7 +9,7 @@ use crate::{
     BoxError, Error, Operation,
     error::{ErrorKind, StoreError, StoreErrorKind},
     journal::{Label, value::round_trip},
-    run::{Run, settle::catch_panic, shield::shield},
+    run::{Run, patience::Patience, settle::catch_panic, shield::shield},
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -38,7 +38,7 @@ pub trait StepTransaction: Sized + Send {
 pub async fn run_step<T, X, B>(
     operation: &mut Operation,
     name: &str,
-    begin: impl FnOnce(Arc<Claim>) -> B,
+    begin: impl FnOnce(Arc<Claim>, Patience) -> B,
     work: impl AsyncFnOnce(&mut X) -> Result<T, BoxError>,
 ) -> Result<T, Error>
 where
@@ -51,7 +51,7 @@ where
         Step::Begun(step) => step,
     };
     let claim = Arc::clone(step.claim());
-    let mut tx = match begin(Arc::clone(&claim)).await {
+    let mut tx = match begin(Arc::clone(&claim), step.inner.patience()).await {
         Ok(tx) => tx,
         Err(error) => return Err(step.failed(error)),
     };
@@ -117,6 +117,7 @@ impl InStep {
     async fn join<T: DeserializeOwned>(run: &Arc<Run>, name: &str) -> Result<Step<T>, Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
+        progress.has_acted = true;
         if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
             return Ok(Step::Recorded(recorded));
         }
@@ -149,6 +150,10 @@ impl InStep {
         let (encoded, value) =
             round_trip(&value, owner.policy.max_result).map_err(|why| failed(why.into()))?;
         let journal = &mut self.inner.progress.journal;
+        // Only now, so that a step that fails as it did before gives the work its own error again.
+        if let Err(passed_over) = journal.check_not_passed_over(&[Label::of(&self.name)], true) {
+            return Err(failed(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(passed_over)));
+        }
         journal.check_room(encoded.get().len(), owner.limits()).map_err(|why| failed(why.into()))?;
         let mut next = journal.clone();
         next.result(&self.name, encoded);

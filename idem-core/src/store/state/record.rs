@@ -1,11 +1,11 @@
 //! The record that a store keeps for one key.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use crate::{
     Error, Fingerprint, KeyId, StoredResponse,
     journal::Journal,
-    store::{AttemptId, Claim, Fence, OperationId, Origin, RecoveryPoint, StoredRequest},
+    store::{AttemptId, Claim, Fence, MAX_SPAN, OperationId, Origin, RecoveryPoint, StoredRequest},
 };
 
 /// The record of one key.
@@ -60,7 +60,7 @@ pub enum State {
         /// The end of the operation.
         ended_at: SystemTime,
     },
-    /// The operation ended without an answer, an open effect or a recorded result. The next claim runs the work.
+    /// The operation ended without an answer, an open effect, or a result of an effect or a step. The next claim runs the work.
     Failed {
         /// The end of the operation.
         ended_at: SystemTime,
@@ -109,6 +109,11 @@ impl Record {
     pub fn route(&self) -> Option<String> {
         let request = self.request.as_ref().map(|request| request.route().to_owned());
         request.or_else(|| self.journal().ok()?.route)
+    }
+
+    /// At least the retention that the route has chosen.
+    pub(crate) fn retention(&self) -> Duration {
+        self.expires_at.duration_since(self.created_at).unwrap_or_default().min(MAX_SPAN)
     }
 
     pub(crate) fn journal(&self) -> Result<Journal, Error> {

@@ -884,7 +884,7 @@ SELECT has_written, (SELECT count(*) FROM u) AS ended, pg_backend_pid() AS pid, 
 -- identity
 SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
   ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
-  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys, current_setting('role') <> 'none' AS has_role,
   CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END
 ;
 
@@ -892,7 +892,7 @@ SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_bac
 SELECT to_json(answer.*)::text AS value FROM (
 SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_backend_pid() AS pid,
   ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started,
-  current_setting('synchronous_standby_names') <> '' AS has_standbys,
+  current_setting('synchronous_standby_names') <> '' AS has_standbys, current_setting('role') <> 'none' AS has_role,
   CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END) answer
 ;
 
@@ -1253,6 +1253,28 @@ added AS (
 SELECT verdict FROM j
 ;
 
+-- role_of_application
+SELECT set_config('role', $1, true) AS theirs
+;
+
+-- role_of_application as text
+SELECT to_json(answer.*)::text AS value FROM (SELECT set_config('role', ($1::text::TEXT), true) AS theirs) answer
+;
+
+-- role_of_store
+WITH r AS MATERIALIZED (
+  SELECT CASE WHEN NOT has_schema_privilege($1, 'USAGE') THEN current_setting('role')
+              WHEN NOT has_any_column_privilege($2, $3) THEN current_setting('role') END AS theirs)
+SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) END AS ours FROM r
+;
+
+-- role_of_store as text
+WITH r AS MATERIALIZED (
+  SELECT CASE WHEN NOT has_schema_privilege(($1::text::TEXT), 'USAGE') THEN current_setting('role')
+              WHEN NOT has_any_column_privilege(($2::text::TEXT), ($3::text::TEXT)) THEN current_setting('role') END AS theirs)
+SELECT to_json(answer.*)::text AS value FROM (SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) END AS ours FROM r) answer
+;
+
 -- search_any
 SELECT 
   k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
@@ -1348,6 +1370,7 @@ SELECT
 WITH RECURSIVE reached (id) AS (
   SELECT oid FROM pg_class WHERE relname = ANY ($1::text[]::name[]) AND relkind IN ('r', 'p', 'v', 'f')
     AND relnamespace <> 'information_schema'::regnamespace
+    AND (relname <> ALL ($2::text[]::name[]) OR pg_table_is_visible(oid))
   UNION
   SELECT child FROM reached JOIN (
     SELECT inhparent, inhrelid FROM pg_inherits
@@ -1366,13 +1389,23 @@ called (name) AS (
 SELECT NOT EXISTS (
     SELECT FROM pg_class c JOIN reached ON c.oid = id
     WHERE relkind NOT IN ('r', 'p') OR relpersistence = 't' OR relhasrules OR relrowsecurity
-      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND (NOT tgisinternal OR tgdeferrable)))
+      OR EXISTS (SELECT FROM pg_trigger WHERE tgrelid = id AND (NOT tgisinternal OR tgdeferrable)
+        AND (NOT $4::boolean OR tgtype & 4 = 4))
+      OR EXISTS (
+        SELECT FROM pg_index JOIN pg_attrdef ON adrelid = indrelid
+          JOIN pg_attribute ON (attrelid, attnum) = (adrelid, adnum)
+        WHERE indrelid = id AND (indisunique OR indisexclusion) AND (adnum = ANY (indkey) OR indexprs IS NOT NULL)
+          AND (attgenerated <> '' OR pg_get_expr(adbin, id) ~* 'now[(]|transaction_time|current_time|localtime')))
+  AND NOT EXISTS (
+    SELECT FROM pg_class a JOIN pg_class b USING (relname)
+    WHERE relname = ANY ($3::text[]::name[]) AND a.oid <> b.oid AND ARRAY[a.relkind, b.relkind] <@ '{r,p,S}')
+  AND NOT EXISTS (SELECT FROM called WHERE name = ANY ($5::text[]))
   AND NOT EXISTS (
     SELECT FROM called JOIN pg_proc ON proname = name::name JOIN pg_language l ON l.oid = prolang
     WHERE pronamespace <> 'pg_catalog'::regnamespace AND lanname NOT IN ('c', 'internal')
       OR provolatile = 'v' AND NOT 'internal'::regtype = ANY (proargtypes) AND proname NOT IN
         ('nextval', 'clock_timestamp', 'random', 'gen_random_uuid', 'uuid_generate_v4', 'uuidv4', 'uuidv7'))
-  AS is_sharable
+  AS is_sharable, current_setting('role') <> 'none' AS has_role
 ;
 
 -- stuck

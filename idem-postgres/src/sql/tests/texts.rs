@@ -32,9 +32,17 @@ fn every_statement_is_as_it_was_reviewed() {
     use Statement as S;
     let settings = Settings::new().schema("public").expect("a name");
     let (catalogue, mut texts) = (Catalogue::of(&settings), texts(&settings));
-    for statement in
-        [S::Identity, S::Fence, S::Checkpoint, S::CheckpointParts, S::Complete, S::OutboxAdd, S::InboxOnce]
-    {
+    for statement in [
+        S::Identity,
+        S::Fence,
+        S::Checkpoint,
+        S::CheckpointParts,
+        S::Complete,
+        S::OutboxAdd,
+        S::InboxOnce,
+        S::RoleOfStore,
+        S::RoleOfApplication,
+    ] {
         for (prefix, form) in FORMS {
             let text = catalogue.foreign(statement, form);
             if form == Form::Plain || text != catalogue.foreign(statement, Form::Plain) {

@@ -56,7 +56,7 @@ async fn a_refused_commit_leaves_nothing() {
         )
         .await;
     let ran = shop.order().await;
-    assert_eq!(told(&ran), Some(ErrorKind::Invalid), "{ran:?}");
+    assert_eq!(told(&ran), Some(ErrorKind::RolledBack), "{ran:?}");
     assert_eq!(shop.orders().await, 0);
     assert!(matches!(shop.rig.record(&key()).await.expect("a record").state, State::Failed { .. }));
     shop.rig.sql("INSERT INTO item VALUES ('book')").await;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use idem_core::{BoxError, Operation, engine::Answer, error::ErrorKind};
-use idem_postgres::Message;
+use idem_core::{BoxError, Engine, Operation, engine::Answer, error::ErrorKind};
+use idem_postgres::{Message, PostgresStore};
 use idem_test_support::Fault;
 use tokio::{sync::Barrier, task::JoinHandle};
 use uuid::Uuid;
@@ -64,7 +64,10 @@ const TAKE: &str = "UPDATE stock SET books = books - 1";
 
 /// A shop in which `TAKE` has just shared a transaction.
 async fn busy() -> Shop {
-    let shop = Shop::new().await;
+    let mut shop = Shop::new().await;
+    // `ORDER` reads a setting, so it is shared only on a pool that is known to have no hooks.
+    shop.store = PostgresStore::connect(&shop.proxy.url(&shop.rig.database)).await.unwrap();
+    shop.engine = Engine::new(shop.store.clone());
     shop.rig.sql("CREATE TABLE stock (books int CHECK (books >= 0)); INSERT INTO stock VALUES (1000)").await;
     for _ in 0..200 {
         assert!(executed(&neighbours(crowd(&shop, TAKE, NOTHING)).await.await.unwrap()));

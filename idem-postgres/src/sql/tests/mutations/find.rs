@@ -71,7 +71,7 @@ impl Token<'_> {
 
 fn tokens(text: &str) -> Vec<Token<'_>> {
     let is_of_a_word = |letter: char| letter.is_ascii_alphanumeric() || "_.$:{}".contains(letter);
-    let is_sign = |letter: char| "<>=+-*/|@".contains(letter);
+    let is_sign = |letter: char| "<>=+-*/|@&~".contains(letter);
     let (mut tokens, mut at, mut depth, mut is_between) = (Vec::new(), 0, 0_usize, false);
     while let Some(first) = text[at..].chars().next() {
         let rest = &text[at..];

@@ -150,7 +150,7 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it (NULL, NULL, NULL
 --> on
 --> remote_apply
 
-PREPARE it (text[]) AS sharable;
+PREPARE it (text[], text[], text[], boolean, text[]) AS sharable;
 BEGIN;
 CREATE FUNCTION own() RETURNS int LANGUAGE plpgsql IMMUTABLE AS 'BEGIN RETURN 1; END';
 CREATE FUNCTION fires() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
@@ -170,19 +170,53 @@ CREATE TABLE ruled (); CREATE RULE it AS ON INSERT TO ruled DO INSTEAD NOTHING;
 CREATE TABLE secured (); ALTER TABLE secured ENABLE ROW LEVEL SECURITY;
 -- Ordinary words, tables and functions. `columns` is a view of information_schema, `system` a method of sampling, and
 -- `log` is written in SQL.
-EXECUTE it ('{insert, into, plain, a_sequence, columns, system, log, lower, built_in, nextval}');
+EXECUTE it ('{insert, into, plain, a_sequence, columns, system, log, lower, built_in, nextval}', '{}', '{}', false, '{}');
 --> is_sharable
 --> t
 -- Each of these can change the session, or is checked only at the commit.
-EXECUTE it ('{triggered}'); EXECUTE it ('{cascading}'); EXECUTE it ('{deferring}'); EXECUTE it ('{deferred}'); --
-EXECUTE it ('{parent}'); EXECUTE it ('{with_default}'); EXECUTE it ('{with_check}'); EXECUTE it ('{a_view}'); --
-EXECUTE it ('{a_temporary}'); EXECUTE it ('{remote}'); EXECUTE it ('{ruled}'); EXECUTE it ('{secured}'); --
-EXECUTE it ('{own}'); EXECUTE it ('{set_config}');
+EXECUTE it ('{triggered}', '{}', '{}', false, '{}'); EXECUTE it ('{cascading}', '{}', '{}', false, '{}'); EXECUTE it ('{deferring}', '{}', '{}', false, '{}'); EXECUTE it ('{deferred}', '{}', '{}', false, '{}'); --
+EXECUTE it ('{parent}', '{}', '{}', false, '{}'); EXECUTE it ('{with_default}', '{}', '{}', false, '{}'); EXECUTE it ('{with_check}', '{}', '{}', false, '{}'); EXECUTE it ('{a_view}', '{}', '{}', false, '{}'); --
+EXECUTE it ('{a_temporary}', '{}', '{}', false, '{}'); EXECUTE it ('{remote}', '{}', '{}', false, '{}'); EXECUTE it ('{ruled}', '{}', '{}', false, '{}'); EXECUTE it ('{secured}', '{}', '{}', false, '{}'); --
+EXECUTE it ('{own}', '{}', '{}', false, '{}'); EXECUTE it ('{set_config}', '{}', '{}', false, '{}');
 --> is_sharable
 --> f
 --> f
 --> f
 --> f
+--> f
+--> f
+--> f
+--> f
+--> f
+--> f
+--> f
+--> f
+--> f
+--> f
+CREATE SCHEMA elsewhere; CREATE VIEW elsewhere.plain AS SELECT 1;
+CREATE TABLE twice (); CREATE TABLE elsewhere.twice (); CREATE TABLE once (); CREATE TYPE elsewhere.once AS (a int);
+CREATE TABLE touched (); CREATE TRIGGER it BEFORE UPDATE ON touched FOR EACH ROW EXECUTE FUNCTION fires();
+CREATE TABLE stamped (number serial PRIMARY KEY, at timestamptz DEFAULT now()); CREATE INDEX ON stamped (at);
+CREATE TABLE beside_stamp (at timestamptz UNIQUE, number int UNIQUE, other timestamptz DEFAULT now());
+CREATE TABLE unique_time (at timestamptz DEFAULT CURRENT_TIMESTAMP UNIQUE);
+CREATE TABLE excluded_time (at timestamptz DEFAULT now(), EXCLUDE (at WITH =));
+CREATE TABLE computed_time (at timestamp DEFAULT localtimestamp); CREATE UNIQUE INDEX ON computed_time ((at + '1 s'));
+CREATE TABLE generated_time (at timestamp, later timestamp GENERATED ALWAYS AS (at + '1 s') STORED UNIQUE);
+-- A view off the search path, a name of one table, a trigger that cannot fire, and times that decide nothing.
+EXECUTE it ('{plain}', '{plain}', '{}', false, '{}'); EXECUTE it ('{once, stamped}', '{}', '{once, stamped}', false, '{a}'); --
+EXECUTE it ('{touched}', '{}', '{}', true, '{}'); EXECUTE it ('{beside_stamp}', '{}', '{}', false, '{}');
+--> is_sharable | has_role
+--> t           | f
+--> t           | f
+--> t           | f
+--> t           | f
+-- Each of these may do something else in a shared transaction.
+EXECUTE it ('{plain}', '{}', '{}', false, '{}'); EXECUTE it ('{a_view}', '{a_view}', '{}', false, '{}'); --
+EXECUTE it ('{twice}', '{}', '{twice}', false, '{}'); EXECUTE it ('{touched}', '{}', '{}', false, '{}'); --
+EXECUTE it ('{triggered}', '{}', '{}', true, '{}'); EXECUTE it ('{stamped}', '{}', '{}', false, '{now}'); --
+EXECUTE it ('{unique_time}', '{}', '{}', false, '{}'); EXECUTE it ('{excluded_time}', '{}', '{}', false, '{}'); --
+EXECUTE it ('{computed_time}', '{}', '{}', false, '{}'); EXECUTE it ('{generated_time}', '{}', '{}', false, '{}');
+--> is_sharable
 --> f
 --> f
 --> f

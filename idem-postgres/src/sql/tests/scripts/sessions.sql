@@ -49,3 +49,13 @@ BEGIN; SET LOCAL synchronous_commit = remote_apply; EXECUTE it; SHOW synchronous
 --> synchronous_commit
 --> on
 --> remote_apply
+
+PREPARE it (text, text, text) AS role_of_store;
+-- A role keeps its place only if it has the right, and can reach the schema.
+BEGIN; SET LOCAL ROLE pg_read_all_data; EXECUTE it ('scripts', 'scripts.idempotency_key', 'SELECT'); ROLLBACK; --
+BEGIN; SET LOCAL ROLE pg_read_all_data; EXECUTE it ('scripts', 'scripts.idempotency_key', 'UPDATE'); ROLLBACK; --
+BEGIN; SET LOCAL ROLE pg_monitor; EXECUTE it ('scripts', 'scripts.idempotency_key', 'SELECT'); ROLLBACK;
+--> theirs           | ours
+--> null             | null
+--> pg_read_all_data | none
+--> pg_monitor       | none

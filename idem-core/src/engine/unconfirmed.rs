@@ -1,0 +1,52 @@
+//! A claim that may be committed, although no work has started.
+
+use std::sync::Arc;
+
+use tokio::time::{Instant, sleep_until};
+use tracing::Instrument as _;
+
+use crate::{
+    Error, KeyStore, Policy,
+    admission::Permit,
+    error::{ErrorKind, StoreErrorKind},
+    journal::Journal,
+    run::{Run, early::EarlyMark, ending::End, settle::settle_claim},
+    store::{ClaimOutcome, ClaimRequest, Origin},
+};
+
+/// The error for its caller. If the claim has stored the request, a worker may still carry it out.
+pub(super) fn not_started(request: &ClaimRequest, message: &'static str) -> Error {
+    Error::new(if request.request.is_some() { ErrorKind::Unknown } else { ErrorKind::Unavailable }, message)
+}
+
+/// Finds out in a task what became of a claim with a mark, and frees its key. Otherwise work that never
+/// started would be in doubt. A claim without a mark only holds its key for a lease.
+#[expect(clippy::disallowed_methods, reason = "the permit bounds and drains this task")]
+pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, policy: Policy, permit: Permit) {
+    // A repeat that begins the operation needs no mark.
+    let Some(mark) = request.mark.take() else { return };
+    let withdrawing = async move {
+        let last = Instant::now() + policy.max_execution_span();
+        let (claim, sent) = loop {
+            let next = Instant::now() + policy.settle_span();
+            match settle_claim(&*store, &request, policy.settle_span(), true).await {
+                Ok((ClaimOutcome::Claimed(claim), sent)) => break (claim, sent),
+                Err(error) if error.kind() == StoreErrorKind::Unknown && next < last => {
+                    sleep_until(next).await;
+                }
+                Ok(_) | Err(_) => return,
+            }
+        };
+        let (early, blank) = EarlyMark::of(&claim, Some(mark), sent).unzip();
+        let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
+        let end = match &read {
+            Ok(_) if claim.fence().token == 1 => End::Free,
+            Ok(journal) if !journal.has_done() && claim.origin() != Origin::TakenOver => End::Fail,
+            Ok(_) | Err(_) => End::ReleaseLease,
+        };
+        let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit);
+        let _ = run.end(&mut *run.lock().await, end).await;
+    };
+    drop(tokio::spawn(withdrawing.in_current_span()));
+}

@@ -1,0 +1,196 @@
+//! A run that has done something waits for its store, and goes on without its caller.
+
+use std::{
+    convert::Infallible,
+    fmt,
+    future::pending,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::{
+    Progress, Run,
+    settle::{catch_panic, settle},
+};
+use crate::{
+    error::{StoreError, StoreErrorKind},
+    event,
+    store::ClaimRequest,
+};
+
+/// The pause after an attempt that has failed.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// What a run waits for after its caller has got an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stall {
+    Write,
+    Transaction,
+}
+
+impl Progress {
+    /// Returns whether giving up would leave work unbooked, or leave a doubt about a call that was never made.
+    pub(crate) fn is_owed(&self) -> bool {
+        if self.is_ending { self.journal.has_done() } else { self.journal.has_called() }
+    }
+}
+
+impl Run {
+    /// Sends a write until its outcome is known: for `settle_within`, or until `max_execution` if it `is_owed`.
+    /// The caller holds the lock on the record.
+    ///
+    /// # Errors
+    /// The errors of [`settle`].
+    pub(crate) async fn write<F, Fut>(
+        &self,
+        is_owed: bool,
+        name: &'static str,
+        call: F,
+    ) -> Result<(), StoreError>
+    where
+        F: Fn() -> Fut + Send + Sync,
+        Fut: Future<Output = Result<(), StoreError>> + Send,
+    {
+        let mut was_unknown = false;
+        loop {
+            let Err(error) = settle(self.policy.settle_span(), name, &call).await else { return Ok(()) };
+            was_unknown |= error.kind() == StoreErrorKind::Unknown;
+            if is_owed && Box::pin(self.writes_again(&error)).await {
+                continue;
+            }
+            if was_unknown && error.kind() == StoreErrorKind::Unavailable {
+                return Err(StoreError::new(StoreErrorKind::Unknown, name).with_source(error));
+            }
+            return Err(error);
+        }
+    }
+
+    /// Returns whether a write is sent again after `settle_within`. A lease that is over is no reason to stop,
+    /// since the store accepts the write until another owner has come.
+    pub(crate) async fn writes_again(&self, error: &StoreError) -> bool {
+        if !self.may_outwait(error) {
+            return false;
+        }
+        self.stall(Stall::Write, Some(error));
+        sleep_until(Instant::now() + PAUSE).await;
+        if self.renewal().is_some_and(|due| due <= Instant::now()) {
+            self.renew_quietly().await;
+        }
+        true
+    }
+
+    fn may_outwait(&self, error: &StoreError) -> bool {
+        matches!(error.kind(), StoreErrorKind::Unavailable | StoreErrorKind::Unknown)
+            && self.started.elapsed() < self.policy.max_execution_span()
+    }
+
+    fn stall(&self, stall: Stall, error: Option<&StoreError>) {
+        if self.stall.send_replace(Some(stall)).is_none() {
+            event::stalled(&self.claim, error);
+        }
+    }
+
+    /// Waits until the caller should no longer wait for this run.
+    pub(crate) async fn stalled(&self) -> Stall {
+        // `self` owns the sender, so the channel stays open.
+        let _ = self.stall.subscribe().wait_for(Option::is_some).await;
+        self.stall.borrow().unwrap_or(Stall::Write)
+    }
+
+    /// When the lease needs its next renewal, unless it is lost.
+    fn renewal(&self) -> Option<Instant> {
+        Some(self.lease.ends()? - self.policy.lease_span() * 2 / 3)
+    }
+
+    /// A failure says nothing, since the write that the run waits for may have ended the operation.
+    async fn renew_quietly(&self) {
+        let (sent, span) = (Instant::now(), self.policy.lease_span());
+        let renewal = catch_panic("renew", self.store.renew(&self.claim, span));
+        if let Ok(Ok(())) = timeout(self.policy.settle_span(), renewal).await {
+            self.lease.renewed(sent);
+        }
+    }
+}
+
+/// How long a store waits for the transaction of a run. Not a stable interface.
+///
+/// A run without an effect has one attempt. Any other waits until its `max_execution`, unless the engine
+/// stops, or no transaction of the store gets anywhere for a whole lease. Then the run itself may be in the
+/// way, for example with a connection that its handler holds.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct Patience {
+    run: Arc<Run>,
+    is_owed: bool,
+    since: Instant,
+    moved: Instant,
+}
+
+impl Patience {
+    pub(crate) fn of(run: &Arc<Run>, progress: &Progress) -> Self {
+        let now = Instant::now();
+        Self { run: Arc::clone(run), is_owed: progress.is_owed(), since: now, moved: now }
+    }
+
+    /// Returns the request that claimed the key.
+    pub fn request(&self) -> &ClaimRequest {
+        &self.run.request
+    }
+
+    /// Returns whether the run has done something that only its transaction can book.
+    pub fn is_owed(&self) -> bool {
+        self.is_owed
+    }
+
+    /// Awaits one attempt to begin the transaction, and renews the lease meanwhile.
+    pub async fn during<T>(&self, attempt: impl Future<Output = T> + Send) -> T {
+        tokio::select! {
+            biased;
+            done = attempt => done,
+            never = self.keep_lease(), if self.is_owed => match never {},
+            never = self.stall_later(), if self.is_owed => match never {},
+        }
+    }
+
+    /// Returns whether to try again after this error. `has_moved`: other transactions of the store are open,
+    /// or have ended since the last attempt.
+    pub async fn tries_again(&mut self, error: &StoreError, has_moved: bool) -> bool {
+        let run = &self.run;
+        if has_moved {
+            self.moved = Instant::now();
+        }
+        let is_stuck = self.moved.elapsed() >= run.policy.lease_span();
+        if !self.is_owed || is_stuck || !run.may_outwait(error) || run.is_stopping.load(Ordering::Relaxed) {
+            return false;
+        }
+        if self.since.elapsed() >= run.policy.settle_span() {
+            run.stall(Stall::Transaction, Some(error));
+        }
+        sleep_until(Instant::now() + PAUSE).await;
+        true
+    }
+
+    async fn keep_lease(&self) -> Infallible {
+        while let Some(due) = self.run.renewal() {
+            sleep_until(due).await;
+            Box::pin(self.run.renew_quietly()).await;
+            sleep_until(Instant::now() + self.run.policy.lease_span() / 12).await;
+        }
+        pending().await
+    }
+
+    /// Leaves an attempt the time that it takes by default, so that a short queue still ends in an answer.
+    async fn stall_later(&self) -> Infallible {
+        sleep_until(self.since + self.run.policy.settle_span() * 2).await;
+        self.run.stall(Stall::Transaction, None);
+        pending().await
+    }
+}
+
+impl fmt::Debug for Patience {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Patience").field("is_owed", &self.is_owed).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,223 @@
+//! The application's transaction is the application's: its role, its search path and its clock.
+
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use idem_core::{BoxError, Engine, Operation, engine::Completed};
+use idem_postgres::{Message, PostgresStore, Settings};
+use idem_test_support::Postgres;
+use sqlx::{AssertSqlSafe, Executor as _, postgres::PgPoolOptions};
+use tokio::sync::Barrier;
+use uuid::Uuid;
+
+use crate::{
+    rig::{Rig, answer, id, print},
+    transactions::shop::{Ran, executed, policy},
+};
+
+tokio::task_local! {
+    /// What the pool's hook sends before a handler gets a connection.
+    static SESSION: &'static str;
+}
+
+const ORDER: &str = "INSERT INTO orders (item) VALUES ('book')";
+const AS_TENANT: &str = "SET LOCAL ROLE tenant";
+
+async fn hooked(rig: &Rig) -> PostgresStore {
+    let pool = PgPoolOptions::new().max_connections(8).before_acquire(|connection, _| {
+        let session = SESSION.try_get().unwrap_or("RESET ROLE; RESET ALL");
+        Box::pin(async move { connection.execute(session).await.map(|_| true) })
+    });
+    let pool = pool.after_connect(|connection, _| {
+        let session = SESSION.try_get().unwrap_or("");
+        Box::pin(async move { connection.execute(session).await.map(drop) })
+    });
+    let settings = Settings::new().schema("public").unwrap();
+    PostgresStore::with(pool.connect_lazy_with(rig.database.options()), settings).await.unwrap()
+}
+
+async fn run<F>(
+    store: &PostgresStore,
+    session: &'static str,
+    work: impl FnOnce(PostgresStore, Operation) -> F + Send + 'static,
+) -> Ran
+where
+    F: Future<Output = Result<Completed, BoxError>> + Send + 'static,
+{
+    let (engine, store) = (Engine::new(store.clone()), store.clone());
+    let work = move |op| SESSION.scope(session, work(store, op));
+    engine.run(id(&Uuid::new_v4().to_string()), print(1), &policy(), work).await
+}
+
+/// A role that may add its own orders and nothing else. A deferred trigger sees the role of the commit.
+async fn secured(server: &Postgres) -> Rig {
+    let rig = Rig::on(server, 8, Settings::new()).await;
+    rig.sql(
+        "CREATE ROLE tenant; CREATE TABLE orders (item text, owner text DEFAULT current_user);
+         GRANT INSERT ON orders TO tenant; ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
+         CREATE POLICY own ON orders USING (owner = current_user);
+         CREATE FUNCTION same() RETURNS trigger LANGUAGE plpgsql
+           AS 'BEGIN ASSERT current_setting(''role'') = NEW.owner; RETURN NULL; END';
+         CREATE CONSTRAINT TRIGGER same AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION same()",
+    )
+    .await;
+    rig
+}
+
+#[tokio::test]
+async fn a_role_of_the_handler_or_of_a_hook_holds_for_its_statements_and_not_for_those_of_the_store() {
+    let server = Postgres::builder().start().await;
+    let rig = secured(&server).await;
+    let mut orders = 0;
+    for (session, first) in [("RESET ROLE", AS_TENANT), ("SET ROLE tenant", "SELECT")] {
+        let store = hooked(&rig).await;
+        let message = || Message::json("placed", &1).unwrap();
+        let begun = run(&store, session, async move |store, mut op| {
+            store
+                .step(&mut op, "draft", async |tx| {
+                    tx.execute(first).await?;
+                    tx.emit(message()).await?;
+                    Ok(tx.execute(ORDER).await.map(drop)?)
+                })
+                .await?;
+            let mut tx = store.begin(op).await?;
+            tx.execute(first).await?;
+            tx.emit(message()).await?;
+            tx.execute(ORDER).await?;
+            Ok(tx.complete(answer()).await?)
+        });
+        let joined = run(&store, session, async move |store, op| {
+            let mut tx = store.pool().begin().await?;
+            tx.execute(first).await?;
+            assert!(store.inbox().once(&mut tx, "consumer", first).await?);
+            let mut tx = store.begin_in(tx, op).await?;
+            tx.execute(ORDER).await?;
+            Ok(tx.complete(answer()).await?)
+        });
+        let written = run(&store, session, async move |store, op| {
+            let writes = store.write_set(op).execute(sqlx::query(first)).execute(sqlx::query(ORDER));
+            Ok(writes.emit(message()).complete(answer()).await?)
+        });
+        for ran in [begun.await, joined.await, written.await] {
+            assert!(executed(&ran), "{session}: {ran:?}");
+        }
+        orders += 4;
+        assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, orders);
+    }
+    assert_eq!(rig.count("SELECT count(*) FROM idempotency_key_outbox").await, 6);
+}
+
+#[cfg(feature = "tokio-postgres")]
+#[tokio::test]
+async fn so_does_a_role_in_the_transaction_of_another_driver() {
+    let server = Postgres::builder().start().await;
+    let rig = secured(&server).await;
+    for (before, after) in [("", AS_TENANT), ("SET ROLE tenant", "")] {
+        let url = crate::driver::Url(rig.database.url());
+        let store = rig.another(4).await;
+        let ran = run(&store, "", async move |store, op| {
+            let mut tx = store.begin_with(url.with(before), op).await?;
+            tx.client().batch_execute(after).await?;
+            tx.emit(Message::json("placed", &1)?).await?;
+            tx.client().batch_execute(ORDER).await?;
+            Ok(tx.complete(answer()).await?)
+        });
+        let ran = ran.await;
+        assert!(executed(&ran), "{ran:?}");
+    }
+    assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, 2);
+}
+
+/// Ends 20 operations at the same moment, each with this statement.
+async fn crowd(store: &PostgresStore, session: &'static str, sql: &'static str) -> Vec<Ran> {
+    let together = Arc::new(Barrier::new(20));
+    let one = |_| {
+        let together = Arc::clone(&together);
+        run(store, session, async move |store, op| {
+            together.wait().await;
+            Ok(store.write_set(op).execute(sqlx::query(sql)).complete(answer()).await?)
+        })
+    };
+    join_all((0..20).map(one)).await
+}
+
+/// Returns whether write sets with this statement, which adds a row to `table`, come to share a commit.
+async fn is_shared(rig: &Rig, store: &PostgresStore, table: &str, sql: &'static str) -> bool {
+    let counts = format!("SELECT count(*), count(DISTINCT xmin::text) FROM {table}");
+    for round in 1..=5 {
+        assert!(crowd(store, "", sql).await.iter().all(executed), "{sql}");
+        let (rows, commits): (i64, i64) =
+            sqlx::query_as(AssertSqlSafe(&*counts)).fetch_one(&rig.direct).await.unwrap();
+        assert_eq!(rows, round * 20, "{sql}");
+        if commits < rows {
+            return true;
+        }
+    }
+    false
+}
+
+#[tokio::test]
+async fn a_write_set_goes_to_the_schema_that_a_hook_chooses() {
+    let rig = Rig::new().await;
+    rig.sql("CREATE TABLE orders (item text); CREATE SCHEMA tenant; CREATE TABLE tenant.orders (item text)")
+        .await;
+    let store = hooked(&rig).await;
+    for _ in 0..2 {
+        assert!(crowd(&store, "SET search_path = tenant", ORDER).await.iter().all(executed));
+    }
+    assert_eq!(rig.count("SELECT count(*) FROM tenant.orders").await, 40);
+    rig.sql("CREATE TABLE notes (tenant text DEFAULT current_setting('shop.tenant', true))").await;
+    assert!(
+        crowd(&store, "RESET search_path; SET shop.tenant = 'a'", "INSERT INTO notes DEFAULT VALUES")
+            .await
+            .iter()
+            .all(executed)
+    );
+    assert_eq!(rig.count("SELECT count(*) FROM notes WHERE tenant = 'a'").await, 20);
+    let qualified = "INSERT INTO public.orders (item) VALUES ('book')";
+    assert!(is_shared(&rig, &store, "public.orders", qualified).await);
+}
+
+#[tokio::test]
+async fn a_write_set_has_only_the_rights_of_the_role_that_a_hook_chooses() {
+    let server = Postgres::builder().start().await;
+    let rig = Rig::on(&server, 8, Settings::new()).await;
+    rig.sql("CREATE TABLE orders (item text); CREATE ROLE reader").await;
+    let store = hooked(&rig).await;
+    for _ in 0..2 {
+        assert!(!crowd(&store, "SET ROLE reader", ORDER).await.iter().any(executed));
+    }
+    assert_eq!(rig.count("SELECT count(*) FROM orders").await, 0);
+}
+
+#[tokio::test]
+async fn no_row_vanishes_because_its_neighbour_has_the_same_time() {
+    let rig = Rig::new().await;
+    rig.sql(
+        "CREATE TABLE by_default (account int, at timestamptz DEFAULT now(), PRIMARY KEY (account, at));
+         CREATE TABLE by_value (at timestamptz UNIQUE); CREATE TABLE by_search (at timestamptz);
+         CREATE TABLE harmless (id serial PRIMARY KEY, at timestamptz DEFAULT now(), seen timestamptz)",
+    )
+    .await;
+    for (table, sql, shares) in [
+        ("by_default", "INSERT INTO by_default VALUES (1) ON CONFLICT DO NOTHING", false),
+        ("by_value", "INSERT INTO by_value VALUES (CURRENT_TIMESTAMP) ON CONFLICT DO NOTHING", false),
+        ("by_search", "INSERT INTO by_search SELECT now() WHERE now() NOT IN (TABLE by_search)", false),
+        ("harmless", "INSERT INTO harmless (seen) VALUES (now())", true),
+    ] {
+        assert_eq!(is_shared(&rig, &rig.store, table, sql).await, shares, "{sql}");
+    }
+}
+
+#[tokio::test]
+async fn a_trigger_that_cannot_fire_and_a_view_elsewhere_do_not_keep_write_sets_apart() {
+    let rig = Rig::new().await;
+    rig.sql(
+        "CREATE TABLE orders (item text); CREATE SCHEMA reports; CREATE VIEW reports.orders AS SELECT 1;
+         CREATE FUNCTION touch() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RETURN NEW; END';
+         CREATE TRIGGER touch BEFORE UPDATE ON orders FOR EACH ROW EXECUTE FUNCTION touch()",
+    )
+    .await;
+    let store = PostgresStore::connect(&rig.database.url()).await.unwrap();
+    assert!(is_shared(&rig, &store, "orders", ORDER).await);
+}
