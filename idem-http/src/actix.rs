@@ -22,18 +22,20 @@
 #![expect(clippy::future_not_send, reason = "a request of actix-web stays on its thread")]
 
 mod convert;
+mod finish;
 mod handler;
 mod local;
 mod pipe;
 
 use std::{fmt, sync::Arc};
 
-use actix_web::HttpRequest;
+use actix_web::{HttpRequest, dev::Extensions};
 use idem_core::{Engine, Scope};
 
 pub use handler::{AtMostOnce, OperationHandler, Resumable};
 
 type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
+type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 
 /// Wraps handlers of actix-web, so that each request with a key is carried out once.
 ///
@@ -44,6 +46,7 @@ type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
 pub struct Idempotency {
     rules: crate::Idempotency,
     scope: ScopeOf,
+    restore: Option<Restore>,
 }
 
 impl Idempotency {
@@ -54,7 +57,7 @@ impl Idempotency {
         scope: impl Fn(&HttpRequest) -> Option<Scope> + Send + Sync + 'static,
     ) -> Self {
         let rules = crate::Idempotency::new(engine, |parts| parts.extensions.get().cloned());
-        Self { rules, scope: Arc::new(scope) }
+        Self { rules, scope: Arc::new(scope), restore: None }
     }
 
     /// Changes [the settings](crate::Idempotency): `idem.settings(|it| it.required())`.

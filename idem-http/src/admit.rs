@@ -1,6 +1,6 @@
 //! Decides whether a request has a key and may be claimed.
 
-use std::mem;
+use std::{mem, sync::Arc};
 
 use bytes::Bytes;
 use http::request;
@@ -27,14 +27,14 @@ impl Settings {
     /// Returns whether the request is covered. On a completable route, a worker's request always is, because it was covered
     /// when its client sent it.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
-        (self.completable.is_some()
+        (self.stores_requests
             && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
             || self.covered.as_ref().is_none_or(|covered| covered(parts))
     }
 
     /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
     pub(crate) async fn admit<B>(
-        &self,
+        self: &Arc<Self>,
         parts: &request::Parts,
         body: &mut B,
         reservation: &mut Option<Reservation>,
@@ -55,8 +55,11 @@ impl Settings {
             {
                 return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
             }
-            if self.doubt_unseen && slot.from_worker.is_some() {
-                operation.doubt_unseen();
+            if let Some(rebuilt) = &slot.from_worker {
+                rebuilt.route.get_or_init(|| Arc::clone(self));
+                if self.doubt_unseen {
+                    operation.doubt_unseen();
+                }
             }
             return Ok(Admitted::Unkeyed(Some(operation)));
         }

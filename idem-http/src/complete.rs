@@ -1,6 +1,6 @@
 //! Finishes stored requests without their client, by a call of the service.
 
-use std::future::poll_fn;
+use std::{future::poll_fn, sync::Arc};
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -9,9 +9,46 @@ use idem_core::{BoxError, Operation, engine::Ending, worker::Handler};
 use tower::Service;
 use tracing::Instrument as _;
 
-use crate::{Idempotency, captured::decode, judge::Judge, rebuilt::Rebuilt, refusal::overrule, slot::Slot};
+use crate::{
+    Idempotency,
+    captured::decode,
+    judge::Judge,
+    rebuilt::Rebuilt,
+    refusal::{block, overrule},
+    slot::Slot,
+};
+
+const UNAUTHENTICATED: &str = "a layer refused the worker's request, which has no credentials; give the \
+    worker the application without its authentication, and add the account with `restore`";
 
 impl Idempotency {
+    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
+    /// all routes of `app` that [store their requests](Self::store_requests).
+    ///
+    /// A stored request has no credentials. So pass the router before you add the layer that authenticates, and
+    /// add what that layer would with [`restore`](Self::restore). The rules of [`finisher`](Self::finisher) apply.
+    ///
+    /// ```
+    /// use axum::{Router, routing::post};
+    /// use idem_core::{Engine, Operation, Scope, StoredResponse, admin::Admin, worker::Worker};
+    /// use idem_http::{Idempotency, Problem, Reply};
+    ///
+    /// async fn note(op: Operation, text: String) -> Result<Reply, Problem> {
+    ///     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
+    /// }
+    ///
+    /// fn start(store: impl Admin + Clone) -> Router {
+    ///     let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()).store_requests();
+    ///     let app = Router::new().route("/notes", post(idem.resumable(note)));
+    ///     Worker::new(&store).finish_all(idem.finisher_of(&app)).spawn();
+    ///     app
+    /// }
+    /// ```
+    #[cfg(feature = "axum")]
+    pub fn finisher_of(&self, app: &axum::Router) -> Handler {
+        self.finisher::<axum::body::Body, _>(app.clone())
+    }
+
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a
     /// [`completable`](Self::completable) route. `service` is a service with its [`layer`](Self::layer). For an axum handler, use
     /// [`Resumable::finisher`](crate::Resumable::finisher).
@@ -59,13 +96,17 @@ where
     C::Error: Into<BoxError>,
 {
     poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
-    let slot = Slot::of(Ok(Some(operation)), Some(Rebuilt::take_from(&mut request)));
+    let rebuilt = Rebuilt::take_from(&mut request);
+    let route = Arc::clone(&rebuilt.route);
+    let slot = Slot::of(Ok(Some(operation)), Some(rebuilt));
     request.extensions_mut().insert(slot.clone());
     let response = service.call(request.map(B::from)).await;
     let untaken = slot.close();
     let response = response.map_err(Into::into)?;
     if let Some(mut operation) = untaken {
-        if operation.has_effects() {
+        if operation.has_effects() && matches!(response.status().as_u16(), 401 | 403) {
+            block(operation, UNAUTHENTICATED.to_owned()).await;
+        } else if operation.has_effects() {
             overrule(operation, response.status()).await;
         } else if !matches!(response.status().as_u16(), 401 | 403 | 404 | 405 | 429 | 503) {
             // A router or a layer gives these answers. After any other answer, a handler that is not wrapped may have run.
@@ -77,7 +118,7 @@ where
         );
     }
     // The rest of a body that is not stored is not read, because no client waits for it.
-    let (ending, _unsent) = judge.ending(response).await;
+    let (ending, _unsent) = judge.with(route.get()).ending(response).await;
     // The handler may have missed a credential, which is never stored.
     let is_refused = matches!(&ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403));
     Ok(if is_refused { Ending::Unfinished } else { ending })

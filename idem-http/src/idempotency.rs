@@ -1,6 +1,7 @@
 //! The type that wraps handlers, and its settings.
 
 mod fingerprints;
+mod stored;
 
 use std::{
     fmt,
@@ -91,6 +92,8 @@ pub(crate) struct Settings {
     pub(crate) cors_warning: Arc<Once>,
     pub(crate) kept_headers: Vec<HeaderName>,
     pub(crate) style: Style,
+    pub(crate) stores_requests: bool,
+    /// The name of stored requests, if it is not their route.
     pub(crate) completable: Option<String>,
     /// Rebuilds the extensions of a stored request.
     pub(crate) restore: Option<Restore>,
@@ -131,6 +134,7 @@ impl Idempotency {
             cors_warning: Arc::new(Once::new()),
             kept_headers: Vec::new(),
             style: Style::default(),
+            stores_requests: false,
             completable: None,
             restore: None,
             doubt_unseen: false,
@@ -324,45 +328,6 @@ impl Idempotency {
     #[must_use]
     pub fn doubt_unseen(self) -> Self {
         self.set(|settings| settings.doubt_unseen = true)
-    }
-
-    /// Stores each request with its claim, so that a [`Worker`](idem_core::worker::Worker) can finish the requests that clients
-    /// abandon; default off. The worker finds its handler by the name `route`: see
-    /// [`Resumable::finisher`](crate::Resumable::finisher).
-    ///
-    /// The stored parts are the method, the path and query that the client sent, the headers `Accept`, `Accept-Language`,
-    /// `Content-Encoding`, `Content-Language` and `Content-Type`, those of [`fingerprint_header`](Self::fingerprint_header), and
-    /// the body. `Authorization`, `Cookie` and headers with names like secrets, such as `X-Api-Key`, are never stored. The
-    /// header with the key is not stored either, because the operation has the key. The request is kept until its answer is
-    /// stored, or as long as the record of a released key.
-    ///
-    /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
-    /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
-    /// every other header that the handler acts on with `fingerprint_header`.
-    ///
-    /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all runs, but is not
-    /// stored. If its client abandons it, it is only reported. An invalid `route` is a configuration error: 500, and nothing
-    /// runs.
-    #[must_use]
-    pub fn completable(self, route: impl Into<String>) -> Self {
-        self.set(|settings| settings.completable = Some(route.into()))
-    }
-
-    /// Sets how a worker rebuilds the extensions that layers further out add to a request, such as the account of the caller. Only the
-    /// scope is known, because credentials are never stored.
-    ///
-    /// ```
-    /// # use idem_http::Idempotency;
-    /// # #[derive(Clone)] struct Account(String);
-    /// # fn set(idem: Idempotency) -> Idempotency {
-    /// idem.completable("charges").restore(|scope, extensions| {
-    ///     extensions.insert(Account(scope.as_str().to_owned()));
-    /// })
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn restore(self, extensions: impl Fn(&Scope, &mut Extensions) + Send + Sync + 'static) -> Self {
-        self.set(|settings| settings.restore = Some(Arc::new(extensions)))
     }
 
     /// Stores and replays one more header of the answers that handlers return. `Location`, `Link`, and headers about the content,

@@ -7,7 +7,7 @@ use http::{Method, Response, StatusCode, header, response::Parts};
 use http_body::Body;
 use idem_core::{
     BoxError, StoredResponse,
-    engine::{Ending, is_try_again},
+    engine::{CurrentRun, Ending, is_try_again},
     error::Invalid,
 };
 
@@ -18,7 +18,7 @@ use crate::{
     header::media_type,
     idempotency::Settings,
     keep::{explains_status, is_stored},
-    proof::{IsFinal, Proof},
+    proof::{FreesKey, IsFinal, Proof},
 };
 
 /// How long the body of an answer is awaited. A slower answer is sent to its caller, and is not stored.
@@ -34,6 +34,10 @@ impl Judge {
         Self { settings: Arc::clone(&idem.settings), is_head: *method == Method::HEAD }
     }
 
+    pub(crate) fn with(self, settings: Option<&Arc<Settings>>) -> Self {
+        Self { settings: settings.map_or(self.settings, Arc::clone), ..self }
+    }
+
     /// Returns how the response ends the operation, and the response with its whole body.
     pub(crate) async fn ending<C>(&self, response: Response<C>) -> (Ending, Response<ResponseBody<C>>)
     where
@@ -45,6 +49,9 @@ impl Judge {
         parts.headers.remove(IDEMPOTENT_REPLAYED);
         let said = parts.extensions.remove::<Proof>().and_then(|proof| proof.take());
         let is_final = parts.extensions.remove::<IsFinal>().is_some();
+        if parts.extensions.remove::<FreesKey>().is_some() && parts.status.is_client_error() {
+            CurrentRun::get().leave_key_free();
+        }
         // The handler may return the rejection of another route.
         let tells_to_wait =
             matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));

@@ -21,6 +21,7 @@
 //! | completed the operation itself | final | final |
 //! | did not start, because an extractor refused the request | free if the operation was new, else it goes on | free; a layer cannot see this, and judges the answer |
 //! | returned [`Problem::not_done`], which says that it did nothing | free if this is the first run and no effect or step has begun, else it goes on | free |
+//! | refused the request with [`Problem::leave_key_free`] | as in the row above, but final after an effect or a step | free |
 //! | answered 408, 425, 429 or 5xx, or its service returned an error | goes on | in doubt, unless its [errors are final](AtMostOnce::errors_are_final) |
 //! | panicked, or its process died | goes on | in doubt |
 //! | gave any other answer | final | final |
@@ -28,7 +29,7 @@
 //! If an extractor refuses a request after an earlier run has begun effects, the client gets a 5xx instead of the
 //! refusal, and the operation is listed as blocked. Only a 408, 425, 429 or 5xx of an extractor is still sent.
 //!
-//! Use [`Idempotency::unfinished_if`] to move answers of a route from the last row to the fourth row. If an effect may have been
+//! Use [`Idempotency::unfinished_if`] to move answers of a route from the last row to that of 408, 425, 429 and 5xx. If an effect may have been
 //! done and has no result, a returned answer does not end the operation. Only the handler can end it then, by completing it.
 //!
 //! # What happens to a request, in this order
@@ -54,7 +55,8 @@
 //!    the client gets 409 with a longer `Retry-After`. If the operation is completed, the client gets the stored answer.
 //! 8. The handler runs in a task of its own. The task goes on if the client disconnects.
 //! 9. The answer is committed and then sent as it was stored, with those headers of the handler's response that are never stored.
-//!    If the commit cannot be confirmed, the client gets 503 `outcome-unknown`, and never the success. So a
+//!    If the commit cannot be confirmed, the client gets 503 `outcome-unknown`, and never the success. After an
+//!    effect the run goes on, and a retry gets its answer. A
 //!    streamed answer is buffered: its first byte leaves only after its last one is committed.
 //! 10. Some answers cannot be stored: those above the policy's `max_response`, event streams, bodies that break off or do not end
 //!     in time, and answers with trailers. The client gets the whole answer once. Retries get 409 `response-not-kept`, and
@@ -86,8 +88,8 @@
 //!
 //! # Requests that clients abandon
 //!
-//! A [`completable`](Idempotency::completable) route stores its requests. With its [`finisher`](Idempotency::finisher), a `Worker`
-//! finishes the requests that their clients abandon.
+//! With [`store_requests`](Idempotency::store_requests) and [`finisher_of`](Idempotency::finisher_of), a `Worker` finishes the
+//! requests that their clients abandon.
 //!
 //! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the application.
 

@@ -13,7 +13,10 @@ use idem_core::{
 };
 use serde_json::json;
 
-use crate::{Rejection, proof::Proof};
+use crate::{
+    Rejection,
+    proof::{FreesKey, Proof},
+};
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.
 pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
@@ -51,6 +54,7 @@ pub struct Problem {
     detail: Option<Cow<'static, str>>,
     retry_after: Option<Duration>,
     rejection: Option<Rejection>,
+    frees_key: bool,
 }
 
 impl Problem {
@@ -101,6 +105,7 @@ impl Problem {
             detail: None,
             retry_after: None,
             rejection: None,
+            frees_key: false,
         }
     }
 
@@ -125,6 +130,21 @@ impl Problem {
     pub fn retry_after(mut self, wait: Duration) -> Self {
         self.retry_after = Some(wait);
         self
+    }
+
+    /// Does not store this 4xx, so that the client can correct its request and send it with the same key.
+    ///
+    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it changes
+    /// nothing, and the problem is final like any 4xx. In a handler that runs at most once, it is your promise
+    /// that nothing was done. If an earlier attempt got a 5xx, the key stays bound to its request.
+    ///
+    /// ```
+    /// # use {http::StatusCode, idem_http::Problem};
+    /// let refusal = Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free();
+    /// ```
+    #[must_use]
+    pub fn leave_key_free(self) -> Self {
+        Self { frees_key: true, ..self }
     }
 
     pub(crate) fn with_status(self, status: StatusCode) -> Self {
@@ -157,6 +177,9 @@ impl Problem {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         if let Some(wait) = self.retry_after {
             headers.insert(header::RETRY_AFTER, delay_seconds(wait).into());
+        }
+        if self.frees_key {
+            response.extensions_mut().insert(FreesKey);
         }
         if let Some(rejection) = &self.rejection {
             // A rejection never ends the operation of the handler that returns it.

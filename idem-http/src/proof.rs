@@ -27,3 +27,7 @@ impl Proof {
 /// The extension of a response that says that 408, 425, 429 and 5xx end the operation too.
 #[derive(Clone, Copy)]
 pub(crate) struct IsFinal;
+
+/// The extension of a refusal that need not be stored if its run has begun nothing.
+#[derive(Clone, Copy)]
+pub(crate) struct FreesKey;

@@ -1,6 +1,9 @@
 //! Compares the request that a worker has rebuilt with what is known of the client's.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, request::Parts};
@@ -23,11 +26,17 @@ pub(crate) struct Rebuilt {
     /// The client's fingerprint, if it may rest on more than was stored.
     fingerprint: Option<HeaderValue>,
     body: Bytes,
+    /// The settings of the wrapper that took the operation, by which its answer is judged.
+    pub(crate) route: Arc<AssertUnwindSafe<OnceLock<Arc<Settings>>>>,
 }
 
 impl Rebuilt {
     pub(crate) fn take_from(request: &mut Request<Bytes>) -> Self {
-        Self { fingerprint: request.headers_mut().remove(FINGERPRINT), body: request.body().clone() }
+        Self {
+            fingerprint: request.headers_mut().remove(FINGERPRINT),
+            body: request.body().clone(),
+            route: Arc::default(),
+        }
     }
 
     /// Returns why the request must not run for an operation in this scope.

@@ -6,7 +6,8 @@ use http::{HeaderMap, HeaderValue, Request, Response, header, request};
 use http_body::Body;
 use idem_core::{
     BoxError, KeyId, Operation,
-    engine::{Answer, RunError},
+    engine::{Answer, CurrentRun, RunError},
+    store::StoredRequest,
 };
 use tokio::sync::oneshot;
 
@@ -18,7 +19,7 @@ use crate::{
     captured::{self, capture},
     idempotency::IDEMPOTENCY_ATTEMPT,
     judge::Judge,
-    proof::{IsFinal, Proof},
+    proof::{FreesKey, IsFinal, Proof},
     replay,
     route::route,
     slot::Slot,
@@ -127,6 +128,7 @@ impl Idempotency {
             // Remove the extensions about this operation, because a handler may return this response as its own answer.
             response.extensions_mut().remove::<Proof>();
             response.extensions_mut().remove::<IsFinal>();
+            response.extensions_mut().remove::<FreesKey>();
         }
         Ok(response)
     }
@@ -145,17 +147,20 @@ impl Idempotency {
     {
         let settings = &self.settings;
         let same = settings.fingerprint.of(&parts, &body);
-        let capture = |route: &String| {
+        let route = route(&parts);
+        let capture = || {
             let headers =
                 captured::headers(&parts.headers, id.scope(), &settings.fingerprint, same.current());
-            capture(route, &parts, &body, &headers)
+            let own = route.as_deref().unwrap_or(parts.method.as_str());
+            let own = own.split_at(own.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
+            capture(settings.completable.as_deref().unwrap_or(own), &parts, &body, &headers)
         };
-        let captured = match settings.completable.as_ref().map(capture).transpose() {
+        let captured = match settings.stores_requests.then(capture).transpose() {
             Ok(captured) => captured.flatten(),
             Err(invalid) => return Ok(Err(Rejection::of(&invalid.into()))),
         };
-        let route = route(&parts);
-        let (hand_over, handed_over) = oneshot::channel();
+        let is_stored = captured.is_some();
+        let (hand_over, mut handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
         let is_compressed = crate::header::is_compressed(&parts.headers);
@@ -165,13 +170,14 @@ impl Idempotency {
             let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
             let (ending, response) = judge.ending(response).await;
             // If the client has disconnected, there is no receiver.
-            let _ = hand_over.send(response);
+            let _ = hand_over.send((response, CurrentRun::get()));
             Ok(ending)
         };
         let prepared =
             settings.first_mark.announce(self.engine.prepare(id, same, &settings.policy)).route(route);
         let answer = prepared.store_request(captured).resent(is_resent).wait(settings.wait).run(work).await;
-        let inner = handed_over.await.ok();
+        // A run that waits for its store goes on, and has no response yet.
+        let (inner, run) = handed_over.try_recv().ok().unzip();
         Ok(match answer {
             Ok(Answer::Executed(stored)) => {
                 let inner = inner.map(|response| response.into_parts().0);
@@ -181,7 +187,10 @@ impl Idempotency {
             Ok(Answer::NotKept) => {
                 inner.ok_or(Rejection::OutcomeUnknown).map(|it| replay::marked(it, "false"))
             }
-            Ok(Answer::Unfinished) => inner.ok_or(Rejection::OutcomeUnknown),
+            Ok(Answer::Unfinished) => {
+                let is_open = run.is_some_and(|run| run.is_left_open());
+                inner.filter(|it| !(is_open && denies_work(it, is_stored))).ok_or(Rejection::OutcomeUnknown)
+            }
             Ok(Answer::InProgress { retry_after }) => Err(Rejection::InProgress { retry_after }),
             Ok(Answer::InDoubt { since }) => Err(Rejection::InDoubt { since }),
             Ok(Answer::Mismatch) if is_compressed => Ok(Rejection::compressed_mismatch(&settings.style)),
@@ -194,6 +203,14 @@ impl Idempotency {
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })
     }
+}
+
+/// Returns whether the response must not be sent for an operation that has done something. A client that reads
+/// "not done" may order again, and meanwhile a worker finishes the stored request.
+fn denies_work<B>(response: &Response<B>, is_stored: bool) -> bool {
+    let rejection = response.extensions().get();
+    matches!(rejection, Some(Rejection::StoreUnavailable))
+        || is_stored && matches!(rejection, Some(Rejection::NotDone | Rejection::EffectNotDone))
 }
 
 /// Returns whether the client says that an earlier attempt may have arrived. A missing or invalid header says nothing.

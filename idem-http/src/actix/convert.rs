@@ -3,7 +3,7 @@
 use std::{error::Error, io, pin::Pin};
 
 use actix_web::{
-    HttpRequest, HttpResponse, Responder, ResponseError,
+    HttpMessage as _, HttpRequest, HttpResponse, Responder, ResponseError,
     body::{self, BodySize, BodyStream, BoxBody, MessageBody as _, SizedStream},
     dev::Payload,
     error::PayloadError,
@@ -16,7 +16,7 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 
 use super::pipe::Pipe;
-use crate::{Problem, Rejection, Reply, ResponseBody, problem::Boxed, route::Pattern};
+use crate::{Problem, Rejection, Reply, ResponseBody, problem::Boxed, route::Pattern, slot::Slot};
 
 /// Our extensions of an answer, inside those of actix-web.
 struct Carried(Extensions);
@@ -38,6 +38,9 @@ pub(super) fn request(theirs: &HttpRequest, payload: Payload) -> Result<Request<
     let head = Request::builder().method(theirs.method().as_str()).uri(theirs.uri().to_string());
     let mut ours = head.version(version).body(body)?;
     *ours.headers_mut() = headers(theirs.headers());
+    if let Some(slot) = theirs.extensions_mut().remove::<Slot>() {
+        ours.extensions_mut().insert(slot);
+    }
     if let Some(pattern) = theirs.match_pattern() {
         ours.extensions_mut().insert(Pattern(pattern));
     }

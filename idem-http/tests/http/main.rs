@@ -7,6 +7,7 @@
     reason = "a test fails by a panic, and each test runs on one thread"
 )]
 
+mod abandoned;
 mod actix;
 mod answers;
 mod attempts;

@@ -98,7 +98,7 @@ async fn a_request_with_another_fingerprint_is_left_to_its_client() {
 async fn with_doubt_unseen_a_worker_does_not_trust_a_missing_mark() {
     async fn pay(mut op: Operation) -> Result<String, Problem> {
         let is_resumed = op.has_effects();
-        op.record("price", 5).await?;
+        op.effect("quote", Effect::repeatable(), async |_| Ok(5)).await?;
         if !is_resumed {
             return Err(Problem::not_done());
         }

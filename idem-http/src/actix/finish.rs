@@ -1,0 +1,134 @@
+//! Finishes stored requests without their client, by a call of the application.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use actix_web::{
+    App, HttpMessage as _, HttpResponse,
+    body::MessageBody,
+    dev::{Extensions, Service as _, ServiceFactory, ServiceRequest, ServiceResponse},
+    test::{TestRequest, init_service},
+};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use http::{Request, Response};
+use idem_core::{BoxError, Scope, engine::CurrentRun, worker::Handler};
+use tokio::{
+    runtime::Handle,
+    sync::oneshot,
+    task::{LocalSet, spawn_blocking},
+};
+use tracing::{Instrument as _, Span};
+
+use super::{Idempotency, Restore, convert, pipe::Pipe};
+use crate::slot::Slot;
+
+type Answer = Result<Response<Pipe>, BoxError>;
+
+impl Idempotency {
+    /// Sets how a worker rebuilds the extensions that middleware adds to a request, such as the account of the
+    /// caller. Only the scope is known, because credentials are never stored.
+    #[must_use]
+    pub fn restore(self, extensions: impl Fn(&Scope, &mut Extensions) + Send + Sync + 'static) -> Self {
+        Self { restore: Some(Arc::new(extensions)), ..self }
+    }
+
+    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
+    /// all routes that [store their requests](crate::Idempotency::store_requests).
+    ///
+    /// `app` is a closure like that of `HttpServer::new`. It is called for each such request, on a thread of
+    /// tokio's blocking pool. A stored request has no credentials, so leave out the middleware that
+    /// authenticates, and add what it would with [`restore`](Self::restore).
+    pub fn finisher_of<T, B>(&self, app: impl Fn() -> App<T> + Send + Sync + 'static) -> Handler
+    where
+        T: ServiceFactory<
+                ServiceRequest,
+                Config = (),
+                Response = ServiceResponse<B>,
+                Error = actix_web::Error,
+                InitError = (),
+            > + 'static,
+        B: MessageBody + 'static,
+    {
+        let (app, restore) = (Arc::new(app), self.restore.clone());
+        let call = move |request| -> BoxFuture<'static, Answer> {
+            let (app, restore) = (Arc::clone(&app), restore.clone());
+            Box::pin(on_thread(async move || call(app(), request, restore).await))
+        };
+        let rules = self.rules.clone().restore(|scope, extensions| drop(extensions.insert(scope.clone())));
+        rules.finisher(InApp(Arc::new(call)))
+    }
+}
+
+/// Only the module `test` of actix-web can make a request and a service without a server.
+async fn call<T, B>(app: App<T>, request: Request<Bytes>, restore: Option<Restore>) -> Answer
+where
+    T: ServiceFactory<
+            ServiceRequest,
+            Config = (),
+            Response = ServiceResponse<B>,
+            Error = actix_web::Error,
+            InitError = (),
+        > + 'static,
+    B: MessageBody + 'static,
+{
+    let (mut parts, body) = request.into_parts();
+    let mut theirs = TestRequest::with_uri(&parts.uri.to_string()).method(parts.method.as_str().parse()?);
+    for (name, value) in &parts.headers {
+        theirs = theirs.append_header((name.as_str(), value.as_bytes()));
+    }
+    let theirs = theirs.set_payload(body).to_request();
+    if let Some(slot) = parts.extensions.remove::<Slot>() {
+        theirs.extensions_mut().insert(slot);
+    }
+    if let (Some(restore), Some(scope)) = (restore, parts.extensions.get()) {
+        restore(scope, &mut theirs.extensions_mut());
+    }
+    let response = match init_service(app).await.call(theirs).await {
+        Ok(response) => response.map_into_boxed_body().into_parts().1,
+        Err(error) => HttpResponse::from_error(error),
+    };
+    Ok(convert::from_actix(response).1)
+}
+
+/// Runs work that is not `Send`. Its sockets belong to this runtime, so a pool can use them after its end.
+async fn on_thread(work: impl AsyncFnOnce() -> Answer + Send + 'static) -> Answer {
+    let (mut answer, answered) = oneshot::channel();
+    let (runtime, run, span) = (Handle::current(), CurrentRun::get(), Span::current());
+    drop(spawn_blocking(move || {
+        let serving = async {
+            let mut response = tokio::select! {
+                response = run.scope(work().instrument(span)) => response,
+                () = answer.closed() => return,
+            };
+            // A local task reads the body, for as long as the response lives.
+            let (alive, dropped) = oneshot::channel::<()>();
+            drop(
+                response.as_mut().ok().and_then(|response| response.extensions_mut().insert(Arc::new(alive))),
+            );
+            drop(answer.send(response));
+            drop(dropped.await);
+        };
+        runtime.block_on(LocalSet::new().run_until(serving));
+    }));
+    answered.await.unwrap_or_else(|_| Err("the application panicked".into()))
+}
+
+#[derive(Clone)]
+struct InApp(Arc<dyn Fn(Request<Bytes>) -> BoxFuture<'static, Answer> + Send + Sync>);
+
+impl tower::Service<Request<Bytes>> for InApp {
+    type Response = Response<Pipe>;
+    type Error = BoxError;
+    type Future = BoxFuture<'static, Answer>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
+        (self.0)(request)
+    }
+}

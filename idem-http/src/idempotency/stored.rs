@@ -1,0 +1,56 @@
+//! The settings for requests that a worker finishes without their client.
+
+use std::sync::Arc;
+
+use http::Extensions;
+use idem_core::Scope;
+
+use super::Idempotency;
+
+impl Idempotency {
+    /// Stores each request with its claim, so that a [`Worker`](idem_core::worker::Worker) can finish the requests that clients
+    /// abandon; default off. Give the worker the application with [`finisher_of`](Self::finisher_of).
+    ///
+    /// The stored parts are the method, the path and query that the client sent, the headers `Accept`, `Accept-Language`,
+    /// `Content-Encoding`, `Content-Language` and `Content-Type`, those of [`fingerprint_header`](Self::fingerprint_header), and
+    /// the body. `Authorization`, `Cookie` and headers with names like secrets, such as `X-Api-Key`, are never stored. The
+    /// header with the key is not stored either, because the operation has the key. The request is kept until its answer is
+    /// stored, or as long as the record of a released key.
+    ///
+    /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
+    /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
+    /// every other header that the handler acts on with `fingerprint_header`.
+    ///
+    /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all runs, but is not
+    /// stored. If its client abandons it, it is only reported.
+    #[must_use]
+    pub fn store_requests(self) -> Self {
+        self.set(|settings| settings.stores_requests = true)
+    }
+
+    /// Like [`store_requests`](Self::store_requests), under the name `route` in place of the method and the
+    /// pattern of the path. A worker finds a [handler for this one route](crate::Resumable::finisher) by the name.
+    ///
+    /// An invalid `route` is a configuration error: 500, and nothing runs.
+    #[must_use]
+    pub fn completable(self, route: impl Into<String>) -> Self {
+        self.store_requests().set(|settings| settings.completable = Some(route.into()))
+    }
+
+    /// Sets how a worker rebuilds the extensions that layers further out add to a request, such as the account of the caller. Only the
+    /// scope is known, because credentials are never stored.
+    ///
+    /// ```
+    /// # use idem_http::Idempotency;
+    /// # #[derive(Clone)] struct Account(String);
+    /// # fn set(idem: Idempotency) -> Idempotency {
+    /// idem.store_requests().restore(|scope, extensions| {
+    ///     extensions.insert(Account(scope.as_str().to_owned()));
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn restore(self, extensions: impl Fn(&Scope, &mut Extensions) + Send + Sync + 'static) -> Self {
+        self.set(|settings| settings.restore = Some(Arc::new(extensions)))
+    }
+}
