@@ -21,12 +21,12 @@ class Answer:
     is_replay: bool = False
 
 
-async def request(port: int, line: str, value: object = None, headers: str = "") -> Answer:
+async def request(port: int, line: str, value: object = None, headers: str = "", seconds: float = ATTEMPT_SECONDS) -> Answer:
     body = "" if value is None else json.dumps(value)
     headers += f"Host: {HOST}\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n"
     writer = None
     try:
-        async with asyncio.timeout(ATTEMPT_SECONDS):
+        async with asyncio.timeout(seconds):
             reader, writer = idle[port].pop() if idle[port] else await asyncio.open_connection(HOST, port)
             writer.write(f"{line} HTTP/1.1\r\n{headers}\r\n{body}".encode())
             head = (await reader.readuntil(b"\r\n\r\n")).decode().lower()

@@ -52,7 +52,7 @@ class Server:
 
     async def sql(self, sql: str, begin: str | None = None, millis: int = 0) -> list[str]:
         """Runs statements of the application through the store's pool."""
-        answer = await request(self.port, "POST /sql", [begin, sql, millis])
+        answer = await request(self.port, "POST /sql", [begin, sql, millis], seconds=PATIENCE)
         if answer.status != 200:
             raise RuntimeError(f"{sql}: {answer}")
         return json.loads(answer.text)

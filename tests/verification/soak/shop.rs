@@ -126,7 +126,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         Policy::default().lease(LEASE).retention(retention).call_within(LEASE).provider_max_delay(GRACE);
     policy.check()?;
     let engine = Engine::new(store.clone());
-    let idem = Idempotency::new(engine.clone(), |_| Scope::new(42).ok()).policy(policy);
+    let idem = Idempotency::new(engine.clone(), |_| Scope::new(42).ok()).policy(policy).store_requests();
     let app = Router::new()
         .route("/charges", post(idem.resumable(charge)))
         .route("/payouts", post(idem.clone().completable("payouts").at_most_once(pay_out)))
@@ -134,7 +134,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         .route("/sql", post(sql))
         .with_state(Shop { store: store.clone(), provider, retention });
     let listener = crate::listen().await?;
-    let worker = worker(&store, provider).spawn();
+    let worker = worker(&store, provider).finish_all(idem.finisher_of(&app)).spawn();
     let drained = async move {
         stop.recv().await;
         worker.stop(Duration::from_secs(5)).await;

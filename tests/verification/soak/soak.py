@@ -11,11 +11,12 @@ from random import Random
 
 from client import Answer, request
 from servers import Server
-from stores import PAGE, TABLES, Chore, Postgres, Sqlite
+from stores import PAGE, REPORT, TABLES, TOUCH, Chore, Postgres, Sqlite
 from system import HOST, PATIENCE, now, until
 
 CLIENTS, CONSUMERS, SAMPLES = 16, 2, 40
 RETENTION = 30  # seconds
+BURST, LOCK = 1000, 30  # requests at once, and seconds for which the account's row is locked
 # What a resource may gain, beside a quarter, and still count as level: pools fill, and buffers have steps.
 SLACK = {"MB of memory": 8, "open files": 24, "connections": 16, "MB of log": 64}
 
@@ -31,6 +32,9 @@ class Soak:
         self.answers: dict[str, set[str]] = defaultdict(set)
         self.outlived: set[str] = set()  # asked for after its retention, which promises nothing
         self.interrupted: set[str] = set()
+        self.abandoned: set[str] = set()  # sent once, whatever the answer
+        self.refused: set[str] = set()  # and told that nothing was done
+        self.is_rushed: bool = False  # the consumers pause, since they accept no failure without a kill
         self.samples: dict[str, list[float]] = defaultdict(list)
         self.messages: asyncio.Queue[tuple[str, str]] = asyncio.Queue()
 
@@ -58,6 +62,7 @@ class Soak:
                 consumers = [group.create_task(self.consume(number)) for number in range(CONSUMERS)]
                 await self.live()
                 seconds = now() - self.began_at
+                await self.rush()
                 await self.audit(provider.port)
                 for consumer in consumers:
                     consumer.cancel()
@@ -81,6 +86,43 @@ class Soak:
         # The audit reads what is left when no process had the chance to finish anything.
         self.note("kill -9 of both servers")
         await asyncio.gather(*(server.restart(signal.SIGKILL) for server in self.servers))
+
+    async def rush(self) -> None:
+        """Two bursts of clients that never retry. The second meets a locked row, and one server is killed."""
+        steady, restarted = self.servers
+
+        async def burst(name: str) -> None:
+            self.note(f"the burst {name} begins")
+            items = [f"{name}{number}-busy" for number in range(BURST)]
+            await asyncio.gather(*(self.abandon(item, number // 100) for number, item in enumerate(items)))
+
+        async def lock() -> None:
+            booked = f"{REPORT} WHERE item LIKE 'locked%'"
+            while await steady.sql(booked) == ["0"]:
+                await asyncio.sleep(0.01)
+            self.note("the row is locked")
+            await steady.sql(TOUCH, self.store.begin_write, LOCK * 1000)
+
+        async def kill() -> None:
+            await asyncio.sleep(LOCK / 2)
+            self.note("kill -9 during the lock")
+            await restarted.stop(signal.SIGKILL)
+
+        await self.messages.join()
+        self.is_rushed = True
+        await burst("free")
+        await asyncio.gather(burst("locked"), lock(), kill())
+        await restarted.start()
+        self.is_rushed = False
+
+    async def abandon(self, item: str, turn: int) -> None:
+        server = self.servers[turn % 2]
+        self.abandoned.add(item)
+        answer = await request(server.port, "POST /charges", item, f"Idempotency-Key: {item}\r\n")
+        if answer.status == 201:
+            self.answers[item].add(json.loads(answer.text))
+        elif answer.text in ("store-unavailable", "effect-not-done"):
+            self.refused.add(item)
 
     async def reach(self, number: float) -> None:
         while self.begun < number:
@@ -122,7 +164,7 @@ class Soak:
     async def client(self, group: asyncio.TaskGroup) -> None:
         while self.begun < self.operations:
             random = Random(f"{self.seed} {self.begun}")
-            [kind] = random.choices(["plain", "busy", "priced", "payout"], [70, 10, 5, 15])
+            [kind] = random.choices(["plain", "busy", "priced", "payout", "lost"], [67, 10, 5, 15, 3])
             item, self.begun = f"{self.begun}-{kind}", self.begun + 1
             operation = group.create_task(self.operate(item, random))
             # A key that a killed process holds does not stop the client's next order.
@@ -130,6 +172,8 @@ class Soak:
                 await asyncio.wait([operation], timeout=0.5)
 
     async def operate(self, item: str, random: Random) -> None:
+        if item.endswith("lost"):  # the provider's answer, and the client
+            return await self.abandon(item, random.randrange(2))
         began, path = now(), "/payouts" if item.endswith("payout") else "/charges"
 
         def ask() -> Coroutine[None, None, Answer]:
@@ -173,7 +217,10 @@ class Soak:
 
     async def consume(self, turn: int) -> None:
         while True:
-            await self.ask("/consume", await self.messages.get(), "", turn)
+            message = await self.messages.get()
+            while self.is_rushed:
+                await asyncio.sleep(0.1)
+            await self.ask("/consume", message, "", turn)
             self.messages.task_done()
 
     async def audit(self, provider: int) -> None:
@@ -198,10 +245,18 @@ class Soak:
             found = len(keys), orders[f"{item} {charge}"], parcels[item], self.answers[item]
             if found != (1, rows, rows, {"confidential " * rows + charge}):
                 raise RuntimeError(f"{item} has these charges, orders, parcels and answers: {found}")
-        if not len(ledger) == len(self.answers) == self.operations or orders.total() != parcels.total():
-            raise RuntimeError(
-                f"{len(ledger)} items charged, {orders.total()} orders, {parcels.total()} parcels"
-            )
+        for item in self.abandoned - self.answers.keys():
+            keys = ledger.get(item, [])
+            found = len(keys), orders[f"{item} ch_{''.join(keys)}"], parcels[item]
+            if found not in ([(0, 0, 0)] if item in self.refused else [(0, 0, 0), (1, 1, 1)]):
+                raise RuntimeError(f"{item}, abandoned, has these charges, orders and parcels: {found}")
+            self.counts["booked without a client" if keys else "abandoned before the charge"] += 1
+        charges = sum(len(keys) for item, keys in ledger.items() if not item.endswith("payout"))
+        asked = len(self.answers.keys() | self.abandoned)
+        if asked != self.operations + 2 * BURST or not charges == orders.total() == parcels.total():
+            raise RuntimeError(f"{asked} items, {charges} charges, {orders.total()} orders, {parcels.total()} parcels")
+        if not self.counts["booked without a client"]:
+            raise RuntimeError("no operation was left to the worker")
         if len(self.outlived) > self.operations // 100:
             raise RuntimeError(f"{len(self.outlived)} operations took longer than their retention")
         self.counts["orders"] = orders.total()

@@ -16,6 +16,7 @@ Chore = Callable[[], Awaitable[object]]
 TABLES = """CREATE TABLE orders (item text, charge text); CREATE TABLE parcels (item text);
     CREATE TABLE account (orders integer); INSERT INTO account VALUES (0); CREATE TABLE notes (note text)"""
 PAGE = "SELECT orders FROM account"
+TOUCH = "UPDATE account SET orders = orders"
 REPORT = "SELECT count(*) FROM orders"
 WRITE = """DELETE FROM notes; WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 2000)
     INSERT INTO notes (note) SELECT 'a note about the order ' || i FROM n"""
@@ -43,7 +44,7 @@ class Store:
         return {
             "long read": lambda: server.sql(REPORT, self.begin_read, 2000),
             "own writes": lambda: server.sql(WRITE, self.begin_write),
-            "busy row": lambda: server.sql("UPDATE account SET orders = orders", self.begin_write, 300),
+            "busy row": lambda: server.sql(TOUCH, self.begin_write, 300),
             "schema change": lambda: server.sql(MIGRATION.format("archive"), self.begin_write),
             "vacuum": lambda: server.sql("VACUUM"),
             "analyze": lambda: server.sql("ANALYZE"),
