@@ -10,6 +10,9 @@
 
 // The first definition of a link counts, so those of links.md replace the paths at the end of each page.
 #[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/abandoned.md")]
+pub mod abandoned {}
+#[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/accepted.md")]
 pub mod accepted {}
 #[doc = include_str!("links.md")]

@@ -39,6 +39,10 @@ mod snippets {
     struct Webhooks;
     #[doc = include_str!("../docs/upgrading.md")]
     struct Upgrading;
+    #[doc = include_str!("../docs/guides/abandoned.md")]
+    struct Abandoned;
+    #[doc = include_str!("../docs/guides/tenants.md")]
+    struct Tenants;
     #[doc = include_str!("../docs/guides/actix.md")]
     struct Actix;
     #[doc = include_str!("../docs/guides/drivers.md")]

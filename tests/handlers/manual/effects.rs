@@ -143,10 +143,10 @@ mod delivery {
     }
 }
 
-mod operate {
+mod abandoned {
     use super::*;
 
-    handlers_of!("operate");
+    handlers_of!("abandoned");
 
     #[tokio::test]
     async fn the_worker_gives_the_answer_that_the_client_would_get() {
