@@ -38,7 +38,7 @@ pub(super) fn request(theirs: &HttpRequest, payload: Payload) -> Result<Request<
     let head = Request::builder().method(theirs.method().as_str()).uri(theirs.uri().to_string());
     let mut ours = head.version(version).body(body)?;
     *ours.headers_mut() = headers(theirs.headers());
-    if let Some(slot) = theirs.extensions_mut().remove::<Slot>() {
+    if let Some(slot) = theirs.extensions().get::<Slot>().cloned() {
         ours.extensions_mut().insert(slot);
     }
     if let Some(pattern) = theirs.match_pattern() {

@@ -99,9 +99,9 @@ async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
         .bind(anywhere)
         .bind(only_inserts)
         .bind(refused);
-    let Ok(Ok(row)) = timeout(sessions.call_timeout(), query.fetch_one(&sessions.server().pool)).await else {
-        return false;
-    };
+    // In a transaction, since a pooler may divide a statement without a name.
+    let asking = async { query.fetch_one(&mut *sessions.server().pool.begin().await?).await };
+    let Ok(Ok(row)) = timeout(sessions.call_timeout(), asking).await else { return false };
     if !has_no_hooks && row.try_get("has_role").unwrap_or(true) {
         sessions.roles().note_set_by_pool();
     }

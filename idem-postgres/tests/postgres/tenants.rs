@@ -192,6 +192,8 @@ async fn a_write_set_has_only_the_rights_of_the_role_that_a_hook_chooses() {
 
 #[tokio::test]
 async fn no_row_vanishes_because_its_neighbour_has_the_same_time() {
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _local = metrics::set_default_local_recorder(&recorder);
     let rig = Rig::new().await;
     rig.sql(
         "CREATE TABLE by_default (account int, at timestamptz DEFAULT now(), PRIMARY KEY (account, at));
@@ -206,6 +208,9 @@ async fn no_row_vanishes_because_its_neighbour_has_the_same_time() {
         ("harmless", "INSERT INTO harmless (seen) VALUES (now())", true),
     ] {
         assert_eq!(is_shared(&rig, &rig.store, table, sql).await, shares, "{sql}");
+        let counted = recorder.handle().render();
+        assert!(counted.contains(r#"idem_write_sets_total{ran="alone"}"#), "{counted}");
+        assert_eq!(counted.contains(r#"idem_write_sets_total{ran="shared"}"#), shares, "{counted}");
     }
 }
 

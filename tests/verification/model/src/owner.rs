@@ -119,7 +119,8 @@ impl Model {
         if !marked || known.token < world.attempts[number].fence.token {
             world.broken.note(Promise::S2);
         }
-        let was_told = world.attempts[0].at == At::Answered(Said::Failed);
+        // A copy of the first claim that arrives after the sweep begins a second life, which nobody was told about.
+        let was_told = world.attempts[0].at == At::Answered(Said::Failed) && life == 1;
         if self.is_worker(number) && effect == 1 && was_told {
             world.broken.note(Promise::Told);
         }

@@ -37,7 +37,9 @@ fn run(model: &Model, row: Row, clock: u8) -> bool {
     let mut model = model.clone();
     model.bounds.lives = 2;
     // A wrong handler has been corrected by then.
-    model.bounds.handler = Handler::Plain;
+    if model.bounds.handler != Handler::Fallback {
+        model.bounds.handler = Handler::Plain;
+    }
     // The states of this imagined retry do not count as reached.
     model.reached = Arc::default();
     // The same request as the row's, from a process that knows both versions of the fingerprint.

@@ -170,6 +170,8 @@ impl World {
                     *attempt = Attempt { reply: attempt.reply, asked: attempt.asked, ..Self::over(attempt) };
                 }
                 At::Mark(_) => {}
+                // Its handler may go on.
+                At::Withdraw { .. } if attempt.refused => {}
                 At::Call(_) => attempt.unknown = false,
                 At::Note(_) | At::Doubt(_) | At::Complete | At::ReleaseLease => {
                     (attempt.marked, attempt.again) = (0, false);
