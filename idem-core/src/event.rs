@@ -91,7 +91,8 @@ pub(crate) fn rolled_back(claim: &Claim, after: Option<&str>, failed: &StoreErro
 
 pub(crate) fn stalled(claim: &Claim, failed: Option<&StoreError>) {
     counter!("idem_stalled_total").increment(1);
-    warn!(key = ?claim.id(), error = failed.map(display), "the run waits for the store, and goes on without its caller");
+    let (operation, reason) = (failed.map(StoreError::operation), failed.and_then(StoreError::reason));
+    warn!(key = ?claim.id(), operation, reason, "the run waits for the store, and goes on without its caller");
 }
 
 pub(crate) fn corrupt(id: &KeyId, operation: &'static str, why: &dyn Error) {
@@ -169,7 +170,7 @@ pub(crate) fn failed(id: Option<&KeyId>, failure: &Failure, is_unexpected: bool)
 
 /// Often a `?` on a violated constraint, and not a decision: the client is refused although it has paid.
 pub(crate) fn refused_after_effect(claim: &Claim, status: u16) {
-    warn!(key = ?claim.id(), status, "the work dropped its transaction after an effect or a step, and its refusal is final");
+    warn!(key = ?claim.id(), status, "the work dropped its transaction, or asked to free its key, after an effect or a step, and its refusal is final");
 }
 
 pub(crate) fn undecodable() {

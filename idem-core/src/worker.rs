@@ -360,11 +360,11 @@ impl Worker {
             }
         }
         let lanes = by_lane.into_iter().filter_map(move |(waits_for, (lane, stuck))| {
+            let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
             if lane.job.running() >= self.at_once {
                 warn!(?waits_for, "handlers that hang take all places; the other operations wait");
                 return None;
             }
-            let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
             Some(async move { lane.work(self, &mut backoff, stuck).await })
         });
         Ok(lanes)

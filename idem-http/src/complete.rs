@@ -10,7 +10,7 @@ use tower::Service;
 use tracing::Instrument as _;
 
 use crate::{
-    Idempotency,
+    Idempotency, Rejection,
     captured::decode,
     judge::Judge,
     rebuilt::Rebuilt,
@@ -105,8 +105,9 @@ where
     let response = response.map_err(Into::into)?;
     if let Some(mut operation) = untaken {
         if operation.has_effects() && matches!(response.status().as_u16(), 401 | 403) {
-            block(operation, UNAUTHENTICATED.to_owned()).await;
-        } else if operation.has_effects() {
+            return Err(block(operation, UNAUTHENTICATED.to_owned()).await.into());
+        }
+        if operation.has_effects() {
             overrule(operation, response.status()).await;
         } else if !matches!(response.status().as_u16(), 401 | 403 | 404 | 405 | 429 | 503) {
             // A router or a layer gives these answers. After any other answer, a handler that is not wrapped may have run.
@@ -118,7 +119,16 @@ where
         );
     }
     // The rest of a body that is not stored is not read, because no client waits for it.
-    let (ending, _unsent) = judge.with(route.get()).ending(response).await;
+    let (ending, unsent) = judge.with(route.get()).ending(response).await;
+    if matches!(ending, Ending::NotDone | Ending::NotStarted)
+        && unsent.extensions().get::<Rejection>().is_none()
+    {
+        let status = unsent.status().as_u16();
+        return Err(format!(
+            "an extractor answered {status} to the worker; if it reads an extension, add that with `restore`"
+        )
+        .into());
+    }
     // The handler may have missed a credential, which is never stored.
     let is_refused = matches!(&ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403));
     Ok(if is_refused { Ending::Unfinished } else { ending })

@@ -196,7 +196,7 @@ impl Rejection {
             Self::StoreUnavailable => "Nothing was done by this attempt. Try again with the same key.",
             Self::NotDone => "The request cannot be carried out now. Try again later with the same key.",
             Self::EffectNotDone => {
-                "Another service that this request needs did not accept it. Try again with the same key."
+                "A service that this request needs did not accept it, or could not be called. Try again with the same key."
             }
             Self::RolledBack => {
                 "The last part of the request could not be saved and has no effect. Try again with the same key."

@@ -154,3 +154,13 @@ fn abandoned_operations_are_counted_by_their_outcome() {
         assert!((value(&metrics, &format!("idem_worker_total finish {outcome}")) - 1.0).abs() < f64::EPSILON);
     }
 }
+
+#[test]
+fn a_run_that_goes_on_without_its_caller_is_counted_once() {
+    let metrics = counted(async |rig| {
+        (0..100).for_each(|_| rig.faulty.fail(Call::Complete, StoreErrorKind::Unavailable));
+        assert!(rig.run(at_most_once(), pay).await.is_err());
+        assert_eq!(rig.engine.drain(Duration::from_mins(5)).await, 0);
+    });
+    assert!(metrics.contains(&("idem_stalled_total".to_owned(), 1.0)), "{metrics:?}");
+}

@@ -35,7 +35,10 @@ pub(super) fn explain<E: 'static>(
             failure.unwrap_or_else(|| Failure::of_work("the work returned an error", false))
         }
         Returned::Ended(Ending::NotDone) if matches!(end, End::ReleaseLease) => noted.unwrap_or_else(|| {
-            Failure::of_work("the work, or an extractor, refused the request of an open operation", false)
+            Failure::of_work(
+                "the work said that it did nothing, or an extractor refused, but the operation is open",
+                false,
+            )
         }),
         // Such as an extractor that refuses a request: the client's mistake is no failure of the service.
         Returned::Ended(Ending::NotDone | Ending::NotStarted) => noted?,

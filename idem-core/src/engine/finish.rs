@@ -124,7 +124,8 @@ async fn prepare_end(
 ) -> Option<String> {
     let is_left_open = matches!(end, End::ReleaseLease);
     if let End::Complete(kept) = end {
-        if progress.dropped_transaction && progress.journal.has_done() {
+        let is_doubtful = progress.dropped_transaction || run.frees_key.load(Ordering::Relaxed);
+        if is_doubtful && progress.journal.has_done() {
             event::refused_after_effect(&run.claim, kept.stored.status());
         }
         return None;

@@ -102,10 +102,12 @@ impl Run {
             if !called.is_some_and(|effect| effect.is_deferred) {
                 run.settle_journal(&mut progress, &name).await?;
             }
-            progress.journal.pass(&name);
-            Ok(())
+            Ok((progress, name))
         };
-        shield(keeping).await
+        // Only a caller that has stayed gets the result. One that was dropped may ask for it again.
+        let (mut progress, name) = shield(keeping).await?;
+        progress.journal.pass(&name);
+        Ok(())
     }
 }
 

@@ -92,6 +92,10 @@ async fn a_new_process_finishes_a_request_of_axum_before_any_has_come() {
     let (idem, app) = axum_shop(&bench.other_process());
     assert!(!finishes(&bench, idem.finisher_of(&authenticated(app.clone()))).await);
     assert!(bench.blocked().await.is_some_and(|cause| cause.contains("without its authentication")));
+    assert!(!finishes(&bench, idem.clone().restore(|_, _| {}).finisher_of(&app)).await);
+    assert!(
+        bench.blocked().await.is_some_and(|cause| cause.contains("extractor") && cause.contains("`restore`"))
+    );
     assert!(finishes(&bench, idem.finisher_of(&app)).await);
     is_sold(&bench).await;
 }

@@ -162,6 +162,9 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         None if matches!(*source, sqlx::Error::Tls(_)) => {
             error.because(source.to_string()).with_source(source)
         }
+        None if kind == StoreErrorKind::Unavailable && matches!(*source, sqlx::Error::PoolTimedOut) => error
+            .because("the connection to Postgres failed or timed out; or the pool is full, or its hook fails")
+            .with_source(source),
         None if kind == StoreErrorKind::Unavailable => {
             error.because("the connection to Postgres failed or timed out").with_source(source)
         }

@@ -21,7 +21,7 @@ const LONGEST_PAUSE: u32 = 12;
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Line {
-    /// The transactions of a scope that has its share of the pool.
+    /// The transactions of a scope that has its share of the pool, or that could not begin.
     Scope(Scope),
     /// The transactions that a handler begins on another driver's pool.
     Handler(u64),

@@ -43,15 +43,19 @@ impl Tx {
     ///
     /// Other code uses these connections too, and may have left a transaction open or a setting that spoils this
     /// one. Nothing is done before the commit, so the connection is closed, and the next one is tried.
+    ///
+    /// If it `has_failed` before, the fault may be its own, such as a hook that fails for its tenant. Then it holds
+    /// new claims back only while the pool is full.
     pub(crate) async fn begin<'q>(
         sessions: &Sessions,
         first: Statement,
+        has_failed: bool,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<(Self, PgRow), Failure> {
         let (server, since) = (sessions.server(), Instant::now());
         let (mut failed, mut spoiled) = (0, 0);
         loop {
-            let failure = match Self::begun(sessions, first, &bind, since, failed == 0).await {
+            let failure = match Self::begun(sessions, first, &bind, since, (failed == 0, has_failed)).await {
                 begun @ (Ok(_) | Err(Failure::Locked(_))) => {
                     sessions.gate().set_failed(false);
                     return begun;
@@ -81,7 +85,7 @@ impl Tx {
         first: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
         since: Instant,
-        is_hasty: bool,
+        (is_hasty, has_failed): (bool, bool),
     ) -> Result<(Self, PgRow), Failure> {
         let server = sessions.server();
         let is_idle = is_hasty && server.pool.num_idle() > 0;
@@ -92,7 +96,7 @@ impl Tx {
         } else {
             Instant::now() + within
         };
-        let queued = sessions.gate().queue();
+        let queued = (!has_failed || server.is_busy()).then(|| sessions.gate().queue());
         let connection = timeout_at(until, server.pool.acquire()).await;
         let connection = connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(Failure::unsent)?;
         let mut tx = Self::of(sessions, Held::Ours { connection, is_spoiled: false });

@@ -124,14 +124,13 @@ impl WriteSets {
     }
 
     async fn deliver(&self, members: &[Arc<Writes>]) -> Outcome {
-        let (mut tx, row) = match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, |query| {
-            bind(query, members)
-        })
-        .await
-        {
-            Ok(begun) => begun,
-            Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
-        };
+        let (mut tx, row) =
+            match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, false, |query| bind(query, members))
+                .await
+            {
+                Ok(begun) => begun,
+                Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
+            };
         let send = async {
             // Otherwise one of them has lost its key.
             row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;

@@ -16,7 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Failure, Sessions, Tx},
+    connection::{Bound, Columns, Failure, Line, Sessions, Tx},
     keys::write::{Write, fenced},
     sql::Statement,
     store::PostgresStore,
@@ -51,15 +51,17 @@ impl Open {
             (Tx::join(sessions, theirs, Statement::Fence, bind).await.map_err(failed)?, None)
         } else {
             let permit = permit(sessions, claim, patience).await?;
+            let mut line = None;
             loop {
-                match patience
-                    .during(Box::pin(Tx::begin(sessions, Statement::Fence, bind)))
-                    .await
-                    .map_err(failed)
-                {
-                    Err(error)
-                        if patience.tries_again(&error, sessions.gate().has_transactions(false)).await => {}
-                    begun => break (begun?, permit),
+                let has_failed = line.is_some() || claim.fence().token > 1;
+                let attempt = Box::pin(Tx::begin(sessions, Statement::Fence, has_failed, bind));
+                let error = match patience.during(attempt).await {
+                    Ok(begun) => break (begun, permit),
+                    Err(failure) => failed(failure),
+                };
+                line.get_or_insert_with(|| sessions.lines().queue(Line::Scope(claim.id().scope().clone())));
+                if !patience.tries_again(&error, sessions.gate().has_transactions(false)).await {
+                    return Err(error);
                 }
             }
         };
@@ -79,7 +81,8 @@ impl Open {
         let wait = store.settings.lock_timeout_for(None);
         let fence = |query: Bound<'static>| query.bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&wait);
         let begun =
-            timeout(store.settings.call_timeout, Tx::begin(&store.sessions, Statement::Fence, fence)).await;
+            timeout(store.settings.call_timeout, Tx::begin(&store.sessions, Statement::Fence, false, fence))
+                .await;
         begun.map_err(|_| Failure::unsent(sqlx::Error::PoolTimedOut))?.map(drop)
     }
 

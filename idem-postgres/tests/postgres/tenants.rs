@@ -1,9 +1,13 @@
 //! The application's transaction is the application's: its role, its search path and its clock.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use idem_core::{BoxError, Engine, Operation, engine::Completed};
+use idem_core::{
+    BoxError, Effect, Engine, KeyId, Operation, Scope,
+    engine::{Answer, Completed, RunError},
+    error::ErrorKind,
+};
 use idem_postgres::{Message, PostgresStore, Settings};
 use idem_test_support::Postgres;
 use sqlx::{AssertSqlSafe, Executor as _, postgres::PgPoolOptions};
@@ -24,7 +28,11 @@ const ORDER: &str = "INSERT INTO orders (item) VALUES ('book')";
 const AS_TENANT: &str = "SET LOCAL ROLE tenant";
 
 async fn hooked(rig: &Rig) -> PostgresStore {
-    let pool = PgPoolOptions::new().max_connections(8).before_acquire(|connection, _| {
+    hooked_with(rig, 8, Settings::new()).await
+}
+
+async fn hooked_with(rig: &Rig, connections: u32, settings: Settings) -> PostgresStore {
+    let pool = PgPoolOptions::new().max_connections(connections).before_acquire(|connection, _| {
         let session = SESSION.try_get().unwrap_or("RESET ROLE; RESET ALL");
         Box::pin(async move { connection.execute(session).await.map(|_| true) })
     });
@@ -32,7 +40,7 @@ async fn hooked(rig: &Rig) -> PostgresStore {
         let session = SESSION.try_get().unwrap_or("");
         Box::pin(async move { connection.execute(session).await.map(drop) })
     });
-    let settings = Settings::new().schema("public").unwrap();
+    let settings = settings.schema("public").unwrap();
     PostgresStore::with(pool.connect_lazy_with(rig.database.options()), settings).await.unwrap()
 }
 
@@ -126,6 +134,34 @@ async fn so_does_a_role_in_the_transaction_of_another_driver() {
         assert!(executed(&ran), "{ran:?}");
     }
     assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, 2);
+}
+
+#[tokio::test]
+async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
+    let rig = Rig::new().await;
+    let store = hooked_with(&rig, 32, Settings::new().call_timeout(Duration::from_secs(2)).unwrap()).await;
+    let order = async |scope: &str, session: &'static str, pause: u64| {
+        tokio::time::sleep(Duration::from_millis(pause)).await;
+        let (engine, store) = (Engine::new(store.clone()), store.clone());
+        let work = async move |mut op: Operation| {
+            op.effect("charge", Effect::repeatable(), async |_| Ok(())).await?;
+            Ok::<_, BoxError>(SESSION.scope(session, store.begin(op)).await?.complete(answer()).await?)
+        };
+        let id = KeyId::new(Scope::new(scope).unwrap(), Uuid::new_v4().to_string().parse().unwrap());
+        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6)), work).await
+    };
+    // At different moments, so that their attempts overlap.
+    let broken = join_all((0..4).map(|number| order("broken", "SET ROLE nobody", number * 450))).await;
+    assert!(broken.iter().any(|ran| matches!(ran, Ok(Answer::InProgress { .. }))), "{broken:?}");
+    for _ in 0..10 {
+        let sound = order("sound", "RESET ROLE", 200).await;
+        assert!(executed(&sound), "{sound:?}");
+    }
+    let refused = order("broken", "SET ROLE nobody", 0).await;
+    assert!(
+        matches!(&refused, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Unavailable),
+        "{refused:?}"
+    );
 }
 
 /// Ends 20 operations at the same moment, each with this statement.
