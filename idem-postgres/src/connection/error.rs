@@ -39,9 +39,9 @@ impl Failure {
         }
     }
 
-    /// The same failure at the commit of the application's transaction. Its deferred constraints and triggers
+    /// The same failure at the commit of a handler's transaction. Its deferred constraints and triggers
     /// fail there, with codes that would mean a wrong call or a damaged record in a statement of the store.
-    pub(crate) fn of_application(self) -> Self {
+    pub(crate) fn of_handler(self) -> Self {
         match self {
             Self::Is(StoreErrorKind::Invalid | StoreErrorKind::Corrupt, error)
                 if Refusal::of(&error).is_some_and(|it| !it.code.starts_with("XX")) =>

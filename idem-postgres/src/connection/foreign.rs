@@ -203,7 +203,8 @@ impl<T: Transaction> Foreign<T> {
     }
 
     /// Commits, and has the commit confirmed by the server and its synchronous standbys.
-    pub(crate) async fn commit(mut self) -> Result<(), StoreError> {
+    /// `judge` may change the meaning of a refusal.
+    pub(crate) async fn commit(mut self, judge: fn(Failure) -> Failure) -> Result<(), StoreError> {
         let unknown = || StoreError::new(StoreErrorKind::Unknown, COMMITTING);
         let within = self.sessions.call_timeout();
         let mut commit = Box::pin(self.transaction.take().ok_or_else(unknown)?.commit());
@@ -226,7 +227,7 @@ impl<T: Transaction> Foreign<T> {
             }
             // A worker of Citus may have committed although the coordinator has not.
             (Err(error), "aborted") if !self.sessions.citus().is_distributed() => {
-                Err(error.into_failure().of_application().not_done().into_error(COMMITTING))
+                Err(judge(error.into_failure()).not_done().into_error(COMMITTING))
             }
             // After a crash of the server, another transaction may have committed under this id.
             (Err(error), _) => Err(unknown().with_source(error)),

@@ -192,7 +192,7 @@ impl Tx {
     /// Commits, and has the commit confirmed by the synchronous standbys.
     pub(crate) async fn commit(mut self, until: Instant) -> Result<(), Failure> {
         let server = Arc::clone(&self.server);
-        let mut committed = in_time(until, Manager::commit(&mut self)).await.map_err(Failure::of_application);
+        let mut committed = in_time(until, Manager::commit(&mut self)).await;
         if committed.is_ok() {
             committed = server.standby.confirm(&mut self, until).await;
         }

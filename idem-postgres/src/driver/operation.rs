@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use super::{Transaction, Tx};
 use crate::{
     PostgresStore,
-    connection::{Foreign, Line, Texts},
+    connection::{Failure, Foreign, Line, Texts},
     keys::{
         transaction::{judge_fence, when_lost},
         write::{Write, fenced},
@@ -227,7 +227,7 @@ async fn commit<T: Transaction>(
             foreign.send(write.statement(), write.bind(Texts::default(), claim, &store.settings)).await;
         let row: Option<Written> = sent.map_err(|failure| failure.into_error("commit"))?;
         match row.as_ref().map(|row| row.verdict.as_str()) {
-            Some("written") => return foreign.commit().await,
+            Some("written") => return foreign.commit(Failure::of_handler).await,
             Some("gap") => {}
             _ => break,
         }

@@ -134,7 +134,7 @@ impl<T: Transaction> Tx<T> {
     /// A dropped call may have committed.
     pub async fn commit(mut self) -> Result<(), StoreError> {
         self.foreign.check_open().await?;
-        self.foreign.commit().await
+        self.foreign.commit(|failure| failure).await
     }
 }
 

@@ -144,7 +144,7 @@ impl WriteSets {
             tx.roll_back().await;
             return None;
         }
-        match tx.commit(Instant::now() + self.sessions.call_timeout()).await {
+        match tx.commit(Instant::now() + self.sessions.call_timeout()).await.map_err(Failure::of_handler) {
             committed @ (Ok(()) | Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _))) => {
                 Some(committed)
             }

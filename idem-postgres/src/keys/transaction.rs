@@ -152,7 +152,7 @@ impl Open {
             );
         }
         let until = Instant::now() + self.store.settings.call_timeout;
-        self.tx.commit(until).await.map_err(|failure| failure.into_error(COMMITTING))
+        self.tx.commit(until).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))
     }
 }
 
