@@ -12,7 +12,7 @@ use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
 };
-use rusqlite::{Connection, ToSql, TransactionBehavior, ffi, params_from_iter, types::ToSqlOutput};
+use rusqlite::{Connection, ToSql, TransactionBehavior, ffi, params_from_iter};
 use tokio::{sync::oneshot, task::spawn_blocking};
 
 use super::{Database, Value};
@@ -219,7 +219,7 @@ impl Disk {
 impl Call {
     fn run(&self, connection: &Connection) -> rusqlite::Result<Rows> {
         let mut statement = connection.prepare_cached(self.sql)?;
-        let values = params_from_iter(&self.values);
+        let values = params_from_iter(self.values.iter().map(parameter));
         if self.kind == Kind::Read {
             let rows = statement
                 .query_map(values, |row| Ok(row.get_ref(0)?.as_bytes()?.to_vec()))?
@@ -230,13 +230,12 @@ impl Call {
     }
 }
 
-impl ToSql for Value {
-    fn to_sql(&self) -> rusqlite::Result<ToSqlOutput<'_>> {
-        match self {
-            Self::Text(text) => text.to_sql(),
-            Self::Number(number) => number.to_sql(),
-            Self::Bytes(bytes) => bytes.to_sql(),
-        }
+/// `Value` does not implement `ToSql`, since the method of that trait differs between the supported versions.
+fn parameter(value: &Value) -> &dyn ToSql {
+    match value {
+        Value::Text(text) => text,
+        Value::Number(number) => number,
+        Value::Bytes(bytes) => bytes,
     }
 }
 
