@@ -276,18 +276,26 @@ pub(super) async fn claim_meets_a_key_that_begins_anew(bench: &Bench) {
         stale.push(bench.fresh().await);
     }
     bench.elapse(LEASE + MARGIN).await;
-    for (id, owner) in stale {
+    for (round, (id, owner)) in stale.into_iter().enumerate() {
         let (store, steps) =
             (Arc::clone(&bench.other), (Step::Claim(request(&id)), Step::Claim(request(&id))));
         // The claim may read the record now, and later overwrite the first version of the next operation.
-        let mut slow = JoinSet::new();
-        slow.spawn(async move { steps.0.insist(&*store).await });
-        for step in [Step::Release(owner, Duration::ZERO), Step::Sweep(id)] {
-            step.insist(&*bench.store).await;
-        }
-        let again = steps.1.insist(&*bench.store).await;
-        let mut replies = slow.join_all().await;
-        replies.push(again);
+        let slow = async move { steps.0.insist(&*store).await };
+        let anew = async {
+            for step in [Step::Release(owner, Duration::ZERO), Step::Sweep(id)] {
+                step.insist(&*bench.store).await;
+            }
+            steps.1.insist(&*bench.store).await
+        };
+        // In the same task the claim begins first, however busy the machine is. In another it runs in parallel.
+        let replies: [Reply; 2] = if round % 2 == 0 {
+            tokio::join!(slow, anew).into()
+        } else {
+            let mut apart = JoinSet::new();
+            apart.spawn(slow);
+            let again = anew.await;
+            [apart.join_all().await.remove(0), again]
+        };
         let claims: Vec<_> = replies.iter().filter_map(Reply::claim).collect();
         assert_eq!(claims.len(), 1, "more than one claim got the key: {claims:?}");
     }
