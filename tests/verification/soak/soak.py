@@ -254,7 +254,9 @@ class Soak:
         charges = sum(len(keys) for item, keys in ledger.items() if not item.endswith("payout"))
         asked = len(self.answers.keys() | self.abandoned)
         if asked != self.operations + 2 * BURST or not charges == orders.total() == parcels.total():
-            raise RuntimeError(f"{asked} items, {charges} charges, {orders.total()} orders, {parcels.total()} parcels")
+            raise RuntimeError(
+                f"{asked} items, {charges} charges, {orders.total()} orders, {parcels.total()} parcels"
+            )
         if not self.counts["booked without a client"]:
             raise RuntimeError("no operation was left to the worker")
         if len(self.outlived) > self.operations // 100:
