@@ -5,14 +5,14 @@
 #[path = "../../tests/compat/release.rs"]
 mod release;
 
-use std::process::Command;
+use std::{fs, process::Command};
 
 use release::{Release, Snapshot};
 use serde_json::Value;
 
 /// Fields whose values scripts compare. Of the others, only the type is pinned.
 const VALUES: [&str; 4] = [".state", ".decision", ".status", ".provider_key[]"];
-const COMMANDS: [&str; 18] = [
+const COMMANDS: [&str; 23] = [
     "",
     "--check",
     "doubts",
@@ -22,7 +22,12 @@ const COMMANDS: [&str; 18] = [
     "show order-failed",
     "show order-running",
     "show refund-answered",
+    "show charge-cancelled",
+    "show sealed-in-doubt",
     "show nothing",
+    "list",
+    "list --state in_doubt",
+    "erase --scope 42 --dry-run",
     "find order-in-charge",
     "find nothing",
     "log",
@@ -60,6 +65,12 @@ fn commands_and_flags_stay() {
 async fn exit_codes_and_json_fields_stay() {
     for release in Release::all() {
         let (database, mut seen) = (release.restore().await, Snapshot::default());
+        // A decision needs a keyring if the database has sealed content. This is the key of tests/compat.
+        let keyring = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&keyring, format!("{}, read-only", "07".repeat(32))).unwrap();
+        let is_sealed = fs::read_to_string(release.folder.join("written.txt")).unwrap().contains("sealed-");
+        let with_key =
+            if is_sealed { format!("--keyring {}", keyring.path().display()) } else { String::new() };
         let mut run = |name: &str, command: &str| {
             let (code, text) = idem(&database.url(), &format!("{command} --json"));
             let name = format!("idem {name}");
@@ -80,7 +91,7 @@ async fn exit_codes_and_json_fields_stay() {
             let shown = run("show", &format!("show {key}"));
             let [name, version] = ["name", "version"].map(|field| shown[field].as_str().unwrap());
             let line = format!("{command} {name}@{version} {decision} --why checked --by operator --yes");
-            run(&format!("{command} {key}"), &line);
+            run(&format!("{command} {key}"), &format!("{line} {with_key}"));
         }
         release.compare("json.txt", &seen);
     }

@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use idem::{
     Error, Operation, PostgresStore, SqliteStore, StoredResponse,
     admin::Search,
+    encryption::Keyring,
     engine::Completed,
     outbox::{Message, OutboxStore},
 };
@@ -23,6 +24,7 @@ pub(crate) trait Backend: Search + OutboxStore + Clone + Statements {
     /// Marks an event in the inbox, and adds the message if there is one. Returns whether the event was new.
     async fn consume(&self, event: &str, message: Option<Message>) -> bool;
     async fn texts(&self, query: &'static str) -> Vec<String>;
+    fn with_key(&self) -> Self;
 }
 
 macro_rules! backend {
@@ -60,6 +62,10 @@ macro_rules! backend {
 
             async fn texts(&self, query: &'static str) -> Vec<String> {
                 sqlx::query_scalar(query).fetch_all(self.pool()).await.unwrap()
+            }
+
+            fn with_key(&self) -> Self {
+                self.clone().encrypted(Keyring::new(&[7; 32]).unwrap())
             }
         }
     };

@@ -20,7 +20,7 @@ use crate::{
     shop::{Shop, Trouble, id},
 };
 
-const REQUESTS: [(&str, Trouble); 22] = [
+const REQUESTS: [(&str, Trouble); 32] = [
     ("order-completed", Trouble::None),
     ("order-failed", Trouble::Refusal("start")),
     ("order-claimed", Trouble::Crash("start")),
@@ -42,6 +42,16 @@ const REQUESTS: [(&str, Trouble); 22] = [
     ("payout-timed-out", Trouble::Timeout("cay")),
     ("payout-in-doubt", Trouble::Crash("mail")),
     ("payout-long", Trouble::Crash("bob")),
+    ("charge-completed", Trouble::None),
+    ("charge-claimed", Trouble::Crash("start")),
+    ("charge-in-charge", Trouble::Crash("charge")),
+    ("charge-failed-and-cancelled", Trouble::Refusal("start")),
+    ("sealed-completed", Trouble::None),
+    ("sealed-failed", Trouble::Refusal("ann")),
+    ("sealed-in-the-list", Trouble::Crash("bob")),
+    ("sealed-long", Trouble::Crash("bob")),
+    ("sealed-in-doubt", Trouble::Crash("mail")),
+    ("sealed-settled", Trouble::Crash("mail")),
     ("order-running", Trouble::Crash("charge")),
 ];
 
@@ -56,11 +66,13 @@ async fn the_same_requests_write_the_same_bytes() {
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
         ('status', status),
         ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
-        ('journal', CASE WHEN key <> 'payout-long' THEN regexp_replace(convert_from(recovery_data, 'UTF8'),
+        ('journal', CASE WHEN key LIKE '%-long' THEN NULL WHEN key LIKE 'sealed%' THEN encode(recovery_data, 'hex')
+            ELSE regexp_replace(convert_from(recovery_data, 'UTF8'),
             ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('request', request_route || ' ' || encode(request_data, 'hex')),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
-        UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox"#;
+        UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox
+        WHERE coalesce(order_key, '') NOT LIKE 'sealed%'"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
         seen.add(name, value);
@@ -80,7 +92,8 @@ async fn the_same_requests_write_the_same_bytes_to_a_file() {
     let mut seen = write(&shop).await;
     let columns = "SELECT key, concat_ws(' ', scope, name, hex(fingerprint), status, sign(repeat_until),
             recovery_offset > 0, request_route, hex(request_data), response_code, hex(response_headers))
-        FROM idempotency_key UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox";
+        FROM idempotency_key UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox
+        WHERE coalesce(order_key, '') NOT LIKE 'sealed%'";
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
         seen.add(name, value);
@@ -99,6 +112,7 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     shop.ask("order-window-over", Trouble::Crash("charge")).await;
     seen.add("order-window-over calls", shop.calls());
     store.elapse(Duration::from_hours(25)).await;
+    tombstones(shop, &mut seen).await;
     for (key, trouble) in REQUESTS {
         store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
@@ -117,8 +131,24 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
         };
         store.resolve(&record, &decision, &decided, Policy::RETENTION).await.unwrap();
     }
+    let sealed = shop.sealed().store;
+    let record = sealed.find(&id("sealed-settled")).await.unwrap().unwrap();
+    let decision = Doubt::of(&record).unwrap().happened("mail", "found").unwrap().resume().unwrap();
+    sealed.resolve(&record, &decision, &decided, Policy::RETENTION).await.unwrap();
+    for key in ["charge-failed-and-cancelled", "charge-cancelled"] {
+        seen.add(format!("{key} cancel"), shop.status("DELETE", key).await);
+    }
     store.sweep(100).await.unwrap();
     seen
+}
+
+/// Runs while no other operation has ended, because both calls reach all that have.
+async fn tombstones<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
+    shop.ask("refund-erased", Trouble::None).await;
+    seen.add("erased", shop.store.erase_scope(id("any").scope(), false).await.unwrap().records);
+    shop.ask("refund-dropped", Trouble::None).await;
+    seen.add("dropped", shop.store.drop_answers(Duration::ZERO, 100).await.unwrap());
+    seen.add("tombstone calls", shop.calls());
 }
 
 /// Treats a message as its topic says.

@@ -13,7 +13,7 @@ use axum::{
     Router,
     body::{Body, to_bytes},
     extract::State,
-    routing::post,
+    routing::{get, post},
 };
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use idem::{
@@ -83,6 +83,26 @@ impl<S: Backend> Shop<S> {
         Self { store, trouble: Trouble::None, crashed: Arc::default(), calls: Arc::default() }
     }
 
+    /// The same shop with the key of its encryption.
+    pub(crate) fn sealed(&self) -> Self {
+        Self { store: self.store.with_key(), ..self.clone() }
+    }
+
+    /// The shop that serves this key. Only those of the route `sealed` need the key of the encryption.
+    pub(crate) fn of_key(&self, key: &str) -> Self {
+        if key.starts_with("sealed") { self.sealed() } else { self.clone() }
+    }
+
+    /// Asks for the status of a key with `GET`, or cancels it with `DELETE`.
+    pub(crate) async fn status(&self, method: &str, key: &str) -> String {
+        let request = Request::builder().method(method).uri("/keys").header("idempotency-key", key);
+        let answer = self.of_key(key).router().oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
+        let (head, body) = answer.into_parts();
+        let document: serde_json::Value =
+            serde_json::from_slice(&to_bytes(body, usize::MAX).await.unwrap()).unwrap();
+        format!("{} {} {}", head.status.as_u16(), document["state"], document["response"]["status"])
+    }
+
     /// Sends the request of this key, whose first word is its route, and describes the answer.
     pub(crate) async fn ask(&self, key: &str, trouble: Trouble) -> String {
         self.send(key, r#"{"item": "Bücher", "cents": 1250}"#, trouble).await
@@ -94,7 +114,7 @@ impl<S: Backend> Shop<S> {
             .header("account", "one")
             .header("content-type", "application/json");
         IS_TRACED.set(key.starts_with("payout"));
-        let router = Self { trouble, ..self.clone() }.router();
+        let router = Self { trouble, ..self.of_key(key) }.router();
         let (head, body) = tokio::select! {
             answer = router.oneshot(request.body(Body::from(body)).unwrap()) => answer.unwrap().into_parts(),
             () = self.crashed.notified() => return "no answer".to_owned(),
@@ -117,11 +137,17 @@ impl<S: Backend> Shop<S> {
 
     pub(crate) fn worker(&self) -> Worker {
         let finisher = || self.idem().finisher::<Body, _>(self.router());
-        Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher())
+        let named = Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher());
+        named.finish_all(self.recommended().finisher_of(&self.router()))
     }
 
     fn idem(&self) -> Idempotency {
         Idempotency::new(Engine::new(self.store.clone()), |_| Scope::new(42).ok()).wait(Duration::ZERO)
+    }
+
+    fn recommended(&self) -> Idempotency {
+        let engine = Engine::new(self.store.clone());
+        Idempotency::recommended(engine, |_| Scope::new(42).ok()).wait(Duration::ZERO)
     }
 
     fn router(&self) -> Router {
@@ -131,6 +157,9 @@ impl<S: Backend> Shop<S> {
             .route("/order", post(self.idem().completable("order").resumable(order::<S>)))
             .route("/payout", post(revised.completable("payout").resumable(payout::<S>)))
             .route("/refund", post(self.idem().at_most_once(refund::<S>)))
+            .route("/charge", post(self.recommended().resumable(order::<S>)))
+            .route("/sealed", post(self.recommended().resumable(payout::<S>)))
+            .route("/keys", get(self.idem().status()).delete(self.idem().cancel()))
             .with_state(self.clone())
     }
 

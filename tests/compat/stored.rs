@@ -1,9 +1,10 @@
 //! The checkout migrates the dump of each release, and does with it what the release itself did.
 
 use idem::{
-    Policy,
-    admin::{Decided, Doubt, Recorded},
+    Policy, SqliteStore,
+    admin::{Admin as _, Decided, Doubt, Recorded},
     postgres::{MemoryPublisher, Relay, Wanted},
+    store::MAX_SPAN,
 };
 use idem_test_support::postgres;
 use sqlx::AssertSqlSafe;
@@ -45,9 +46,14 @@ async fn a_migration_of_the_file_ends_with_the_tables_of_a_new_one() {
     let schema =
         "SELECT concat_ws(' ', name, sql) FROM sqlite_schema WHERE tbl_name LIKE 'idempotency%' ORDER BY 1";
     let empty = tempfile::tempdir().unwrap();
-    let new = Shop::open(empty.path()).await.store.texts(schema).await;
+    // This call adds an index, which the file of a release may have already.
+    let tables = async |shop: &Shop<SqliteStore>| {
+        shop.store.drop_answers(MAX_SPAN, 1).await.unwrap();
+        shop.store.texts(schema).await
+    };
+    let new = tables(&Shop::open(empty.path()).await).await;
     for release in Release::all().into_iter().filter(Release::has_file) {
-        assert_eq!(release.open_file().await.0.store.texts(schema).await, new);
+        assert_eq!(tables(&release.open_file().await.0).await, new);
     }
 }
 
@@ -83,6 +89,7 @@ async fn operators_find_and_settle_records_and_consumers_know_their_events() {
 async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {
     let mut seen = Snapshot::default();
     for key in shop.store.texts(KEYS).await {
+        seen.add(format!("{key} status"), shop.status("GET", &key).await);
         seen.add(format!("{key} retry 1"), shop.ask(&key, Trouble::None).await);
         seen.add(format!("{key} retry 2"), shop.ask(&key, Trouble::None).await);
         seen.add(format!("{key} other body"), shop.send(&key, "{}", Trouble::None).await);
@@ -95,10 +102,16 @@ async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {
 async fn worker<S: Backend>(shop: &Shop<S>) -> Snapshot {
     let mut seen = Snapshot::default();
     seen.add("finished", shop.worker().pass().await.unwrap().settled);
+    seen.add("finished with the key", shop.sealed().worker().pass().await.unwrap().settled);
     // The messages repeat the content type and the body of the request.
     for line in shop.store.texts(S::ENDS).await {
         let (key, end) = line.split_once(' ').unwrap();
-        seen.add(key, end);
+        // What the table has of a sealed record says nothing to a reader.
+        if key.starts_with("sealed") {
+            seen.add(key, shop.ask(key, Trouble::None).await);
+        } else {
+            seen.add(key, end);
+        }
     }
     seen
 }
@@ -110,6 +123,7 @@ async fn operators<S: Backend>(shop: &Shop<S>) -> Snapshot {
         seen.add(format!("{} in doubt", stuck.id.key().as_str()), stuck.in_doubt);
     }
     for key in shop.store.texts(KEYS).await {
+        let store = shop.of_key(&key).store;
         let effects = Recorded::of(&store.find(&id(&key)).await.unwrap().unwrap()).unwrap();
         let effects: Vec<_> = effects.iter().map(|effect| (&effect.name, &effect.result)).collect();
         seen.add(format!("{key} effects"), format!("{effects:?}"));
@@ -147,10 +161,12 @@ async fn operators<S: Backend>(shop: &Shop<S>) -> Snapshot {
 async fn publish<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
     let dead: Vec<_> = shop.store.dead_letters(10).await.unwrap().iter().map(|letter| letter.id).collect();
     seen.add("dead letters", shop.store.retry_dead_letters(&dead).await.unwrap());
-    shop.store.texts(S::MAKE_MESSAGES_DUE).await;
     let (publisher, mut broker) = MemoryPublisher::bounded(1000);
-    let relay = Relay::new(shop.store.clone(), publisher);
-    while relay.pass().await.unwrap().claimed > 0 {}
+    for store in [shop.store.clone(), shop.sealed().store] {
+        store.texts(S::MAKE_MESSAGES_DUE).await;
+        let relay = Relay::new(store, publisher.clone());
+        while relay.pass().await.unwrap().claimed > 0 {}
+    }
     seen.add("messages", broker.len());
     while let Ok(it) = broker.try_recv() {
         let content = (it.topic(), it.order_key(), it.content_type(), it.headers(), it.payload());

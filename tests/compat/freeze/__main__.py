@@ -40,6 +40,11 @@ def where(predicates: list[str]) -> str:
     return f" where {', '.join(predicates)}" if predicates else ""
 
 
+def is_hidden(crate: Json, trait: Json) -> bool:
+    found = defined.get(("::".join(crate["paths"][str(trait["id"])]["path"]), "trait"))
+    return found is not None and has(found[1], "doc(hidden)")
+
+
 def exports(crate: Json, module: Json, prefix: str) -> Iterator[tuple[str, tuple[str, str]]]:
     """Each public path below a module, with the defining path and the kind of its item."""
     for item in items(crate, module["inner"]["module"]["items"]):
@@ -92,6 +97,8 @@ def implementations(syntax: Syntax, numbers: list[int], own: Json = NO_GENERICS)
                 continue
             block = block | {"blanket_impl": None, "generics": NO_GENERICS}
         if block["blanket_impl"] or block["is_negative"] or trait and trait["path"] in UNSTABLE:
+            continue
+        if trait and is_hidden(syntax.crate, trait):
             continue
         this = syntax.type(block["for"])
         inner, members = replace(syntax, this=this), items(syntax.crate, block["items"])

@@ -5,3 +5,6 @@ mod release_deb9a35;
 
 #[path = "66552c6/api.rs"]
 mod release_66552c6;
+
+#[path = "0d9ddc8/api.rs"]
+mod release_0d9ddc8;
