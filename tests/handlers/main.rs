@@ -13,7 +13,6 @@
 mod blind_spots;
 mod calls;
 mod commits;
-mod generated;
 mod harnesses;
 mod kit;
 mod manual;

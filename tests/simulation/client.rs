@@ -1,0 +1,171 @@
+//! The requests of clients, of a job's caller and of the broker, and what they make of the answers.
+
+use std::sync::Arc;
+
+use axum::{
+    body::{Body, to_bytes},
+    http::{Method, Request},
+};
+use idem::{
+    Fingerprint, KeyId, KeyStatus, Scope,
+    engine::{Answer, RunError},
+    error::ErrorKind,
+    store::StoredRequest,
+};
+use serde_json::Value;
+use tower::ServiceExt as _;
+
+use crate::{
+    facts::{Key, Outside, Told},
+    features::Feature as F,
+    handler::Order,
+    service::{JOB, Service, VERSION, first_effect, path, policy},
+    story::{Entry, Story},
+};
+
+pub(crate) fn id(story: &Story, key: Key) -> KeyId {
+    let scope = Scope::new(story.purchases[key.purchase].account).unwrap();
+    KeyId::new(scope, key.to_string().parse().unwrap())
+}
+
+/// A request that is under way. If it is dropped, its client has got no answer.
+pub(crate) struct Sent {
+    outside: Outside,
+    key: Key,
+    /// Its number among the requests of its key, if no other one was under way.
+    alone: Option<usize>,
+    had_relied: bool,
+    answer: Option<(Told, String)>,
+}
+
+impl Sent {
+    pub(crate) fn new(outside: &Outside, key: Key) -> Self {
+        let mut facts = outside.facts();
+        let now = facts.now;
+        let history = facts.of(key);
+        if history.sent == 0 {
+            history.first_sent = now;
+        }
+        (history.sent, history.in_flight, history.last_wanted) =
+            (history.sent + 1, history.in_flight + 1, now);
+        let alone = (history.in_flight == 1).then_some(history.sent);
+        let had_relied = std::mem::take(&mut history.relies_on_not_done) || history.sent == 1;
+        Self { outside: outside.clone(), key, alone, had_relied, answer: None }
+    }
+
+    pub(crate) async fn to(mut self, service: Arc<Service>) {
+        let key = self.key;
+        let (story, order) = (&service.app.story, Order { key, cents: key.cents() });
+        self.answer = Some(match story.purchases[key.purchase].entry {
+            Entry::Route | Entry::WholeHandler => {
+                let (status, body) =
+                    http(&service, key, Method::POST, &path(key.purchase), order.body()).await;
+                read(status, &body)
+            }
+            entry @ (Entry::Job | Entry::Consumer) => run(&service, order, entry).await,
+        });
+    }
+}
+
+impl Drop for Sent {
+    fn drop(&mut self) {
+        let (told, words) = self.answer.take().unwrap_or((Told::Open, "no answer".to_owned()));
+        let mut facts = self.outside.facts();
+        facts.note(format!("{}: the client gets {words}", self.key));
+        if words.to_lowercase().ends_with("corrupt") {
+            facts.meet(self.key, F::MissingKeys);
+        }
+        let history = facts.of(self.key);
+        history.in_flight -= 1;
+        // An answer says nothing about another request of the key that overlaps it.
+        history.relies_on_not_done = self.alone == Some(history.sent)
+            && (told == Told::NotDone || told == Told::Refused && self.had_relied);
+        history.told.push(told);
+    }
+}
+
+async fn http(service: &Service, key: Key, method: Method, path: &str, body: String) -> (u16, String) {
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header("idempotency-key", key.to_string())
+        .header("account", service.app.story.purchases[key.purchase].account)
+        .header(VERSION, "2");
+    let response = service.router.clone().oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
+    let status = response.status().as_u16();
+    (status, String::from_utf8(to_bytes(response.into_body(), usize::MAX).await.unwrap().into()).unwrap())
+}
+
+/// Follows docs/reference/problems.md.
+fn read(status: u16, body: &str) -> (Told, String) {
+    if let Some((status, body)) = body.strip_prefix("code ").and_then(|rest| rest.split_once(": ")) {
+        return read(status.parse().unwrap(), body);
+    }
+    let problem: Value = serde_json::from_str(body).unwrap_or_default();
+    let name = problem["type"].as_str().and_then(|it| it.strip_prefix("urn:idem:problem:"));
+    let told = match (name, status) {
+        (Some("not-done" | "effect-not-done"), _) => Told::NotDone,
+        (Some("cancelled"), _) => Told::Cancelled,
+        (Some("expired"), _) => Told::Expired,
+        (Some("store-unavailable" | "corrupt"), _) | (None, 404) => Told::Refused,
+        (None, 201 | 402) => Told::Final(body.to_owned()),
+        _ => Told::Open,
+    };
+    (told, format!("{status} {}", name.unwrap_or(body)).trim_end().to_owned())
+}
+
+async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
+    let (app, key) = (Arc::clone(&service.app), order.key);
+    let same = Fingerprint::of(JOB).body(order.body().as_bytes()).finish();
+    let request = (entry == Entry::Job).then(|| StoredRequest::new(JOB, order.body()).unwrap());
+    let id = id(&app.story, key);
+    let mut prepared = service.engine.prepare(id.clone(), same, &policy()).store_request(request);
+    if let Some((name, effect)) = first_effect(&app.story.purchases[key.purchase]) {
+        prepared = prepared.first_effect(name, effect);
+    }
+    match prepared.run(move |op| app.handle(op, order)).await {
+        Ok(Answer::Executed(answer) | Answer::Replayed(answer)) => {
+            let (told, words) = read(answer.status(), &String::from_utf8_lossy(answer.body()));
+            match entry {
+                Entry::Consumer => (Told::Acknowledged, format!("an acknowledgement, after {words}")),
+                _ => (told, words),
+            }
+        }
+        Ok(Answer::InProgress { .. }) => (Told::Open, "\"in progress\"".to_owned()),
+        Ok(Answer::InDoubt { .. }) => (Told::Open, "\"in doubt\"".to_owned()),
+        Ok(other) => (Told::Open, format!("{other:?}")),
+        Err(RunError::Panicked) => panic!("the handler has panicked"),
+        Err(RunError::Work(error)) => {
+            // The error is about one effect, and not about earlier ones: docs/guides/abandoned.md.
+            let is_not_done = error.kind() == ErrorKind::EffectNotDone
+                && entry == Entry::Job
+                && service.engine.status(&id).await.is_ok_and(|status| status == KeyStatus::Unknown);
+            (if is_not_done { Told::NotDone } else { Told::Open }, format!("the error {:?}", error.kind()))
+        }
+        Err(RunError::Engine(error)) => {
+            let is_refused = matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Corrupt);
+            (if is_refused { Told::Refused } else { Told::Open }, format!("the error {:?}", error.kind()))
+        }
+    }
+}
+
+/// Asks with `GET`, or cancels with `DELETE`. Returns the state, unless the answer is an error.
+pub(crate) async fn ask(service: &Service, key: Key, method: Method) -> Option<String> {
+    let (status, body) = http(service, key, method, "/keys", String::new()).await;
+    let document: Value = serde_json::from_str(&body).unwrap();
+    let mut facts = service.app.host.outside.facts();
+    let Some(state) = document["state"].as_str() else {
+        facts.note(format!("{key}: the client gets {}", read(status, &body).1));
+        return None;
+    };
+    facts.note(format!("{key}: the client gets the state \"{state}\""));
+    let response = &document["response"];
+    let told = match state {
+        "cancelled" => Told::Cancelled,
+        "expired" => Told::Expired,
+        "done" => read(response["status"].as_u64()?.try_into().ok()?, response["body"].as_str()?).0,
+        _ => return Some(state.to_owned()),
+    };
+    facts.of(key).told.push(told);
+    Some(state.to_owned())
+}

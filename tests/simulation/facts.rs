@@ -1,0 +1,175 @@
+//! What exists outside the service: the clock, the provider, the broker, and what each party was told.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    str::FromStr,
+    sync::{Arc, Mutex, MutexGuard},
+    time::Duration,
+};
+
+use fastrand::Rng;
+
+use crate::{
+    features::{Feature, Features},
+    provider::Provider,
+};
+
+/// An idempotency key: the letter of its purchase, and a number that grows with each new order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Key {
+    pub(crate) purchase: usize,
+    pub(crate) nth: u8,
+}
+
+impl Key {
+    /// The amount that its client sends.
+    pub(crate) fn cents(self) -> i64 {
+        1999 + i64::try_from(self.purchase).unwrap()
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", ["a", "b", "c"][self.purchase], self.nth)
+    }
+}
+
+impl FromStr for Key {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        Ok(Self { purchase: usize::from(text.as_bytes()[0] - b'a'), nth: text[1..].parse()? })
+    }
+}
+
+/// A row of the service's own table, and the payload of its message.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Row {
+    pub(crate) key: Key,
+    /// `step N`, or the end of the order: `paid`, `pending`, `declined N` or `by hand`.
+    pub(crate) what: String,
+    pub(crate) cents: i64,
+}
+
+impl Row {
+    pub(crate) fn step(&self) -> Option<u8> {
+        self.what.strip_prefix("step ")?.parse().ok()
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}/{}", self.key, self.what, self.cents)
+    }
+}
+
+impl FromStr for Row {
+    type Err = std::num::ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parts: Vec<_> = text.split('/').collect();
+        Ok(Self { key: parts[0].parse()?, what: parts[1].to_owned(), cents: parts[2].parse()? })
+    }
+}
+
+/// What a client concludes from an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Told {
+    /// The stored answer, whose body is the `what` of the order's row.
+    Final(String),
+    /// The consumer has acknowledged the message.
+    Acknowledged,
+    NotDone,
+    Cancelled,
+    Expired,
+    /// The request may be carried out.
+    Open,
+    /// This attempt has changed nothing.
+    Refused,
+}
+
+/// All that is known of one key.
+#[derive(Default)]
+pub(crate) struct History {
+    pub(crate) told: Vec<Told>,
+    pub(crate) first_sent: Duration,
+    /// The last request of its client, or the last decision of a person.
+    pub(crate) last_wanted: Duration,
+    pub(crate) sent: usize,
+    pub(crate) in_flight: usize,
+    /// Its client has last heard "not done", and none of its requests is under way.
+    pub(crate) relies_on_not_done: bool,
+    /// The calls that the service has sent, whether or not they arrived.
+    pub(crate) calls: usize,
+    pub(crate) aborts: usize,
+    pub(crate) is_erased: bool,
+    /// Repeatable calls leave no mark, so they count only once a handler has their result.
+    pub(crate) results: BTreeSet<u8>,
+    /// What has acted on this key. The judge does not look at it.
+    pub(crate) met: Features,
+}
+
+#[derive(Default)]
+pub(crate) struct Facts {
+    pub(crate) now: Duration,
+    pub(crate) era: u8,
+    pub(crate) is_calm: bool,
+    pub(crate) has_dropped_content: bool,
+    pub(crate) provider: Provider,
+    /// The messages at the broker, by their id.
+    pub(crate) published: BTreeMap<String, Row>,
+    /// The service's table, unless a transaction has run since it was read.
+    pub(crate) rows: Option<Vec<Row>>,
+    pub(crate) keys: BTreeMap<Key, History>,
+    pub(crate) lines: Vec<String>,
+}
+
+impl Facts {
+    pub(crate) fn of(&mut self, key: Key) -> &mut History {
+        self.keys.entry(key).or_default()
+    }
+
+    pub(crate) fn meet(&mut self, key: Key, feature: Feature) {
+        let history = self.of(key);
+        history.met = history.met | feature;
+    }
+
+    pub(crate) fn all_meet(&mut self, feature: Feature) {
+        self.keys.values_mut().for_each(|history| history.met = history.met | feature);
+    }
+
+    pub(crate) fn note(&mut self, line: impl fmt::Display) {
+        self.lines.push(format!("    {line}"));
+    }
+
+    /// For a line with which an outage would fill the story of an event.
+    pub(crate) fn note_once(&mut self, line: String) {
+        let mut of_event = self.lines.iter().rev().take_while(|it| it.starts_with(' '));
+        if !of_event.any(|it| it.trim_start() == line) {
+            self.note(line);
+        }
+    }
+
+    pub(crate) fn draw(&self, seed: u64, key: Key, number: u8) -> Rng {
+        Rng::with_seed(
+            (seed << 24) + (u64::from(self.era) << 12) + ((key.purchase as u64) << 8) + u64::from(number),
+        )
+    }
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Outside(Arc<Mutex<Facts>>);
+
+impl Outside {
+    pub(crate) fn facts(&self) -> MutexGuard<'_, Facts> {
+        self.0.lock().unwrap()
+    }
+}
+
+pub(crate) fn words(span: Duration) -> String {
+    let units = [(86_400, "days"), (3600, "hours"), (60, "minutes"), (1, "seconds")];
+    let seconds = span.as_secs();
+    let (unit, name) = units.into_iter().find(|(unit, _)| seconds.is_multiple_of(*unit)).unwrap();
+    format!("{} {name}", seconds / unit)
+}

@@ -1,0 +1,125 @@
+//! What a seed switches on, and what then happens to a key.
+
+use std::ops::BitOr;
+
+use fastrand::Rng;
+
+macro_rules! features {
+    ($($name:ident $percent:literal,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub(crate) enum Feature { $($name,)* }
+
+        /// Each feature, and the share of the seeds that switch it on.
+        pub(crate) const ALL: &[(Feature, u8)] = &[$((Feature::$name, $percent),)*];
+    };
+}
+
+features! {
+    // Work
+    Routes 70,
+    WholeHandlers 25,
+    Jobs 35,
+    Consumers 30,
+    Fallbacks 50,
+    Voids 25,
+    Aborts 8,
+    LargeValues 30,
+    Batches 40,
+    Steps 50,
+    // Clients
+    Retries 80,
+    HangUps 30,
+    Asks 50,
+    Cancels 40,
+    Reorders 50,
+    // Providers
+    KeyedCalls 80,
+    UnkeyedCalls 50,
+    RepeatableCalls 35,
+    LostCalls 70,
+    SlowAnswers 35,
+    Outages 45,
+    Declines 30,
+    Replayed500s 15,
+    RefusedRepeats 15,
+    RefusalsForGood 15,
+    PendingAnswers 25,
+    // The service
+    Kills 60,
+    StoreErrors 40,
+    Freezes 30,
+    RewrittenRequests 10,
+    RewrittenResponses 15,
+    RefusingLayer 12,
+    TimeoutLayer 25,
+    RenamedRoutes 20,
+    UnwrappedRoutes 15,
+    Encryption 45,
+    Rotations 50,
+    MissingKeys 45,
+    Redis 25,
+    AbsentWorker 25,
+    Reconciliation 60,
+    BrokerErrors 30,
+    // Operators
+    Decisions 50,
+    Erasures 25,
+    DroppedContent 30,
+    Moves 25,
+    Rehearsals 15,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Features(u64);
+
+impl Features {
+    pub(crate) fn draw(random: &mut Rng) -> Self {
+        let on = ALL
+            .iter()
+            .filter(|(_, percent)| random.u8(0..100) < *percent)
+            .fold(Self(0), |all, it| all | it.0);
+        if on.has(Feature::Encryption) {
+            on
+        } else {
+            on.without(Feature::Rotations).without(Feature::MissingKeys)
+        }
+    }
+
+    pub(crate) fn has(self, feature: Feature) -> bool {
+        self.0 & 1 << feature as u8 != 0
+    }
+
+    pub(crate) fn has_any(self, features: &[Feature]) -> bool {
+        features.iter().any(|feature| self.has(*feature))
+    }
+
+    pub(crate) fn without(self, feature: Feature) -> Self {
+        Self(self.0 & !(1 << feature as u8))
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = Feature> + Clone {
+        ALL.iter().map(|(feature, _)| *feature).filter(move |feature| self.has(*feature))
+    }
+
+    /// Draws one of the values whose feature is on.
+    pub(crate) fn choose<T: Clone>(self, random: &mut Rng, values: &[(Feature, T)]) -> Option<T> {
+        let on: Vec<_> = values.iter().filter(|(feature, _)| self.has(*feature)).collect();
+        random.choice(on).map(|(_, value)| value.clone())
+    }
+}
+
+impl BitOr<Feature> for Features {
+    type Output = Self;
+
+    fn bitor(self, feature: Feature) -> Self {
+        Self(self.0 | 1 << feature as u8)
+    }
+}
+
+impl BitOr for Features {
+    type Output = Self;
+
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}

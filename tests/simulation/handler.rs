@@ -1,0 +1,312 @@
+//! Runs the program of a purchase, as a user's handler would.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::future::BoxFuture;
+use idem::{
+    Effect, Error, Fault, Operation, StoredResponse,
+    engine::{Completed, EffectName, ProviderKey},
+    error::ErrorKind,
+};
+
+use crate::{
+    database::{INSERT, Store, message, on_either},
+    facts::{Key, Row},
+    features::Feature as F,
+    host::Host,
+    program::{Action, Call, Kind, Read, calls},
+    provider::{Reply, Request, WINDOW},
+    story::{self, Place, Story},
+};
+
+/// What the handlers of one process share.
+pub(crate) struct App {
+    pub(crate) story: Arc<Story>,
+    pub(crate) host: Arc<Host>,
+    pub(crate) store: Store,
+}
+
+/// The body of a request or a message.
+#[derive(Clone, Copy)]
+pub(crate) struct Order {
+    pub(crate) key: Key,
+    pub(crate) cents: i64,
+}
+
+impl Order {
+    pub(crate) fn body(self) -> String {
+        format!("{} {}", self.key, self.cents)
+    }
+
+    pub(crate) fn read(body: &[u8]) -> Self {
+        let (key, cents) = str::from_utf8(body).unwrap().split_once(' ').unwrap();
+        Self { key: key.parse().unwrap(), cents: cents.parse().unwrap() }
+    }
+
+    pub(crate) fn row(self, what: impl Into<String>) -> Row {
+        Row { key: self.key, what: what.into(), cents: self.cents }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("sold out")]
+struct SoldOut;
+
+pub(crate) fn effect(kind: Kind) -> Effect {
+    match kind {
+        Kind::Repeatable => Effect::repeatable(),
+        Kind::Keyed => Effect::keyed(WINDOW),
+        Kind::Deferred => Effect::keyed(WINDOW).defer_result(),
+        Kind::AtMostOnce | Kind::Step => Effect::at_most_once(),
+    }
+}
+
+pub(crate) fn response(what: &str) -> StoredResponse {
+    let status = if what.starts_with("declined") { 402 } else { 201 };
+    StoredResponse::new(status, what.to_owned()).unwrap()
+}
+
+/// What is booked for the result of a call, if it is the only one or has been declined.
+pub(crate) fn booking(result: &str, call: Call) -> String {
+    if result == "declined" { format!("declined {}", call.number) } else { result.to_owned() }
+}
+
+impl App {
+    pub(crate) async fn handle(self: Arc<Self>, op: Operation, order: Order) -> Result<Completed, Error> {
+        let mut run = Run { app: &self, op, order, end: "paid".to_owned() };
+        let purchase = &self.story.purchases[order.key.purchase];
+        if purchase.is_large {
+            run.meet(F::LargeValues);
+            run.op.record("basket", "an item, ".repeat(150)).await?;
+        }
+        run.all(&purchase.program).await?;
+        let (row, _transaction) = (order.row(run.end), self.host.transaction(order.key).await);
+        let completed = on_either!(&self.store, store => {
+            let mut tx = store.begin(run.op).await?;
+            sqlx::query(INSERT).bind(row.to_string()).execute(&mut *tx).await.unwrap();
+            tx.emit(message(&row)).await?;
+            tx.complete(response(&row.what)).await?
+        });
+        self.host.outside.facts().note(format!("{}: the order is booked as \"{}\"", row.key, row.what));
+        Ok(completed)
+    }
+
+    /// A handler without an `Operation`, which makes the first call of its program. Returns what it has booked.
+    pub(crate) async fn handle_whole(&self, order: Order) -> Result<String, Fault> {
+        let all = calls(&self.story.purchases[order.key.purchase].program);
+        let mut what = "paid".to_owned();
+        if let Some(call) = all.into_iter().find(|call| call.kind != Kind::Step) {
+            let call = Call { kind: Kind::AtMostOnce, ..call };
+            what = booking(&self.call(order, call, order.key.to_string()).await?, call);
+        }
+        let _transaction = self.host.transaction(order.key).await;
+        Ok(self.store.book_once(order.row(what)).await)
+    }
+
+    /// Reads the provider's statuses as the tutorial does.
+    async fn call(&self, order: Order, call: Call, reference: String) -> Result<String, Fault> {
+        let key = order.key;
+        let follows_void = self.host.outside.facts().provider.voids_sent.contains(&(key, call.number));
+        let request = Request { key, call, cents: order.cents, reference, follows_void };
+        let feature = match call.kind {
+            Kind::Repeatable => F::RepeatableCalls,
+            Kind::Keyed | Kind::Deferred => F::KeyedCalls,
+            Kind::AtMostOnce | Kind::Step => F::UnkeyedCalls,
+        };
+        self.host.outside.facts().meet(key, feature);
+        match self.send(key, call.number, Some(request)).await? {
+            Reply::Paid => Ok("paid".to_owned()),
+            Reply::Pending => Ok("pending".to_owned()),
+            Reply::Error(400 | 402) => Ok("declined".to_owned()),
+            Reply::Error(status) => Err(Fault::Unknown(format!("the provider answered {status}").into())),
+        }
+    }
+
+    /// Takes a charge, or without one the void of this effect, through the network.
+    async fn send(&self, key: Key, number: u8, charge: Option<Request>) -> Result<Reply, Fault> {
+        let (host, outside) = (&self.host, &self.host.outside);
+        let name = if charge.is_some() { format!("call {number}") } else { format!("the void of {number}") };
+        let tell = |feature, what: String| {
+            outside.facts().meet(key, feature);
+            outside.facts().note(format!("{key}: {what}"));
+        };
+        let timed_out = || Fault::Unknown("timed out".into());
+        host.turn(key).await;
+        outside.facts().of(key).calls += 1;
+        let down = self.is_down(key, number).then_some((story::Fault::Refuse(Duration::ZERO), false));
+        let fault = host.reach(key, Place::Call).or(down);
+        match (fault, &charge) {
+            (Some((story::Fault::Refuse(_), _)), _) => {
+                tell(F::Outages, format!("the provider answers {name} with 429"));
+                return Err(Fault::not_done("too many requests"));
+            }
+            (Some((story::Fault::Late, _)), Some(charge)) => {
+                tell(F::LostCalls, format!("{name} times out, and is still on its way"));
+                outside.facts().arrive_late(charge.clone());
+                return Err(timed_out());
+            }
+            (Some((story::Fault::Lose(_), false)), _) => {
+                tell(F::LostCalls, format!("{name} is lost"));
+                return Err(timed_out());
+            }
+            // A freeze here would make the call later than `provider_max_delay`: docs/reference/twice.md.
+            (Some((story::Fault::Kill, false)), _) => {
+                host.strike(key, story::Fault::Kill, &format!("before {name}")).await;
+            }
+            _ => {}
+        }
+        let reply = if let Some(charge) = charge {
+            outside.facts().arrive(charge)
+        } else {
+            tell(F::Voids, format!("the provider voids call {number}"));
+            outside.facts().provider.void(key, number);
+            Reply::Paid
+        };
+        match fault {
+            Some((story::Fault::Lose(_), _)) => {
+                tell(F::LostCalls, "the answer is lost".to_owned());
+                return Err(timed_out());
+            }
+            Some((story::Fault::Slow(delay), _)) => {
+                tell(F::SlowAnswers, format!("the answer takes {} seconds", delay.as_secs()));
+                tokio::time::sleep(delay).await;
+            }
+            Some((fault, _)) => host.strike(key, fault, &format!("during {name}")).await,
+            None => {}
+        }
+        Ok(reply)
+    }
+
+    fn is_down(&self, key: Key, number: u8) -> bool {
+        let facts = self.host.outside.facts();
+        self.story.on.has(F::Outages)
+            && !facts.is_calm
+            && facts.draw(self.story.seed, key, number).u8(0..4) == 0
+    }
+}
+
+struct Run<'a> {
+    app: &'a App,
+    op: Operation,
+    order: Order,
+    /// What it will book.
+    end: String,
+}
+
+impl Run<'_> {
+    fn meet(&self, feature: F) {
+        self.app.host.outside.facts().meet(self.order.key, feature);
+    }
+
+    fn all<'a>(&'a mut self, actions: &'a [Action]) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            for action in actions {
+                if !self.end.starts_with("declined") {
+                    let next = self.one(action).await?;
+                    self.all(next).await?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the actions that follow from this one.
+    async fn one<'a>(&mut self, action: &'a Action) -> Result<&'a [Action], Error> {
+        let (app, key) = (self.app, self.order.key);
+        Ok(match action {
+            Action::Do { calls, fallback } => match (self.act(calls).await, fallback) {
+                (Ok(()), _) => &[],
+                (Err(error), Some(fallback)) => {
+                    if error.kind() != ErrorKind::EffectNotDone {
+                        error.downcast::<SoldOut>()?;
+                    }
+                    self.meet(F::Fallbacks);
+                    fallback
+                }
+                (Err(error), None) => return Err(error),
+            },
+            Action::DoOrVoid(call) => match self.act(&[*call]).await {
+                Err(error) if error.kind() == ErrorKind::EffectUnknown => {
+                    self.meet(F::Voids);
+                    let void = async |_| {
+                        app.host.outside.facts().provider.voids_sent.insert((key, call.number));
+                        app.send(key, call.number, None).await.map(|_| "voided".to_owned())
+                    };
+                    self.op.effect(format!("void {}", call.number), Effect::keyed(WINDOW), void).await?;
+                    self.end = booking("declined", *call);
+                    &[]
+                }
+                other => other.map(|()| &[])?,
+            },
+            Action::IfResult { call, sides: [one, other] } => {
+                if self.effects(&[*call]).await? == ["declined"] { other } else { one }
+            }
+            Action::IfData { number, read, sides: [one, other] } => {
+                let live = app.host.outside.facts().draw(app.story.seed, key, *number).bool();
+                let is_first = match read {
+                    Read::Live => live,
+                    Read::Record => self.op.record(number.to_string(), live).await?,
+                    Read::RecordWith => self.op.record_with(number.to_string(), async || Ok(live)).await?,
+                };
+                if is_first { one } else { other }
+            }
+            Action::Abort => {
+                app.host.turn(key).await;
+                app.host.outside.facts().of(key).aborts += 1;
+                app.host
+                    .outside
+                    .facts()
+                    .note(format!("{key}: the handler aborts process {}", app.host.number));
+                app.host.die(F::Aborts).await;
+                &[]
+            }
+        })
+    }
+
+    async fn act(&mut self, calls: &[Call]) -> Result<(), Error> {
+        if calls[0].kind == Kind::Step {
+            return self.step(calls[0].number).await;
+        }
+        for (result, call) in self.effects(calls).await?.iter().zip(calls) {
+            if result != "paid" && !self.end.starts_with("declined") {
+                self.end = booking(result, *call);
+            }
+        }
+        Ok(())
+    }
+
+    async fn effects(&mut self, calls: &[Call]) -> Result<Vec<String>, Error> {
+        let (app, order, kind) = (self.app, self.order, calls[0].kind);
+        let name = |call: &Call| {
+            let name = EffectName::from(call.number.to_string());
+            let is_large = app.story.purchases[order.key.purchase].is_large;
+            if is_large { name.input(&order.cents).reference(order.body()) } else { name }
+        };
+        let send = move |call: Call, key: ProviderKey| app.call(order, call, key.hex());
+        let results = if let [call] = calls {
+            vec![self.op.effect(name(call), effect(kind), |key| send(*call, key)).await?]
+        } else {
+            self.meet(F::Batches);
+            let list: Vec<_> = calls.iter().map(|call| (name(call), *call)).collect();
+            self.op.effects(list, effect(kind), 2, send).await?
+        };
+        if kind == Kind::Repeatable {
+            app.host.outside.facts().of(order.key).results.extend(calls.iter().map(|call| call.number));
+        }
+        Ok(results)
+    }
+
+    async fn step(&mut self, number: u8) -> Result<(), Error> {
+        self.meet(F::Steps);
+        let (app, row) = (self.app, self.order.row(format!("step {number}")));
+        let (_transaction, is_sold_out) = (app.host.transaction(row.key).await, app.is_down(row.key, number));
+        on_either!(&app.store, store => {
+            let step = store.step(&mut self.op, number.to_string(), async move |tx| {
+                sqlx::query(INSERT).bind(row.to_string()).execute(&mut **tx).await?;
+                tx.emit(message(&row)).await?;
+                if is_sold_out { Err(SoldOut.into()) } else { Ok(()) }
+            });
+            step.await
+        })
+    }
+}

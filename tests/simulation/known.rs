@@ -1,0 +1,103 @@
+//! The expected failures: faults of idem that the simulation finds, and that are not mended yet.
+//!
+//! A breach is expected only if its symptom is listed here and the fault's cause has acted on its key. The
+//! change that mends a fault deletes its entry, since a test fails if the entry's seed no longer shows it.
+
+use crate::{
+    features::{Feature as F, Features},
+    judge::Symptom::{self, *},
+};
+
+pub(crate) struct Known {
+    pub(crate) fault: &'static str,
+    symptoms: &'static [Symptom],
+    cause: fn(Features) -> bool,
+    /// The summary of a long run names one.
+    pub(crate) seed: u64,
+}
+
+pub(crate) const KNOWN: &[Known] = &[
+    Known {
+        fault: "the worker runs a handler that is not wrapped",
+        symptoms: &[Twice, ImpossiblePath],
+        cause: |met| met.has(F::UnwrappedRoutes),
+        seed: 139,
+    },
+    Known {
+        fault: "a layer rewrites the worker's request again",
+        symptoms: &[OtherData],
+        cause: |met| met.has(F::RewrittenRequests),
+        seed: 47,
+    },
+    Known {
+        fault: "a layer's response ends the worker's operation",
+        symptoms: &[Unbooked, DoneAfterNotDone],
+        cause: |met| met.has(F::RewrittenResponses),
+        seed: 339,
+    },
+    Known {
+        fault: "the worker keeps running a request that kills its process",
+        symptoms: &[EndlessDeaths, Unbooked, EndlessCalls],
+        cause: |met| met.has(F::Aborts),
+        seed: 24,
+    },
+    Known {
+        fault: "the worker begins a charge for a request of any age",
+        symptoms: &[StaleFirstCall],
+        cause: |met| met.has(F::AbsentWorker),
+        seed: 200,
+    },
+    Known {
+        fault: "reconciliation and worker repeat a refused call for ever",
+        symptoms: &[EndlessCalls, Unbooked],
+        cause: |met| met.has(F::Reconciliation) && met.has_any(&[F::RefusalsForGood, F::Replayed500s]),
+        seed: 86,
+    },
+    Known {
+        fault: "a retry at a process without the key revives a request that was not done",
+        symptoms: &[DoneAfterNotDone],
+        cause: |met| met.has(F::MissingKeys),
+        seed: 740,
+    },
+    Known {
+        fault: "a call is repeated after the handler has begun to void it",
+        symptoms: &[ChargedAfterVoid],
+        cause: |met| met.has(F::Voids),
+        seed: 1093,
+    },
+    Known {
+        fault: "a handler cannot tell a 400 to a repeat from a decline",
+        symptoms: &[ChargedAfterDecline],
+        cause: |met| met.has(F::RefusedRepeats),
+        seed: 0,
+    },
+    Known {
+        fault: "a consumer acknowledges a failed job whose content was dropped or erased",
+        symptoms: &[AcknowledgedUnbooked],
+        cause: |met| met.has(F::Consumers) && met.has_any(&[F::DroppedContent, F::Erasures]),
+        seed: 221,
+    },
+    Known {
+        fault: "a second copy leaves open operations of the first in the target",
+        symptoms: &[Twice],
+        cause: |met| met.has(F::Rehearsals) && met.has(F::Moves) && met.has(F::AbsentWorker),
+        seed: 296,
+    },
+    Known {
+        fault: "a failed key that may have made a call stays running",
+        symptoms: &[RunningButFree],
+        cause: |met| met.has_any(&[F::RepeatableCalls, F::Kills, F::Freezes, F::StoreErrors]),
+        seed: 3,
+    },
+    Known {
+        fault: "a sealed journal in parts does not say that nothing was done",
+        symptoms: &[RunningButFree],
+        cause: |met| met.has(F::Encryption) && met.has(F::LargeValues),
+        seed: 294,
+    },
+];
+
+/// Returns the place in the list.
+pub(crate) fn known(symptom: Symptom, met: Features) -> Option<usize> {
+    KNOWN.iter().position(|known| known.symptoms.contains(&symptom) && (known.cause)(met))
+}

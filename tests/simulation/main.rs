@@ -1,0 +1,128 @@
+//! The real engine, HTTP wrapper, worker and relay on a real database, in virtual time and from a seed.
+//!
+//! A seed becomes a [`story`], which the [`world`] plays and the [`judge`] watches. docs/design/verification.md
+//! has the method, and CONTRIBUTING.md the commands.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    clippy::disallowed_methods,
+    clippy::future_not_send,
+    clippy::print_stdout,
+    clippy::wildcard_enum_match_arm,
+    reason = "a test's helpers fail like the test itself, and it owns its tasks"
+)]
+
+mod client;
+mod database;
+mod facts;
+mod faulty;
+mod features;
+mod handler;
+mod host;
+mod judge;
+mod known;
+mod operator;
+mod process;
+mod program;
+mod provider;
+mod service;
+mod shrink;
+mod story;
+mod survey;
+mod world;
+
+use std::{env, ops::Range, thread::available_parallelism};
+
+use database::{Backend, Lab};
+use known::KNOWN;
+use program::calls;
+use shrink::shrink;
+use story::{Story, What};
+use survey::{Failure, Survey, tell};
+use world::play;
+
+/// Fails with the shrunk story of each failure that is not expected.
+fn survey(backend: Backend, seeds: Range<u64>, threads: usize) -> Survey {
+    let survey = Survey::of(backend, seeds, threads);
+    println!("{backend:?}: {survey}");
+    let new: Vec<_> = survey.failures.iter().filter(|(it, _)| !matches!(it, Failure::Known(_))).collect();
+    for (failure, seeds) in new.iter().filter(|(failure, _)| **failure != Failure::Panic) {
+        println!("Seed {}, shrunk:\n{}", seeds[0], tell(&Lab::new(backend), seeds[0], **failure));
+    }
+    assert!(new.is_empty(), "repeat a seed with `IDEM_SEED=… tests/verification/run simulation`");
+    survey
+}
+
+#[test]
+fn on_sqlite_only_the_expected_failures_occur() {
+    survey(Backend::Sqlite, 0..40, 1);
+}
+
+#[test]
+fn on_postgres_only_the_expected_failures_occur() {
+    survey(Backend::Postgres, 40..45, 1);
+}
+
+#[test]
+fn each_expected_failure_still_occurs() {
+    let lab = Lab::new(Backend::Sqlite);
+    let is_gone = |at: &usize| play(&lab, &Story::of(KNOWN[*at].seed)).breach(Failure::Known(*at)).is_none();
+    let gone: Vec<_> = (0..KNOWN.len()).filter(is_gone).map(|at| KNOWN[at].fault).collect();
+    assert!(gone.is_empty(), "if these are mended, delete them from known.rs: {gone:#?}");
+}
+
+#[test]
+fn a_seed_repeats_its_story() {
+    let lab = Lab::new(Backend::Sqlite);
+    let [first, second] = [(); 2].map(|()| [0, 1, 2, 3].map(|seed| play(&lab, &Story::of(seed)).lines));
+    assert_eq!(first, second);
+    assert_ne!(first[0], first[1]);
+}
+
+#[test]
+fn a_story_shrinks_to_what_its_failure_needs() {
+    for seed in 0..20 {
+        let fails = |story: &Story| {
+            story.events.iter().any(|event| event.what == What::Send(0))
+                && !calls(&story.purchases[0].program).is_empty()
+        };
+        let Some(story) = Some(Story::of(seed)).filter(fails) else { continue };
+        let Story { events, purchases, on, .. } = shrink(story, fails);
+        let calls: usize = purchases.iter().map(|purchase| calls(&purchase.program).len()).max().unwrap();
+        assert_eq!(
+            (events.len(), events[0].troubles.len(), calls, on.iter().count()),
+            (1, 0, 1, 0),
+            "{seed}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "tests/verification/run simulation"]
+fn long_run() {
+    let number = |name: &str| {
+        let text = env::var(name).ok()?;
+        Some(text.parse::<u32>().map_or_else(|_| panic!("{name} has to be a number below 2^32"), u64::from))
+    };
+    if let Some(seed) = number("IDEM_SEED") {
+        return [Backend::Sqlite, Backend::Postgres].into_iter().for_each(|backend| show(backend, seed));
+    }
+    let (first, count) = (number("IDEM_FIRST_SEED").unwrap_or(0), number("IDEM_SEEDS").unwrap_or(20_000));
+    let threads = available_parallelism().unwrap().get();
+    // Each thread has about ten connections to Postgres.
+    survey(Backend::Postgres, first..first + count.div_ceil(100), threads.min(4));
+    let pairs = survey(Backend::Sqlite, first..first + count, threads).pairs();
+    assert!(count < 100_000 || pairs[0].0[0] > 0, "two features have never met");
+}
+
+fn show(backend: Backend, seed: u64) {
+    let lab = Lab::new(backend);
+    let played = play(&lab, &Story::of(seed));
+    if played.breaches.is_empty() {
+        println!("On {backend:?}, seed {seed} has no failure:\n{}\n", played.lines.join("\n"));
+    }
+    for failure in played.failures() {
+        println!("On {backend:?}, seed {seed} has {failure}. Shrunk:\n{}", tell(&lab, seed, failure));
+    }
+}

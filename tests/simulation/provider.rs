@@ -1,0 +1,122 @@
+//! The payment provider and its ledger.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
+
+use crate::{
+    facts::{Facts, Key},
+    features::Feature as F,
+    program::{Call, Kind, Nature},
+};
+
+/// How long the provider remembers a key.
+pub(crate) const WINDOW: Duration = Duration::from_hours(6);
+/// Within the default `provider_max_delay`, which the manual makes a condition.
+const LATE_BY: Duration = Duration::from_secs(50);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reply {
+    Paid,
+    Pending,
+    Error(u16),
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Request {
+    pub(crate) key: Key,
+    pub(crate) call: Call,
+    pub(crate) cents: i64,
+    /// The provider key. A provider without keys only files the charge under it.
+    pub(crate) reference: String,
+    /// The service had sent the void of this effect before it sent this call.
+    pub(crate) follows_void: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Charge {
+    pub(crate) request: Request,
+    pub(crate) is_voided: bool,
+    /// The time since a client or an operator has last asked for it.
+    pub(crate) age: Duration,
+}
+
+#[derive(Default)]
+pub(crate) struct Provider {
+    pub(crate) ledger: Vec<Charge>,
+    pub(crate) voids_sent: BTreeSet<(Key, u8)>,
+    voided: BTreeSet<(Key, u8)>,
+    replies: HashMap<String, (Duration, Reply)>,
+    pub(crate) late: Vec<(Duration, Request)>,
+}
+
+impl Provider {
+    /// What a person or a reconciliation finds: the result that the handler would have had.
+    pub(crate) fn find(&self, is_wanted: impl Fn(&Request) -> bool) -> Option<&'static str> {
+        let charge = self.ledger.iter().find(|charge| is_wanted(&charge.request))?;
+        Some(match charge.request.call.nature {
+            _ if charge.is_voided => "declined",
+            Nature::Pending => "pending",
+            _ => "paid",
+        })
+    }
+
+    /// Undoes a charge, and declines one that is still on its way.
+    pub(crate) fn void(&mut self, key: Key, number: u8) {
+        self.voided.insert((key, number));
+        for charge in &mut self.ledger {
+            charge.is_voided |= (charge.request.key, charge.request.call.number) == (key, number);
+        }
+    }
+}
+
+impl Facts {
+    pub(crate) fn arrive(&mut self, request: Request) -> Reply {
+        let (key, call, now) = (request.key, request.call, self.now);
+        let has_keys = matches!(call.kind, Kind::Keyed | Kind::Deferred);
+        let known = self.provider.replies.get(&request.reference);
+        let known = known.filter(|(at, _)| has_keys && now < *at + WINDOW).map(|(_, reply)| *reply);
+        let (reply, charges, feature) = match (call.nature, known) {
+            _ if self.provider.voided.contains(&(key, call.number)) => (Reply::Error(402), false, None),
+            (Nature::RefusesRepeats, Some(_)) => (Reply::Error(400), false, Some(F::RefusedRepeats)),
+            (_, Some(reply)) => (reply, false, None),
+            (Nature::Accepts | Nature::RefusesRepeats, None) => (Reply::Paid, true, None),
+            (Nature::Pending, None) => (Reply::Pending, true, Some(F::PendingAnswers)),
+            (Nature::Declines, None) => (Reply::Error(402), false, Some(F::Declines)),
+            (Nature::Replays500 { charges }, None) => (Reply::Error(500), charges, Some(F::Replayed500s)),
+            (Nature::RefusesForGood, None) => (Reply::Error(422), false, Some(F::RefusalsForGood)),
+        };
+        feature.into_iter().for_each(|feature| self.meet(key, feature));
+        if known.is_none() {
+            self.provider.replies.insert(request.reference.clone(), (now, reply));
+        }
+        let does =
+            if charges { format!("charges {} cents", request.cents) } else { "charges nothing".into() };
+        let answer = match reply {
+            Reply::Paid => "\"paid\"".to_owned(),
+            Reply::Pending => "\"pending\"".to_owned(),
+            Reply::Error(status) => status.to_string(),
+        };
+        self.note(format!("{key}: the provider gets call {}, {does}, and answers {answer}", call.number));
+        if charges {
+            let age = now - self.of(key).last_wanted;
+            self.provider.ledger.push(Charge { request, is_voided: false, age });
+        }
+        reply
+    }
+
+    pub(crate) fn arrive_late(&mut self, request: Request) {
+        self.provider.late.push((self.now + LATE_BY, request));
+    }
+
+    pub(crate) fn pass(&mut self, span: Duration) {
+        let end = self.now + span;
+        let due: Vec<_> = self.provider.late.extract_if(.., |(at, _)| *at <= end).collect();
+        for (at, request) in due {
+            self.now = at;
+            self.arrive(request);
+        }
+        self.now = end;
+    }
+}

@@ -1,0 +1,234 @@
+//! What a seed stands for: purchases with their handlers, and a list of events.
+
+use std::time::Duration;
+
+use fastrand::Rng;
+
+use crate::{
+    features::{Feature as F, Features},
+    program::{Action, Generator, Kind},
+};
+
+pub(crate) const PROCESSES: usize = 2;
+pub(crate) const ACCOUNTS: [&str; 2] = ["acme", "bolt"];
+pub(crate) const DAY: Duration = Duration::from_hours(24);
+const PAUSE: What = What::Wait(Duration::from_mins(6));
+
+#[derive(Clone, Debug)]
+pub(crate) struct Story {
+    pub(crate) seed: u64,
+    pub(crate) on: Features,
+    pub(crate) purchases: Vec<Purchase>,
+    pub(crate) events: Vec<Event>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Purchase {
+    pub(crate) entry: Entry,
+    pub(crate) account: &'static str,
+    pub(crate) program: Vec<Action>,
+    /// It first records a large value, and gives each effect an input and a reference.
+    pub(crate) is_large: bool,
+    /// It names its first effect, so that the claim can carry the mark.
+    pub(crate) marks_early: bool,
+}
+
+/// How a purchase reaches the engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    Route,
+    /// A route whose whole handler runs at most once.
+    WholeHandler,
+    /// `Engine::prepare` with a stored request.
+    Job,
+    /// The consumer of docs/guides/queue.md. Its client is the broker.
+    Consumer,
+}
+
+/// The troubles of an event meet each key that its process works on.
+#[derive(Clone, Debug)]
+pub(crate) struct Event {
+    pub(crate) what: What,
+    pub(crate) process: usize,
+    pub(crate) troubles: Vec<Trouble>,
+    /// Decides the live data, and what is sold out or down.
+    pub(crate) era: u8,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum What {
+    /// The first request or a retry of a purchase, or a new order once its client was told that this is safe.
+    Send(usize),
+    Ask(usize),
+    Cancel(usize),
+    Wait(Duration),
+    Work,
+    Relay,
+    Kill,
+    Deploy(Routes),
+    /// The next deploy of docs/guides/encryption.md.
+    Rotate,
+    LoseKey {
+        has_wrong_one: bool,
+    },
+    Decide,
+    Erase(&'static str),
+    DropContent,
+    Copy {
+        goes_back: bool,
+    },
+}
+
+/// What a release does with the routes of the purchases.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Routes {
+    #[default]
+    Wrapped,
+    Renamed,
+    Unwrapped,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Trouble {
+    pub(crate) place: Place,
+    /// How many such places the key passes first, in this event.
+    pub(crate) skip: u8,
+    pub(crate) fault: Fault,
+    /// It strikes after the write or the call has arrived.
+    pub(crate) is_after: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Place {
+    Write,
+    Call,
+    Publish,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Fault {
+    Kill,
+    Freeze(Duration),
+    HangUp,
+    /// The message is lost. So are all later ones to the same party, for this time.
+    Lose(Duration),
+    /// The provider answers 429 for this time.
+    Refuse(Duration),
+    Slow(Duration),
+    /// The caller gives up, and its call arrives within the policy's `provider_max_delay`.
+    Late,
+}
+
+impl Story {
+    pub(crate) fn of(seed: u64) -> Self {
+        let random = &mut Rng::with_seed(seed);
+        let on = Features::draw(random);
+        let purchases: Vec<_> = (0..random.usize(1..=3)).map(|_| purchase(random, on)).collect();
+        let mut events = Vec::new();
+        for nth in 0..random.usize(3..=18) {
+            let what = if nth == 0 { What::Send(0) } else { what(random, on, purchases.len()) };
+            let count = random.choice([0, 1, 1, 1, 2]).unwrap();
+            let troubles = (0..count).filter_map(|_| trouble(random, on, what)).collect();
+            // Without a pause, the worker and the operator would rarely find anything to do.
+            if matches!(what, What::Work | What::Decide) && random.u8(0..4) > 0 {
+                events.push(Event::calm(PAUSE, 0));
+            }
+            events.push(Event { what, process: random.usize(..PROCESSES), troubles, era: random.u8(..4) });
+        }
+        if events.iter().any(|event| event.what == What::Copy { goes_back: true }) {
+            // A rehearsal is followed by the real move, a day or some weeks later.
+            let later = What::Wait(DAY * random.choice([1, 45]).unwrap());
+            let move_ = [PAUSE, What::Work, later, What::Work, What::Copy { goes_back: false }];
+            events.extend(move_.map(|what| Event::calm(what, 0)));
+        }
+        Self { seed, on, purchases, events }
+    }
+}
+
+impl Event {
+    pub(crate) fn calm(what: What, process: usize) -> Self {
+        Self { what, process, troubles: Vec::new(), era: 0 }
+    }
+}
+
+fn purchase(random: &mut Rng, on: Features) -> Purchase {
+    let entries = [
+        (F::Routes, Entry::Route),
+        (F::Routes, Entry::Route),
+        (F::WholeHandlers, Entry::WholeHandler),
+        (F::Jobs, Entry::Job),
+        (F::Consumers, Entry::Consumer),
+    ];
+    let entry = on.choose(random, &entries).unwrap_or(Entry::Route);
+    let mut generator = Generator { random, on, next: 0 };
+    let program = match entry {
+        Entry::WholeHandler => {
+            vec![Action::Do { calls: vec![generator.call(Kind::AtMostOnce)], fallback: None }]
+        }
+        Entry::Route | Entry::Job | Entry::Consumer => generator.program(),
+    };
+    Purchase {
+        entry,
+        account: random.choice(ACCOUNTS).unwrap(),
+        program,
+        is_large: entry != Entry::WholeHandler && on.has(F::LargeValues) && random.bool(),
+        marks_early: random.u8(0..4) == 0,
+    }
+}
+
+fn what(random: &mut Rng, on: Features, purchases: usize) -> What {
+    let purchase = random.usize(..purchases);
+    let seconds = random.choice([10, 40, 100, 160, 400, 7 * 3600, 26 * 3600]).unwrap();
+    let rare = [
+        (F::Asks, What::Ask(purchase)),
+        (F::Cancels, What::Cancel(purchase)),
+        (F::Kills, What::Kill),
+        (F::RenamedRoutes, What::Deploy(random.choice([Routes::Renamed, Routes::Wrapped]).unwrap())),
+        (F::UnwrappedRoutes, What::Deploy(random.choice([Routes::Unwrapped, Routes::Wrapped]).unwrap())),
+        (F::Rotations, What::Rotate),
+        (F::MissingKeys, What::LoseKey { has_wrong_one: random.bool() }),
+        (F::AbsentWorker, What::Wait(DAY * random.choice([12, 45]).unwrap())),
+        (F::Decisions, What::Decide),
+        (F::Erasures, What::Erase(random.choice(ACCOUNTS).unwrap())),
+        (F::DroppedContent, What::DropContent),
+        (F::Moves, What::Copy { goes_back: false }),
+        (F::Rehearsals, What::Copy { goes_back: true }),
+    ];
+    match random.u8(0..20) {
+        0..6 => What::Send(purchase),
+        6..8 => What::Wait(Duration::from_secs(seconds)),
+        8..11 => What::Work,
+        11 => What::Relay,
+        _ => on.choose(random, &rare).unwrap_or(What::Work),
+    }
+}
+
+fn trouble(random: &mut Rng, on: Features, what: What) -> Option<Trouble> {
+    let mut span = |seconds: [u64; 3]| Duration::from_secs(random.choice(seconds).unwrap());
+    let (outage, freeze, delay) = (span([0, 0, 25]), span([30, 240, 8 * 3600]), span([7, 45, 120]));
+    let troubles = [
+        (F::Kills, (Place::Write, Fault::Kill)),
+        (F::Kills, (Place::Call, Fault::Kill)),
+        (F::StoreErrors, (Place::Write, Fault::Lose(outage))),
+        (F::StoreErrors, (Place::Write, Fault::Lose(outage * 7))),
+        (F::Freezes, (Place::Write, Fault::Freeze(freeze))),
+        (F::Freezes, (Place::Call, Fault::Freeze(freeze))),
+        (F::HangUps, (Place::Write, Fault::HangUp)),
+        (F::LostCalls, (Place::Call, Fault::Lose(Duration::ZERO))),
+        (F::LostCalls, (Place::Call, Fault::Lose(outage))),
+        (F::LostCalls, (Place::Call, Fault::Late)),
+        (F::SlowAnswers, (Place::Call, Fault::Slow(delay))),
+        (F::Outages, (Place::Call, Fault::Refuse(outage))),
+    ];
+    let of_relay =
+        [(F::Kills, (Place::Publish, Fault::Kill)), (F::BrokerErrors, (Place::Publish, Fault::Lose(outage)))];
+    let (place, fault) = match what {
+        What::Send(_) | What::Work => on.choose(random, &troubles)?,
+        What::Cancel(_) => on.choose(random, &troubles).filter(|(place, _)| *place == Place::Write)?,
+        What::Relay => on.choose(random, &of_relay)?,
+        _ => return None,
+    };
+    let skips: &[u8] =
+        if place == Place::Write { &[0, 0, 1, 1, 2, 2, 3, 4, 5, 7] } else { &[0, 0, 0, 1, 1, 2] };
+    Some(Trouble { place, skip: *random.choice(skips).unwrap(), fault, is_after: random.bool() })
+}
