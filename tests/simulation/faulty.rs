@@ -203,7 +203,7 @@ impl Probe for Run {
     async fn starting(&self) {}
 
     async fn killed(&self) {
-        std::future::pending().await
+        std::future::pending::<()>().await;
     }
 
     async fn commit(

@@ -29,6 +29,8 @@ use crate::{
 
 const TICK: Duration = Duration::from_millis(1);
 
+type Waiter = (Option<task::Id>, oneshot::Sender<()>);
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Life {
     #[default]
@@ -48,7 +50,7 @@ pub(crate) struct State {
     active: BTreeSet<Key>,
     outages: BTreeMap<Place, (Instant, Fault)>,
     pub(crate) clients: BTreeMap<Key, AbortHandle>,
-    waiting: BTreeMap<Key, VecDeque<(Option<task::Id>, oneshot::Sender<()>)>>,
+    waiting: BTreeMap<Key, VecDeque<Waiter>>,
     last_turn: Option<Key>,
     /// The tasks that are in a transaction. Each holds the clock, except while it waits for a turn or a retry.
     transactions: HashMap<task::Id, Option<Io>>,
@@ -228,7 +230,7 @@ impl Host {
     /// Never returns. The simulation drops the runtime with all its tasks.
     pub(crate) async fn die(&self, cause: F) {
         self.end(cause);
-        pending().await
+        pending::<()>().await;
     }
 
     pub(crate) fn end(&self, cause: F) {

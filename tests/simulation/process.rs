@@ -42,13 +42,13 @@ impl Process {
         let host = Host::new(number + 1, outside.clone());
         let service = runtime.block_on(async {
             let _io = host.io();
-            let store = database.connect(number).await.with(release.keyring.as_deref());
+            let opened = database.connect(number).await.with(release.keyring.as_deref());
             let hints = story.on.has(F::Redis).then(|| lab.hints());
             if let Some(hints) = &hints {
                 hints.connect().await.unwrap();
             }
             Service::new(
-                App { story: Arc::clone(story), host: Arc::clone(&host), store },
+                App { story: Arc::clone(story), host: Arc::clone(&host), store: opened },
                 release.routes,
                 hints,
             )
@@ -88,7 +88,8 @@ impl Process {
         // Unlike `run_for`, this stops at no timer, such as that of a pool.
         self.host.state().slept += span;
         let Life::Frozen(left) = self.life() else { return self.wake() };
-        self.host.state().life = if left > span { Life::Frozen(left - span) } else { Life::Running };
+        self.host.state().life =
+            if left > span { Life::Frozen(left.saturating_sub(span)) } else { Life::Running };
         if self.life() == Life::Running {
             self.host.outside.facts().note(format!("process {} thaws", self.host.number));
             self.wake();

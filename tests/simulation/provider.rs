@@ -87,7 +87,9 @@ impl Facts {
             (Nature::Replays500 { charges }, None) => (Reply::Error(500), charges, Some(F::Replayed500s)),
             (Nature::RefusesForGood, None) => (Reply::Error(422), false, Some(F::RefusalsForGood)),
         };
-        feature.into_iter().for_each(|feature| self.meet(key, feature));
+        if let Some(feature) = feature {
+            self.meet(key, feature);
+        }
         if known.is_none() {
             self.provider.replies.insert(request.reference.clone(), (now, reply));
         }
@@ -100,7 +102,7 @@ impl Facts {
         };
         self.note(format!("{key}: the provider gets call {}, {does}, and answers {answer}", call.number));
         if charges {
-            let age = now - self.of(key).last_wanted;
+            let age = now.saturating_sub(self.of(key).last_wanted);
             self.provider.ledger.push(Charge { request, is_voided: false, age });
         }
         reply

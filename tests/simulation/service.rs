@@ -55,7 +55,7 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(app: App, routes: Routes, hints: Option<Hints>) -> Self {
+    pub(crate) fn new(app: App, release: Routes, hints: Option<Hints>) -> Self {
         let app = Arc::new(app);
         let store: Arc<dyn Admin> = match hints {
             Some(hints) => Arc::new(NegativeCache::new(app.store.admin(), hints)),
@@ -68,7 +68,7 @@ impl Service {
         });
         let mut router = Router::new().route("/keys", get(idem.status()).delete(idem.cancel()));
         for number in 0..app.story.purchases.len() {
-            router = route(router, &app, &idem, number, routes);
+            router = route(router, &app, &idem, number, release);
         }
         let router = layers(router, &app);
         let own = Arc::clone(&app);
@@ -97,11 +97,11 @@ pub(crate) fn first_effect(purchase: &Purchase) -> Option<(&'static str, Effect)
     (purchase.marks_early && is_first).then(|| ("0", effect(calls[0].kind)))
 }
 
-fn route(router: Router, app: &Arc<App>, idem: &Idempotency, number: usize, routes: Routes) -> Router {
+fn route(router: Router, app: &Arc<App>, idem: &Idempotency, number: usize, release: Routes) -> Router {
     let (purchase, own, other) = (&app.story.purchases[number], Arc::clone(app), Arc::clone(app));
     let whole = async move |body: Bytes| {
         let order = Order::read(&body);
-        if routes == Routes::Unwrapped {
+        if release == Routes::Unwrapped {
             let mut facts = own.host.outside.facts();
             facts.meet(order.key, F::UnwrappedRoutes);
             facts.note(format!("{}: the handler that is not wrapped runs", order.key));
@@ -117,12 +117,12 @@ fn route(router: Router, app: &Arc<App>, idem: &Idempotency, number: usize, rout
     });
     let handler = match (purchase.entry, first_effect(purchase)) {
         (Entry::Job | Entry::Consumer, _) => return router,
-        _ if routes == Routes::Unwrapped => post(whole),
+        _ if release == Routes::Unwrapped => post(whole),
         (Entry::WholeHandler, _) => post(idem.at_most_once(whole)),
         (Entry::Route, Some((name, effect))) => post(resumable.first_effect(name, effect)),
         (Entry::Route, None) => post(resumable),
     };
-    let prefix = if routes == Routes::Renamed { "/v2" } else { "" };
+    let prefix = if release == Routes::Renamed { "/v2" } else { "" };
     router.route(&format!("{prefix}{}", path(number)), handler)
 }
 

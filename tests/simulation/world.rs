@@ -157,11 +157,15 @@ impl World<'_> {
         match event.what {
             What::Send(purchase) => {
                 let key = self.outside.facts().next_key(&self.story, purchase);
-                key.into_iter().for_each(|key| self.send(key, event));
+                if let Some(key) = key {
+                    self.send(key, event);
+                }
             }
             What::Ask(purchase) | What::Cancel(purchase) => {
                 let key = self.outside.facts().last_key(purchase);
-                key.into_iter().for_each(|key| self.ask(key, event));
+                if let Some(key) = key {
+                    self.ask(key, event);
+                }
             }
             What::Wait(span) => {
                 self.say(format!("{} pass.", words(span)));
