@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// An idempotency key: the letter of its purchase, and a number that grows with each new order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Key {
     pub(crate) purchase: usize,
     pub(crate) nth: u8,

@@ -50,7 +50,7 @@ impl Faulty {
         let written = self.meet(key(id), fault, name, call).await;
         // The engine pauses before it repeats a write, except a renewal.
         if written.is_err() && matches!(fault, Some((Fault::Lose(_), _))) && name != RENEWAL {
-            self.host.hold_clock(false);
+            self.host.hold_clock(key(id), false);
         }
         written
     }
@@ -98,6 +98,13 @@ impl KeyStore for Faulty {
     }
 
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
+        if self.host.is_in_transaction(key(claim.id())) {
+            // The engine renews beside a transaction's start, and drops the call when that is over. A turn
+            // would race with the real database, and the store carries out a dropped call too.
+            let claim = Claim::new(claim.id().clone(), claim.fence(), claim.fingerprint(), claim.origin());
+            let (store, io) = (Arc::clone(&self.store), self.host.io());
+            return tokio::spawn(async move { (store.renew(&claim, lease).await, io).0 }).await.unwrap();
+        }
         let name = if lease.is_zero() { "the release of the lease" } else { RENEWAL };
         self.write(claim.id(), name, self.store.renew(claim, lease)).await
     }

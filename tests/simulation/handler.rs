@@ -131,7 +131,8 @@ impl App {
             outside.facts().note(format!("{key}: {what}"));
         };
         let timed_out = || Fault::Unknown("timed out".into());
-        host.turn(key).await;
+        // No turn before the call. If another key froze the process meanwhile, the call would be later than
+        // `provider_max_delay`: docs/reference/twice.md.
         outside.facts().of(key).calls += 1;
         let down = self.is_down(key, number).then_some((story::Fault::Refuse(Duration::ZERO), false));
         let fault = host.reach(key, Place::Call).or(down);
@@ -149,7 +150,6 @@ impl App {
                 tell(F::LostCalls, format!("{name} is lost"));
                 return Err(timed_out());
             }
-            // A freeze here would make the call later than `provider_max_delay`: docs/reference/twice.md.
             (Some((story::Fault::Kill, false)), _) => {
                 host.strike(key, story::Fault::Kill, &format!("before {name}")).await;
             }
@@ -162,6 +162,7 @@ impl App {
             outside.facts().provider.void(key, number);
             Reply::Paid
         };
+        host.turn(key).await;
         match fault {
             Some((story::Fault::Lose(_), _)) => {
                 tell(F::LostCalls, "the answer is lost".to_owned());

@@ -52,8 +52,9 @@ pub(crate) struct State {
     pub(crate) clients: BTreeMap<Key, AbortHandle>,
     waiting: BTreeMap<Key, VecDeque<Waiter>>,
     last_turn: Option<Key>,
-    /// The tasks that are in a transaction. Each holds the clock, except while it waits for a turn or a retry.
-    transactions: HashMap<task::Id, Option<Io>>,
+    /// Each transaction holds the clock, except while it waits for a turn or a retry. One task of the worker
+    /// serves many keys.
+    transactions: HashMap<(Option<task::Id>, Key), Option<Io>>,
 }
 
 pub(crate) struct Host {
@@ -74,7 +75,7 @@ pub(crate) struct Io {
 }
 
 /// Ends the hold of a transaction on the clock.
-pub(crate) struct Transaction<'a>(&'a Host, task::Id);
+pub(crate) struct Transaction<'a>(&'a Host, (Option<task::Id>, Key));
 
 impl Drop for Transaction<'_> {
     fn drop(&mut self) {
@@ -106,17 +107,22 @@ impl Host {
         Arc::strong_count(&self.work) > 1
     }
 
+    fn has_io(&self) -> bool {
+        Arc::strong_count(&self.io) > 1
+    }
+
     /// Hands out turns until the time is over, or the process dies or freezes.
     pub(crate) async fn run_for(&self, span: Duration) {
         let end = Instant::now() + span;
-        while self.state().life == Life::Running {
+        // A process that froze in the middle of a real call would keep SQLite's lock from all others.
+        while self.state().life == Life::Running || self.state().life != Life::Dead && self.has_io() {
             // This timer fires only when every task waits.
             tokio::select! {
                 biased;
                 () = self.died.notified() => break,
                 () = sleep(TICK) => {}
             }
-            if Arc::strong_count(&self.io) > 1 || self.state().life != Life::Running || self.give_turn() {
+            if self.has_io() || self.state().life != Life::Running || self.give_turn() {
                 continue;
             }
             if Instant::now() >= end {
@@ -144,24 +150,24 @@ impl Host {
     }
 
     pub(crate) async fn turn(&self, key: Key) {
-        self.hold_clock(false);
+        self.hold_clock(key, false);
         let (give, given) = oneshot::channel();
         self.state().waiting.entry(key).or_default().push_back((task::try_id(), give));
         self.asked.notify_one();
         given.await.unwrap();
-        self.hold_clock(true);
+        self.hold_clock(key, true);
     }
 
     /// Changes whether the transaction of this task, if it has one, holds the clock.
-    pub(crate) fn hold_clock(&self, holds: bool) {
-        let mut state = self.state();
-        // A run's work and its renewals share a task, and one of them may still wait for a turn.
-        let waits =
-            state.waiting.values().flatten().any(|(id, give)| *id == task::try_id() && !give.is_closed());
-        if let Some(io) = task::try_id().and_then(|id| state.transactions.get_mut(&id)) {
-            *io = (holds && !waits).then(|| self.io());
+    pub(crate) fn hold_clock(&self, key: Key, holds: bool) {
+        if let Some(io) = self.state().transactions.get_mut(&(task::try_id(), key)) {
+            *io = holds.then(|| self.io());
             self.outside.facts().rows = None;
         }
+    }
+
+    pub(crate) fn is_in_transaction(&self, key: Key) -> bool {
+        self.state().transactions.get(&(task::try_id(), key)).is_some_and(Option::is_some)
     }
 
     pub(crate) fn io(&self) -> Io {
@@ -178,10 +184,15 @@ impl Host {
     }
 
     pub(crate) async fn transaction(&self, key: Key) -> Transaction<'_> {
-        self.state().transactions.insert(task::id(), None);
-        let transaction = Transaction(self, task::id());
+        let owner = (task::try_id(), key);
+        // A run's work and its renewals share a task. A renewal that waits has the run's lock, and goes first.
+        let is_own = |(id, give): &Waiter| *id == owner.0 && !give.is_closed();
         self.turn(key).await;
-        transaction
+        while self.state().waiting.get(&key).is_some_and(|tasks| tasks.iter().any(is_own)) {
+            self.turn(key).await;
+        }
+        self.state().transactions.insert(owner, Some(self.io()));
+        Transaction(self, owner)
     }
 
     /// Counts a place, and returns the fault that meets the key there, and whether it strikes afterwards.

@@ -19,7 +19,7 @@ pub(crate) struct Known {
 pub(crate) const KNOWN: &[Known] = &[
     Known {
         fault: "the worker runs a handler that is not wrapped",
-        symptoms: &[Twice, ImpossiblePath],
+        symptoms: &[Twice, ImpossiblePath, EndlessCalls],
         cause: |met| met.has(F::UnwrappedRoutes),
         seed: 139,
     },
@@ -79,14 +79,23 @@ pub(crate) const KNOWN: &[Known] = &[
     },
     Known {
         fault: "a second copy leaves open operations of the first in the target",
-        symptoms: &[Twice],
+        symptoms: &[Twice, ImpossiblePath, Unpublished],
         cause: |met| met.has(F::Rehearsals) && met.has(F::Moves) && met.has(F::AbsentWorker),
         seed: 296,
     },
     Known {
         fault: "a failed key that may have made a call stays running",
         symptoms: &[RunningButFree],
-        cause: |met| met.has_any(&[F::RepeatableCalls, F::Kills, F::Freezes, F::StoreErrors]),
+        cause: |met| {
+            met.has_any(&[
+                F::RepeatableCalls,
+                F::Kills,
+                F::Freezes,
+                F::StoreErrors,
+                F::Reconciliation,
+                F::Decisions,
+            ])
+        },
         seed: 3,
     },
     Known {

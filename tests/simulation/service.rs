@@ -150,7 +150,8 @@ async fn layer(app: &App, request: Request, next: Next) -> Response {
         facts.meet(key, feature);
         facts.note(format!("{key}: a layer {what}"));
     };
-    if on.has(F::RefusingLayer) && !has_version {
+    // Only on some routes, so that the other layers get requests too.
+    if on.has(F::RefusingLayer) && !has_version && key.purchase.is_multiple_of(2) {
         tell(F::RefusingLayer, "refuses the request with 400, because it has no version");
         return StatusCode::BAD_REQUEST.into_response();
     }

@@ -1,6 +1,7 @@
 //! Plays a story: its events, and then a calm time in which everything has to come to rest.
 
 use std::{
+    panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -69,7 +70,10 @@ pub(crate) fn play(lab: &Lab, story: &Story) -> Played {
     let _runtime = lab.runtime.enter();
     lab.runtime.block_on(world.store().empty());
     lab.age_hints(DAY);
-    world.run();
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run())) {
+        println!("The story up to the panic:\n{}", world.outside.facts().lines.join("\n"));
+        resume_unwind(panic);
+    }
     world.processes = [const { None }; PROCESSES];
     let mut facts = world.outside.facts();
     let met = facts.keys.iter().map(|(key, history)| (*key, history.met)).collect();
