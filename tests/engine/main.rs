@@ -13,6 +13,7 @@ mod doubts;
 mod draining;
 mod dropped;
 mod effects;
+mod endings;
 mod ends;
 mod finishing;
 mod gateway;

@@ -1,0 +1,73 @@
+//! How a run ends, for each combination of record, caller, work and result. `endings/table.txt` has the outcomes.
+
+mod case;
+mod cases;
+
+use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::Path};
+
+use case::Case;
+use cases::{Caller, Does, Earlier, Returns};
+
+const HEAD: &str = "\
+# How each run ends. A heading names the record before the run, and what the work does. An indented line has
+# what the caller gets, the record afterwards, the status of its key, and the notes in its journal. After the
+# arrow come the results of the work that lead there, and the callers, unless it holds for all of them.
+";
+
+fn names(list: impl IntoIterator<Item = impl std::fmt::Debug>) -> String {
+    list.into_iter().map(|it| format!("{it:?}")).collect::<Vec<_>>().join(" ")
+}
+
+async fn section(earlier: Earlier, does: Does) -> String {
+    // A worker takes up only what is abandoned.
+    let callers: Vec<_> =
+        Caller::ALL.iter().filter(|it| **it != Caller::Worker || earlier.is_open()).collect();
+    let mut outcomes = BTreeMap::<String, BTreeMap<Returns, Vec<Caller>>>::new();
+    for &returns in Returns::ALL {
+        for &&caller in &callers {
+            let outcome = Case { earlier, caller, does, returns }.outcome().await;
+            outcomes.entry(outcome).or_default().entry(returns).or_default().push(caller);
+        }
+    }
+    let mut text = String::new();
+    for (outcome, cases) in outcomes {
+        let mut by_callers = BTreeMap::<_, Vec<_>>::new();
+        for (returns, callers) in cases {
+            by_callers.entry(callers).or_default().push(returns);
+        }
+        for (some, returns) in by_callers {
+            let who = if some.len() == callers.len() { String::new() } else { format!(" ({})", names(some)) };
+            let returns = if returns == Returns::ALL { "any".to_owned() } else { names(returns) };
+            writeln!(text, "  {outcome} <- {returns}{who}").expect("a string");
+        }
+    }
+    text
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_run_ends_as_the_table_says() {
+    let mut sections: Vec<(String, String)> = Vec::new();
+    for &earlier in Earlier::ALL {
+        for &does in Does::ALL.iter().filter(|does| earlier.allows(**does)) {
+            let (heading, lines) = (format!("{earlier:?}, then {does:?}\n"), section(earlier, does).await);
+            match sections.iter_mut().find(|(_, same)| *same == lines) {
+                Some((headings, _)) => *headings += &heading,
+                None => sections.push((heading, lines)),
+            }
+        }
+    }
+    let table =
+        sections.iter().fold(HEAD.to_owned(), |table, (headings, lines)| table + "\n" + headings + lines);
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("engine/endings/table.txt");
+    if env::var_os("IDEM_WRITE_ENDINGS").is_some() {
+        fs::write(&file, &table).expect("a writable checkout");
+    }
+    let recorded = fs::read_to_string(file).expect("the table");
+    for (now, recorded) in table.split("\n\n").zip(recorded.split("\n\n")) {
+        assert!(
+            now == recorded,
+            "IDEM_WRITE_ENDINGS=1 writes the table anew.\nnow: {now}\nrecorded: {recorded}"
+        );
+    }
+    assert_eq!(table.len(), recorded.len());
+}
