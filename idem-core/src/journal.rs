@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 use crate::{
     Error,
     values::checkpoint::{RecoveryPoint, Repeat},
+    verdict::Reached,
 };
 pub(crate) use begin::{EntryState, Limits, name_used};
 pub(crate) use entry::{Entry, Label, Note, Open};
@@ -83,35 +84,31 @@ impl Journal {
         shown.map(|entry| (entry.name.as_str(), entry.result.as_ref().map(|result| result.get())))
     }
 
-    /// Returns whether an effect or a step has begun in this run, or was recorded by an earlier run.
-    pub(crate) fn has_begun(&self) -> bool {
-        self.entries().any(|entry| entry.name != HANDLER)
+    /// Returns whether no effect, step or value has begun, in this run or an earlier one.
+    pub(crate) fn may_run_at_most_once(&self) -> bool {
+        self.entries().all(|entry| entry.name == HANDLER && entry.is_blank())
     }
 
-    /// Returns whether the whole work is one effect and has started.
-    pub(crate) fn is_at_most_once(&self) -> bool {
-        self.open_names().any(|name| name == HANDLER)
+    pub(crate) fn reached(&self) -> Reached {
+        self.reached_with(|_| true)
     }
 
-    /// Returns whether no effect is open and no result is recorded.
-    pub(crate) fn is_blank(&self) -> bool {
-        self.entries().all(Entry::is_blank)
+    /// The same without the marks that no call has followed.
+    pub(crate) fn reached_by_calls(&self) -> Reached {
+        self.reached_with(|entry| !entry.is_uncalled())
     }
 
-    /// Returns whether an effect is open, or an effect or a step has a result. Recorded values do not count.
-    pub(crate) fn has_done(&self) -> bool {
-        self.open().is_some() || self.results() > self.values
-    }
-
-    /// Returns whether no call can have happened, so that a failed record may be cancelled.
-    pub(crate) fn did_nothing(&self) -> bool {
-        !self.has_done() && !self.may_have_called
-    }
-
-    /// The same as [`has_done`](Self::has_done) without the marks that no call has followed.
-    pub(crate) fn has_called(&self) -> bool {
-        self.effects.iter().any(|entry| entry.open.is_some() && !entry.is_uncalled())
-            || self.results() > self.values
+    fn reached_with(&self, counts: fn(&Entry) -> bool) -> Reached {
+        let open = self.effects.iter().filter(|entry| entry.open.is_some() && counts(entry));
+        let open =
+            open.map(|it| if it.name == HANDLER { Reached::HandlerStarted } else { Reached::OpenEffect });
+        match open.max() {
+            Some(open) => open,
+            None if self.results() > self.values => Reached::Result,
+            None if self.may_have_called => Reached::PerhapsCalled,
+            None if self.values > 0 => Reached::Values,
+            None => Reached::Nothing,
+        }
     }
 
     fn results(&self) -> usize {

@@ -32,6 +32,7 @@ extern crate idem_schedules_std as std;
 
 // The floors, from the bottom up. Each imports only from those before it.
 mod values;
+mod verdict;
 
 mod journal;
 

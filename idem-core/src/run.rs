@@ -4,6 +4,7 @@ mod batch;
 pub(crate) mod early;
 mod effects;
 pub(crate) mod ending;
+mod facts;
 pub(crate) mod failure;
 pub(crate) mod lease;
 pub(crate) mod operation;
@@ -35,10 +36,11 @@ use crate::{
     error::{ErrorKind, StoreError, StoreErrorKind},
     event::{self, Failure},
     journal::{Journal, Open},
-    store::{Claim, ClaimRequest},
+    store::{Claim, ClaimRequest, OperationId},
+    verdict::{End, Objection},
 };
 use early::EarlyMark;
-use ending::{End, Kept};
+use ending::Kept;
 use lease::Lease;
 use patience::Stall;
 
@@ -49,6 +51,8 @@ pub(crate) struct Run {
     pub(crate) request: ClaimRequest,
     pub(crate) policy: Policy,
     pub(crate) lease: Lease,
+    /// The operation that a worker has listed and wants to finish. `None` for a client.
+    listed: Option<OperationId>,
     /// An earlier run has left a mark or a result.
     pub(crate) has_effects: bool,
     /// The `Operation` holds a clone.
@@ -59,8 +63,8 @@ pub(crate) struct Run {
     pub(crate) stranded: Semaphore,
     /// The work has begun to collect the writes of a transaction.
     pub(crate) expects_transaction: AtomicBool,
-    /// The answer of the work is a refusal that need not be stored.
-    pub(crate) frees_key: AtomicBool,
+    /// Only for [`CurrentRun`](failure::CurrentRun), like the next field.
+    frees_key: AtomicBool,
     /// The run has ended, and has left its operation open.
     is_left_open: AtomicBool,
     /// Its end is committed.
@@ -85,15 +89,14 @@ pub(crate) struct Progress {
     pub(crate) journal: Journal,
     early: Option<EarlyMark>,
     pub(crate) stage: Stage,
-    /// Set if an answer of the work cannot end the operation. `Invalid`: a call or the answer was refused. `RolledBack`: the
-    /// transaction that was to end the operation was rolled back. `EffectUnknown`: a mark may be lost.
-    pub(crate) refused: Option<ErrorKind>,
+    /// Set if an answer of the work cannot end the operation.
+    pub(crate) objection: Option<Objection>,
     /// The transaction that was to end the operation was dropped.
     pub(crate) dropped_transaction: bool,
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
     /// The work has asked for an effect or a step.
-    pub(crate) has_acted: bool,
+    pub(crate) has_asked: bool,
     /// The calls without a mark that have begun, and are not known to have failed.
     pub(crate) unmarked_calls: usize,
     /// The work has returned.
@@ -115,10 +118,6 @@ pub(crate) enum Stage {
 }
 
 impl Progress {
-    pub(crate) fn is_refused(&self) -> bool {
-        self.refused.is_some() || self.check_end().is_err()
-    }
-
     pub(crate) fn check_blocked(&self) -> Result<(), Error> {
         if self.is_blocked {
             return Err(Error::new(ErrorKind::Invalid, "an earlier error has blocked this run"));
@@ -144,14 +143,17 @@ impl Run {
         policy: Policy,
         (journal, early): (Journal, Option<EarlyMark>),
         permit: Permit,
+        listed: Option<OperationId>,
     ) -> Arc<Self> {
+        let has_effects = journal.recorded().next().is_some();
         Arc::new(Self {
             store,
             claim: Arc::new(claim),
             request,
             lease: Lease::granted(policy.lease_span(), sent),
             policy,
-            has_effects: !journal.is_blank(),
+            listed,
+            has_effects,
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
             stranded: Semaphore::new(0),
@@ -169,10 +171,10 @@ impl Run {
                 journal,
                 early,
                 stage: Stage::Running,
-                refused: None,
+                objection: None,
                 dropped_transaction: false,
                 is_blocked: false,
-                has_acted: false,
+                has_asked: false,
                 unmarked_calls: 0,
                 is_ending: false,
                 reopen: Vec::new(),
@@ -218,12 +220,6 @@ impl Run {
         Arc::strong_count(&self.handle) > 1
     }
 
-    /// Returns whether a worker may have seen this operation without a lease, and could finish it.
-    pub(crate) fn may_be_listed(&self) -> bool {
-        self.request.request.is_some()
-            && (self.claim.fence().token > 1 || self.started.elapsed() >= self.policy.lease_span())
-    }
-
     pub(crate) fn is_closed(&self) -> bool {
         self.calls.is_closed()
     }
@@ -247,42 +243,54 @@ impl Run {
         Kept { stored, sent: Some(sent) }
     }
 
-    /// Writes the end of the run.
-    pub(crate) async fn end(&self, progress: &mut Progress, end: End) -> Result<(), Error> {
+    /// Writes the end of the run. Only `End::Complete` needs an answer.
+    pub(crate) async fn end(
+        &self,
+        progress: &mut Progress,
+        end: End,
+        kept: Option<Kept>,
+    ) -> Result<(), Error> {
         if let Err(error) = self.withdraw_early(progress, true).await {
             return Err(self.failed(progress, error));
         }
         let (store, claim, retention) = (&self.store, &*self.claim, self.policy.retention_span());
-        let result = match &end {
-            End::Complete(kept) => {
+        let (name, result) = match (end, kept) {
+            (End::Complete, Some(kept)) => {
                 let complete = || store.complete(claim, &kept.stored, retention);
-                self.write(progress.is_owed(), "complete", complete).await
+                let result = self.write(progress.is_owed(), "complete", complete).await;
+                result.map_err(|error| self.failed(progress, error))?;
+                self.note_completed(progress, kept);
+                return Ok(());
             }
-            End::Free => self.write(false, "release", || store.release(claim, Duration::ZERO)).await,
-            End::Fail => self.write(false, "release", || store.release(claim, retention)).await,
-            End::ReleaseLease => self.write(false, "renew", || store.renew(claim, Duration::ZERO)).await,
+            (End::Free, _) => {
+                ("freed", self.write(false, "release", || store.release(claim, Duration::ZERO)).await)
+            }
+            (End::Fail, _) => {
+                ("failed", self.write(false, "release", || store.release(claim, retention)).await)
+            }
+            (End::ReleaseLease | End::Complete, _) => {
+                ("lease_released", self.write(false, "renew", || store.renew(claim, Duration::ZERO)).await)
+            }
         };
-        match result {
-            Ok(()) => {
-                self.note_end(progress, end);
-                Ok(())
-            }
-            Err(error) => Err(self.failed(progress, error)),
-        }
-    }
-
-    /// Notes an end that is committed.
-    pub(crate) fn note_end(&self, progress: &mut Progress, end: End) {
-        self.report(end.name());
-        self.has_ended.store(true, Ordering::Relaxed);
-        self.is_left_open.store(matches!(end, End::ReleaseLease), Ordering::Relaxed);
-        if matches!(end, End::ReleaseLease) && progress.journal.open() == Some(Open::Never) {
+        result.map_err(|error| self.failed(progress, error))?;
+        self.note_end(progress, name, Stage::Released);
+        self.is_left_open.store(end == End::ReleaseLease, Ordering::Relaxed);
+        if end == End::ReleaseLease && progress.journal.open() == Some(Open::Never) {
             event::left_in_doubt(&self.claim);
         }
-        progress.stage = match end {
-            End::Complete(kept) => Stage::Completed(kept),
-            End::Free | End::Fail | End::ReleaseLease => Stage::Released,
-        };
+        Ok(())
+    }
+
+    pub(crate) fn note_completed(&self, progress: &mut Progress, kept: Kept) {
+        let is_whole = kept.sent.as_ref().is_some_and(|sent| sent.body() == kept.stored.body());
+        self.note_end(progress, if is_whole { "completed" } else { "not_kept" }, Stage::Completed(kept));
+    }
+
+    /// Notes an end that is committed, with its name in metrics.
+    fn note_end(&self, progress: &mut Progress, name: &'static str, stage: Stage) {
+        self.report(name);
+        self.has_ended.store(true, Ordering::Relaxed);
+        progress.stage = stage;
     }
 
     pub(crate) fn report(&self, end: &'static str) {
@@ -304,7 +312,7 @@ impl Run {
             event::failure(self.claim.id(), &error);
         }
         if matches!(error.kind(), StoreErrorKind::Invalid | StoreErrorKind::TooLate) {
-            progress.refused = Some(ErrorKind::Invalid);
+            progress.objection = Some(Objection::Invalid);
         } else {
             progress.stage = Stage::Failed(error.kind());
         }

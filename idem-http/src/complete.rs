@@ -5,7 +5,11 @@ use std::{future::poll_fn, sync::Arc};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
-use idem_core::{BoxError, Operation, engine::Ending, worker::Handler};
+use idem_core::{
+    BoxError, Operation,
+    engine::{Ending, Reported},
+    worker::Handler,
+};
 use tower::Service;
 use tracing::Instrument as _;
 
@@ -87,7 +91,7 @@ async fn work<S, B, C>(
     judge: Judge,
     operation: Operation,
     mut request: Request<Bytes>,
-) -> Result<Ending, BoxError>
+) -> Result<Reported, BoxError>
 where
     S: Service<Request<B>, Response = Response<C>>,
     S::Error: Into<BoxError>,
@@ -119,8 +123,8 @@ where
         );
     }
     // The rest of a body that is not stored is not read, because no client waits for it.
-    let (ending, unsent) = judge.with(route.get()).ending(response).await;
-    if matches!(ending, Ending::NotDone | Ending::NotStarted)
+    let (mut reported, unsent) = judge.with(route.get()).ending(response).await;
+    if matches!(reported.ending, Ending::NotDone | Ending::NotStarted)
         && unsent.extensions().get::<Rejection>().is_none()
     {
         let status = unsent.status().as_u16();
@@ -130,6 +134,8 @@ where
         .into());
     }
     // The handler may have missed a credential, which is never stored.
-    let is_refused = matches!(&ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403));
-    Ok(if is_refused { Ending::Unfinished } else { ending })
+    if matches!(&reported.ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403)) {
+        reported.ending = Ending::Unfinished;
+    }
+    Ok(reported)
 }

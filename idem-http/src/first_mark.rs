@@ -32,7 +32,9 @@ impl FirstMark {
     pub(crate) fn announce<'e>(&self, prepared: Prepared<'e>) -> Prepared<'e> {
         match self {
             Self::Effect(name, effect) => prepared.first_effect(name, *effect),
-            Self::Handler(seen) if seen.load(Relaxed) == PASSED => prepared.begins_at_most_once(),
+            Self::Handler(seen) if seen.load(Relaxed) == PASSED => {
+                prepared.first_effect("handler", Effect::at_most_once())
+            }
             Self::Handler(_) | Self::Unknown => prepared,
         }
     }

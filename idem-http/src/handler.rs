@@ -13,7 +13,7 @@ use axum::{
 use idem_core::{Effect, Operation, engine::Ending, worker};
 
 use crate::{
-    Idempotency, Rejection, ResponseBody, first_mark::FirstMark, proof::IsFinal, refusal::refused,
+    Idempotency, Rejection, ResponseBody, first_mark::FirstMark, proof::Meaning, refusal::refused,
     run::Failed,
 };
 
@@ -334,7 +334,7 @@ where
             }
             let mut response = ready.await;
             if errors_are_final {
-                response.extensions_mut().insert(IsFinal);
+                Meaning::of(&mut response).is_final = true;
             }
             Ok(response)
         };

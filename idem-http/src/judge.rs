@@ -7,8 +7,8 @@ use http::{Method, Response, StatusCode, header, response::Parts};
 use http_body::Body;
 use idem_core::{
     BoxError, StoredResponse,
-    engine::{CurrentRun, Ending, is_try_again},
-    error::Invalid,
+    engine::{Ending, Reported, is_try_again},
+    error::{ErrorKind, Invalid},
 };
 
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
     header::media_type,
     idempotency::Settings,
     keep::{explains_status, is_stored},
-    proof::{FreesKey, IsFinal, Proof},
+    proof::Meaning,
 };
 
 /// How long the body of an answer is awaited. A slower answer is sent to its caller, and is not stored.
@@ -39,7 +39,7 @@ impl Judge {
     }
 
     /// Returns how the response ends the operation, and the response with its whole body.
-    pub(crate) async fn ending<C>(&self, response: Response<C>) -> (Ending, Response<ResponseBody<C>>)
+    pub(crate) async fn ending<C>(&self, response: Response<C>) -> (Reported, Response<ResponseBody<C>>)
     where
         C: Body<Data = Bytes> + Unpin,
         C::Error: Into<BoxError>,
@@ -47,28 +47,31 @@ impl Judge {
         let (mut parts, body) = response.into_parts();
         // Only this library may set the marker.
         parts.headers.remove(IDEMPOTENT_REPLAYED);
-        let said = parts.extensions.remove::<Proof>().and_then(|proof| proof.take());
-        let is_final = parts.extensions.remove::<IsFinal>().is_some();
-        if parts.extensions.remove::<FreesKey>().is_some() && parts.status.is_client_error() {
-            CurrentRun::get().leave_key_free();
-        }
+        let meaning = parts.extensions.remove::<Meaning>().unwrap_or_default();
         // The handler may return the rejection of another route.
         let tells_to_wait =
             matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));
-        let ending = match said {
+        let ending = match meaning.take_ending() {
             Some(ending @ (Ending::Completed(_) | Ending::NotStarted)) => Some(ending),
             // If the handler turned an error into a success of its own, the success counts like any other answer.
             _ if parts.status.is_success() => None,
             Some(Ending::NotDone) => Some(Ending::NotDone),
-            _ if is_final => None,
+            _ if meaning.is_final => None,
             Some(ending) => Some(ending),
             None => (is_try_again(parts.status.as_u16()) || tells_to_wait).then_some(Ending::Unfinished),
         };
-        if let Some(ending) = ending {
-            return (ending, Response::from_parts(parts, ResponseBody::untouched(body)));
-        }
-        let (ending, body) = self.kept(&parts, body).await;
-        (ending, Response::from_parts(parts, body))
+        let (ending, body) = match ending {
+            Some(ending) => (ending, ResponseBody::untouched(body)),
+            None => self.kept(&parts, body).await,
+        };
+        let mut reported = Reported::from(ending);
+        reported.leaves_key_free = meaning.leaves_key_free && parts.status.is_client_error();
+        reported.error = match parts.extensions.get() {
+            Some(Rejection::StoreUnavailable) => Some(ErrorKind::Unavailable),
+            Some(Rejection::NotDone | Rejection::EffectNotDone) => Some(ErrorKind::EffectNotDone),
+            _ => None,
+        };
+        (reported, Response::from_parts(parts, body))
     }
 
     async fn kept<C>(&self, parts: &Parts, body: C) -> (Ending, ResponseBody<C>)

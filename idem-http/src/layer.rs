@@ -14,7 +14,7 @@ use tower::{Layer, Service};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
-    proof::Proof,
+    proof::ending_with,
     refusal::overrule,
     run::Failed,
     slot::{NOT_LAYERED, Slot},
@@ -122,14 +122,14 @@ where
             let untaken = slot.close();
             let mut response = response.map_err(Failed::Service)?;
             if (!is_resumable || untaken.is_some()) && is_unrouted(&response) {
-                response = Proof::of(Ending::NotDone).carried_by(response);
+                response = ending_with(Ending::NotDone, response);
             }
             let Some(operation) = untaken else { return Ok(response) };
             match overrule(operation, response.status()).await {
                 Some(rejection) => Err(Failed::Blocked(rejection)),
                 // An extractor may miss a header that the client sent.
                 None if from_worker && response.status().is_client_error() => {
-                    Ok(Proof::of(Ending::Unfinished).carried_by(response))
+                    Ok(ending_with(Ending::Unfinished, response))
                 }
                 None => Ok(response),
             }

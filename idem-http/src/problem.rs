@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::{
     Rejection,
-    proof::{FreesKey, Proof},
+    proof::{Meaning, ending_with},
 };
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.
@@ -179,13 +179,13 @@ impl Problem {
             headers.insert(header::RETRY_AFTER, delay_seconds(wait).into());
         }
         if self.frees_key {
-            response.extensions_mut().insert(FreesKey);
+            Meaning::of(&mut response).leaves_key_free = true;
         }
         if let Some(rejection) = &self.rejection {
             // A rejection never ends the operation of the handler that returns it.
             let ending = if *rejection == Rejection::NotDone { Ending::NotDone } else { Ending::Unfinished };
             response.extensions_mut().insert(rejection.clone());
-            return Proof::of(ending).carried_by(response);
+            return ending_with(ending, response);
         }
         response
     }

@@ -4,7 +4,7 @@ use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
 #[cfg(any(feature = "actix", feature = "axum"))]
 use {
-    crate::{proof::Proof, rejection::Style},
+    crate::{proof::ending_with, rejection::Style},
     bytes::Bytes,
     http::Response,
     idem_core::engine::Ending,
@@ -44,5 +44,5 @@ pub(crate) async fn refused<B: From<Bytes> + Send>(
     {
         return rejection.unlogged(&Style::default());
     }
-    Proof::of(ending).carried_by(refusal)
+    ending_with(ending, refusal)
 }

@@ -3,7 +3,7 @@
 use http::Response;
 use idem_core::engine::Completed;
 
-use crate::proof::Proof;
+use crate::proof::ending_with;
 #[cfg(feature = "axum")]
 use {
     crate::judge,
@@ -34,17 +34,17 @@ use {
 /// in the reply, it is not sent, and the log names it.
 #[derive(Debug)]
 #[must_use = "return the reply, because it is the answer"]
-pub struct Reply(Proof);
+pub struct Reply(Completed);
 
 impl Reply {
     pub(crate) fn response<B: Default>(self) -> Response<B> {
-        self.0.carried_by(Response::default())
+        ending_with(self.0.into(), Response::default())
     }
 }
 
 impl From<Completed> for Reply {
     fn from(completed: Completed) -> Self {
-        Self(Proof::of(completed))
+        Self(completed)
     }
 }
 

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, Version, header, request};
 use http_body::Body;
 use idem_core::{
     BoxError, KeyId, Operation,
-    engine::{Answer, CurrentRun, RunError},
+    engine::{Answer, RunError},
     store::StoredRequest,
 };
 use tokio::sync::oneshot;
@@ -19,7 +19,7 @@ use crate::{
     captured::{self, capture},
     idempotency::IDEMPOTENCY_ATTEMPT,
     judge::Judge,
-    proof::{FreesKey, IsFinal, Proof},
+    proof::Meaning,
     replay,
     route::route,
     slot::Slot,
@@ -130,10 +130,8 @@ impl Idempotency {
         };
         let mut response = answering.await?;
         if !is_inner {
-            // Remove the extensions about this operation, because a handler may return this response as its own answer.
-            response.extensions_mut().remove::<Proof>();
-            response.extensions_mut().remove::<IsFinal>();
-            response.extensions_mut().remove::<FreesKey>();
+            // A handler may return this response as its own answer.
+            response.extensions_mut().remove::<Meaning>();
         }
         Ok(response)
     }
@@ -164,7 +162,6 @@ impl Idempotency {
             Ok(captured) => captured.flatten(),
             Err(invalid) => return Ok(Err(Rejection::of(&invalid.into()))),
         };
-        let is_stored = captured.is_some();
         let (hand_over, mut handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
@@ -173,16 +170,16 @@ impl Idempotency {
             // The run keeps the body after its client has hung up.
             let _reservation = reservation;
             let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
-            let (ending, response) = judge.ending(response).await;
+            let (reported, response) = judge.ending(response).await;
             // If the client has disconnected, there is no receiver.
-            let _ = hand_over.send((response, CurrentRun::get()));
-            Ok(ending)
+            let _ = hand_over.send(response);
+            Ok(reported)
         };
         let prepared =
             settings.first_mark.announce(self.engine.prepare(id, same, &settings.policy)).route(route);
         let answer = prepared.store_request(captured).resent(is_resent).wait(settings.wait).run(work).await;
         // A run that waits for its store goes on, and has no response yet.
-        let (inner, run) = handed_over.try_recv().ok().unzip();
+        let inner = handed_over.try_recv().ok();
         Ok(match answer {
             Ok(Answer::Executed(stored)) => {
                 let inner = inner.map(|response| response.into_parts().0);
@@ -192,10 +189,7 @@ impl Idempotency {
             Ok(Answer::NotKept) => {
                 inner.ok_or(Rejection::OutcomeUnknown).map(|it| replay::marked(it, "false"))
             }
-            Ok(Answer::Unfinished) => {
-                let is_open = run.is_some_and(|run| run.is_left_open());
-                inner.filter(|it| !(is_open && denies_work(it, is_stored))).ok_or(Rejection::OutcomeUnknown)
-            }
+            Ok(Answer::Unfinished) => inner.ok_or(Rejection::OutcomeUnknown),
             Ok(Answer::InProgress { retry_after }) => Err(Rejection::InProgress { retry_after }),
             Ok(Answer::InDoubt { since }) => Err(Rejection::InDoubt { since }),
             Ok(Answer::Mismatch) if is_compressed => Ok(Rejection::compressed_mismatch(&settings.style)),
@@ -208,14 +202,6 @@ impl Idempotency {
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })
     }
-}
-
-/// Returns whether the response must not be sent for an operation that has done something. A client that reads
-/// "not done" may order again, and meanwhile a worker finishes the stored request.
-fn denies_work<B>(response: &Response<B>, is_stored: bool) -> bool {
-    let rejection = response.extensions().get();
-    matches!(rejection, Some(Rejection::StoreUnavailable))
-        || is_stored && matches!(rejection, Some(Rejection::NotDone | Rejection::EffectNotDone))
 }
 
 /// Returns whether the client says that an earlier attempt may have arrived. A missing or invalid header says nothing.

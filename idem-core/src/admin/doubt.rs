@@ -11,6 +11,7 @@ use crate::{
     journal::{Entry, Journal, MAX_RESULT, value::encode},
     store::{Record, RecoveryPoint},
     values::provider_key::ProviderKey,
+    verdict::Reached,
 };
 
 /// The effects of an operation in doubt. Each of them may have happened, and is settled separately.
@@ -91,7 +92,7 @@ impl<'a> Doubt<'a> {
     pub fn of(seen: &'a Record) -> Result<Self, Invalid> {
         let refused = || Invalid::new("record", "in doubt, with an open effect in its recovery point");
         let journal = seen.journal().map_err(|_| refused())?;
-        if journal.is_at_most_once() {
+        if journal.reached() == Reached::HandlerStarted {
             return Err(Invalid::new("record", "one with named effects; for a handler, use a `Decision`"));
         }
         if journal.open().is_none() {

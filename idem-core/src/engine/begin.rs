@@ -23,23 +23,23 @@ use crate::run::probe;
 use crate::{
     Error, KeyStore, Operation, Policy,
     admission::{Admission, Permit},
-    engine::Ending,
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{Journal, Open},
     run::{
         Run,
         early::EarlyMark,
-        ending::{End, Returned},
+        ending::{Reported, Returned},
         patience::Stall,
         settle::{catch_panic, settle_claim},
         shield::shield,
     },
-    store::{ClaimOutcome, ClaimRequest, OperationId, Origin},
+    store::{ClaimOutcome, ClaimRequest, OperationId},
+    verdict::{Facts, end_without_work, may_start},
 };
 
 /// Boxed, because the engine would otherwise be compiled again for every handler.
-pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Ending, E>> + Send>;
+pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Reported, E>> + Send>;
 
 /// Work that does not have its key yet.
 pub(super) struct Begin<E> {
@@ -141,8 +141,8 @@ impl<E: Send + 'static> Begin<E> {
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
-        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit);
-        let (has_client, watched) = (only.is_none(), Arc::clone(&run));
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit, only);
+        let watched = Arc::clone(&run);
         let running = async move {
             run.renew_late_claim().await;
             // The first owner has begun the operation, so no record existed before.
@@ -150,18 +150,23 @@ impl<E: Send + 'static> Begin<E> {
             if resent && !is_unseen {
                 run.doubt_unseen();
             }
-            let answer = match refusal(&run, read, only) {
-                // The next retry must not take this record for that of the first attempt.
-                Some((_, error)) if is_unseen => Err(abort(&run, End::Free, error).await),
-                Some((end, error)) => Err(abort(&run, end, error).await),
-                None if is_unseen => put_in_doubt(&run).await,
+            let (reached, was_given_up) =
+                read.as_ref().map(|it| (it.reached(), it.is_given_up)).unwrap_or_default();
+            let facts = Facts { reached, was_given_up, is_unseen, ..run.facts_of_claim() };
+            let answer = match refusal(&run, read, &facts) {
+                Some(error) => abort(&run, facts, Err(error)).await,
+                None if is_unseen => {
+                    // The first attempt may have done anything, so the whole operation is in doubt.
+                    event::unseen(run.claim.id());
+                    abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
+                }
                 #[cfg(feature = "__probe")]
                 None => match probe::watch(&run.claim, run_work(&run, &admission, work)).await {
-                    Some(returned) => finish(&run, has_client, returned).await,
+                    Some(returned) => finish(&run, returned).await,
                     None => Ok(IN_PROGRESS),
                 },
                 #[cfg(not(feature = "__probe"))]
-                None => finish(&run, has_client, run_work(&run, &admission, work).await).await,
+                None => finish(&run, run_work(&run, &admission, work).await).await,
             };
             // The work may have moved the operation into another task, which keeps the run alive.
             run.leave();
@@ -196,21 +201,13 @@ pub(super) fn full() -> Error {
     Error::new(ErrorKind::Unavailable, "the engine is at its limit, in all or for this scope; nothing ran")
 }
 
-/// Returns why the work must not start, and how to end the run.
-fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -> Option<(End, Error)> {
-    let (operation, origin) = (run.claim.fence().operation, run.claim.origin());
-    // The client was told that nothing was done.
-    let is_given_up = origin == Origin::Retried
-        || read.as_ref().is_ok_and(|journal| journal.is_given_up && !journal.has_done());
-    if only.is_some_and(|only| only != operation || is_given_up) {
-        let end = match origin {
-            // This claim began the operation.
-            Origin::New | Origin::Expired => End::Free,
-            _ if is_given_up => End::Fail,
-            Origin::Retried | Origin::Reissued | Origin::TakenOver => End::ReleaseLease,
-        };
-        let message = "the operation has ended since it was listed; nothing ran";
-        return Some((end, Error::new(ErrorKind::Unavailable, message)));
+/// Returns why the work must not start.
+fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Error> {
+    if !may_start(facts) {
+        return Some(Error::new(
+            ErrorKind::Unavailable,
+            "the operation has ended since it was listed; nothing ran",
+        ));
     }
     let error = match read {
         Err(error) => error,
@@ -225,30 +222,18 @@ fn refusal(run: &Run, read: Result<Journal, Error>, only: Option<OperationId>) -
     };
     if error.kind() == ErrorKind::Corrupt {
         event::corrupt(run.claim.id(), "claim", &error);
-        return Some((End::ReleaseLease, error.reported()));
+        return Some(error.reported());
     }
-    Some((End::ReleaseLease, error))
+    Some(error)
 }
 
-/// Ends a run whose work has not started.
-async fn abort<E>(run: &Run, end: End, error: Error) -> RunError<E> {
+/// Ends a run whose work has not started, and returns `answer`.
+async fn abort<E>(run: &Run, facts: Facts, answer: Result<Answer, Error>) -> Result<Answer, RunError<E>> {
     let mut progress = run.lock().await;
-    // The removal of a mark may have failed.
-    let end = if progress.journal.has_done() { End::ReleaseLease } else { end };
-    // If this write fails too, the key is free after the lease.
-    let _ = run.end(&mut progress, end).await;
-    error.into()
-}
-
-/// Puts an operation in doubt because the request was sent before and the store has no record of it.
-async fn put_in_doubt<E>(run: &Run) -> Result<Answer, RunError<E>> {
-    event::unseen(run.claim.id());
-    if let Err(error) = run.at_most_once().await {
-        return Err(abort(run, End::Free, error).await);
-    }
-    // If this write fails, the doubt begins at the end of the lease.
-    let _ = run.end(&mut *run.lock().await, End::ReleaseLease).await;
-    Ok(IN_PROGRESS)
+    let end = end_without_work(&Facts { reached: progress.journal.reached(), ..facts });
+    // If this write fails too, the lease ends by itself.
+    let _ = run.end(&mut progress, end, None).await;
+    Ok(answer?)
 }
 
 /// Runs the work while the lease is renewed.
@@ -258,7 +243,7 @@ async fn run_work<E>(run: &Arc<Run>, admission: &Admission, work: Work<E>) -> Re
     tokio::select! {
         biased;
         returned = work => match returned {
-            Ok(Ok(ending)) => Returned::Ended(ending),
+            Ok(Ok(reported)) => Returned::Ended(reported),
             Ok(Err(error)) => Returned::Failed(error),
             Err(_) => {
                 event::panicked(&run.claim);

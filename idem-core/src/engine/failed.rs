@@ -1,98 +1,93 @@
 //! Explains a run that ends without an answer: once in the log, and in the record.
 
-use std::{any::Any, error::Error as StdError};
+use std::error::Error as StdError;
 
 use crate::{
-    BoxError, Error,
-    engine::Ending,
+    Error,
     error::ErrorKind,
     event::{self, Failure},
     journal::Entry,
-    run::{
-        Progress, Run,
-        ending::{End, Returned},
-    },
+    run::{Progress, Run},
+    verdict::{Facts, Note, Said},
 };
 
-/// From this run on, work that fails without a new result counts as blocked.
-const BLOCKED_FROM_RUN: u64 = 3;
+pub(super) const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a \
+    spawned task; finish the work first, or commit a message to the outbox together with the response";
+const FORGOTTEN: &str = "the work returned a success after it dropped its transaction; complete the \
+    transaction or roll it back first";
+const NOT_DONE: &str =
+    "the work said that it did nothing, or an extractor refused, but the operation is open";
 
-/// Logs why the run has no answer, unless that is logged already, and returns the failure.
-pub(super) fn explain<E: 'static>(
+/// Notes the mistakes that only the end of the work shows.
+pub(super) fn note_misuse(run: &Run, progress: &Progress, facts: &Facts, said: Said) {
+    // A commit that failed has a cause of its own.
+    let is_forgotten = facts.has_dropped_transaction && progress.objection.is_none();
+    if said == Said::Success && (is_forgotten || facts.is_detached) {
+        run.noted(Error::new(ErrorKind::Invalid, if is_forgotten { FORGOTTEN } else { DETACHED }));
+    }
+}
+
+/// Returns why the run has no answer, in case it gets none. `error` is that of the work, if it can be read.
+pub(super) fn explain(
     run: &Run,
     progress: &Progress,
-    end: &End,
-    returned: &Returned<E>,
+    said: Said,
+    error: Option<&(dyn StdError + 'static)>,
 ) -> Option<Failure> {
-    let noted = run.failure();
-    let failure = match returned {
-        _ if matches!(end, End::Complete(_)) => return None,
+    let (noted, of_work) = (run.failure(), |cause| Failure::of_work(cause, false));
+    Some(match said {
         _ if noted.as_ref().is_some_and(Failure::is_permanent) => noted?,
-        Returned::Panicked => Failure::of_work("the work panicked", true),
-        Returned::Stopped => Failure::of(&Error::new(ErrorKind::Unknown, "the engine stopped this run")),
-        Returned::Failed(error) => {
-            let failure = as_error(error).and_then(Failure::returned).or(noted);
-            failure.unwrap_or_else(|| Failure::of_work("the work returned an error", false))
-        }
-        Returned::Ended(Ending::NotDone) if matches!(end, End::ReleaseLease) => noted.unwrap_or_else(|| {
-            Failure::of_work(
-                "the work said that it did nothing, or an extractor refused, but the operation is open",
-                false,
-            )
-        }),
+        Said::Panic => Failure::of_work("the work panicked", true),
+        Said::Stopped => Failure::of(&Error::new(ErrorKind::Unknown, "the engine stopped this run")),
+        Said::Error => error
+            .and_then(Failure::returned)
+            .or(noted)
+            .unwrap_or_else(|| of_work("the work returned an error")),
         // Such as an extractor that refuses a request: the client's mistake is no failure of the service.
-        Returned::Ended(Ending::NotDone | Ending::NotStarted) => noted?,
-        Returned::Ended(Ending::Unfinished) => {
-            noted.unwrap_or_else(|| Failure::of_work("the work answered that the client has to retry", false))
-        }
-        Returned::Ended(Ending::Completed(_)) => {
+        Said::NotDone | Said::NotStarted => noted?,
+        Said::TryAgain => noted.unwrap_or_else(|| of_work("the work answered that the client has to retry")),
+        Said::Completed => {
             Failure::of(&Error::new(ErrorKind::Invalid, "the work returned the proof of another operation"))
         }
-        Returned::Ended(Ending::Answer(_) | Ending::NotKept { .. }) => {
+        Said::Success | Said::Refusal => {
             let skipped = progress.check_end().err().map(|error| Failure::of(&error));
             skipped.or(noted).unwrap_or_else(|| Failure {
                 effect: progress.journal.open_names().next().map(Into::into),
-                ..Failure::of_work("the work answered after it had dropped a call or a commit", false)
+                ..of_work("the work answered after it had dropped a call or a commit")
             })
         }
-    };
-    if !failure.is_logged {
-        event::failed_in(&run.claim, &failure, false);
-    }
-    Some(failure)
+    })
 }
 
-/// The error type of the work has no bounds, so only the usual ones can be read.
-fn as_error(error: &dyn Any) -> Option<&(dyn StdError + 'static)> {
-    match error.downcast_ref::<BoxError>() {
-        Some(boxed) => Some(&**boxed),
-        None => Some(error.downcast_ref::<Error>()?),
+/// Logs the failure unless that is done already, and writes the note. Returns `false` if that write has failed.
+pub(super) async fn write_note(
+    run: &Run,
+    progress: &mut Progress,
+    note: Option<Note>,
+    failure: Option<Failure>,
+) -> bool {
+    let keeps_cause = matches!(note, Some(Note::Error | Note::Blocked));
+    let failure = failure.or_else(|| keeps_cause.then(|| Failure::of_work(NOT_DONE, false)));
+    if let Some(failure) = failure.as_ref().filter(|failure| !failure.is_logged) {
+        event::failed_in(&run.claim, failure, false);
     }
-}
-
-/// Writes the failure into the record, and lists the operation as blocked if it needs an operator.
-/// Returns `false` if the record does not keep such a failure.
-pub(super) async fn note(run: &Run, progress: &mut Progress, failure: Failure) -> bool {
+    let (journal, cause) = (&mut progress.journal, failure.as_ref().map(Failure::text));
+    if let Some(cause) = cause.as_ref().filter(|_| !keeps_cause) {
+        event::cause_not_kept(&run.claim, cause);
+    }
     // Not before the end of the run, because the work may ask for the finding again with another type.
-    for (effect, expected) in progress.reopen.drain(..) {
-        if progress.journal.entry(&effect).is_some_and(Entry::is_finding) {
-            progress.journal.doubt(&effect, expected, false);
+    for (effect, expected) in progress.reopen.drain(..).filter(|_| keeps_cause) {
+        if journal.entry(&effect).is_some_and(Entry::is_finding) {
+            journal.doubt(&effect, expected, false);
         }
     }
-    let is_of_work = matches!(
-        failure.kind,
-        None | Some(ErrorKind::RolledBack | ErrorKind::EffectNotDone | ErrorKind::EffectUnknown)
-    );
-    let keeps_failing =
-        is_of_work && run.claim.fence().token >= BLOCKED_FROM_RUN && !progress.journal.has_advanced();
-    if failure.is_permanent() || keeps_failing {
-        progress.journal.failure = Some(failure.text());
-    } else if is_of_work {
-        progress.journal.error = Some(failure.text());
-    } else {
-        return false;
+    match note {
+        None => return true,
+        Some(Note::Error) => journal.error = cause,
+        Some(Note::Blocked) => journal.failure = cause,
+        Some(Note::Failed { called, given_up }) => {
+            (journal.may_have_called, journal.is_given_up) = (journal.may_have_called || called, given_up);
+        }
     }
-    // If this fails, the operation is still listed as abandoned, and the next run tries again.
-    let _ = run.settle_journal(progress, "settled").await;
-    true
+    run.settle_journal(progress, "settled").await.is_ok()
 }

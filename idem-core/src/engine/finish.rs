@@ -1,207 +1,132 @@
-//! Ends a run and builds the answer for its caller.
+//! Ends a run as the [verdict](crate::verdict) says, and builds the answer for its caller.
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 use super::{
     Answer, IN_PROGRESS, RunError,
-    failed::{explain, note},
+    failed::{DETACHED, explain, note_misuse, write_note},
 };
 use crate::{
     Error, StoredResponse,
     engine::Ending,
-    error::{ErrorKind, StoreErrorKind},
+    error::ErrorKind,
     event::{self, Failure},
     journal::HANDLER,
     run::{
         Progress, Run, Stage,
-        ending::{End, Kept, Returned, judge},
+        ending::{Kept, Returned},
     },
-    store::Origin,
+    verdict::{self, End, Facts, Objection, Reply, Said, decide, meaning},
 };
 
-const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a spawned task; \
-    finish the work first, or commit a message to the outbox together with the response";
-const FORGOTTEN: &str = "the work returned a success after it dropped its transaction; complete the \
-    transaction or roll it back first";
-
 /// Ends a run whose work has returned, and returns the answer for its caller.
-pub(super) async fn finish<E: 'static>(
-    run: &Arc<Run>,
-    has_client: bool,
-    mut returned: Returned<E>,
-) -> Result<Answer, RunError<E>> {
+pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) -> Result<Answer, RunError<E>> {
     // Asked first, because another task drops the operation once its calls are refused.
     let was_held = run.is_held();
-    let detached = || Error::new(ErrorKind::Invalid, DETACHED);
     if !run.close() {
-        // Another task has the operation and calls a provider or uses a transaction. So the lease must not be released yet.
         run.report("left");
-        event::failed(Some(run.claim.id()), &Failure::of(&detached()), true);
-        return uncommitted(returned, Some(ErrorKind::Invalid), Some(DETACHED));
+        event::failed(Some(run.claim.id()), &Failure::of(&Error::new(ErrorKind::Invalid, DETACHED)), true);
+        let facts = Facts { stage: verdict::Stage::StillCalling, ..run.facts_of_claim() };
+        let reply = decide(&facts, returned.said()).reply;
+        return uncommitted(reply, returned, Some(DETACHED.to_owned()));
     }
     let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
     let mut progress = run.lock().await;
-    let (mut refused, mut cause) = (None, None);
+    let (mut facts, mut said) =
+        (returned.add_to(Facts { is_detached, ..run.facts(&progress) }), returned.said());
+    let mut cause = None;
     if matches!(progress.stage, Stage::Running) {
         progress.is_ending = true;
-        let has_begun =
-            progress.has_acted || progress.journal.has_done() && !progress.journal.is_at_most_once();
-        if has_client && !has_begun && run.frees_key.load(Ordering::Relaxed) {
-            returned = Returned::Ended(Ending::NotDone);
-        }
-        progress.dropped_transaction |= run.expects_transaction.load(Ordering::Relaxed);
-        if progress.dropped_transaction && returned.is_success() {
-            // A commit that failed has a cause of its own.
-            if progress.refused.is_none() {
-                run.noted(Error::new(ErrorKind::Invalid, FORGOTTEN));
-            }
-            progress.refused.get_or_insert(ErrorKind::RolledBack);
-        }
-        if is_detached && returned.is_success() {
-            run.noted(detached());
-            progress.refused = Some(ErrorKind::Invalid);
-        }
-        let kept = match &returned {
-            Returned::Ended(Ending::Answer(answer)) => match answer.check_headers() {
-                Ok(()) => Some(run.kept(answer.clone())),
-                Err(invalid) => {
-                    run.noted(invalid.into());
-                    progress.refused = Some(ErrorKind::Invalid);
-                    None
-                }
-            },
-            Returned::Ended(Ending::NotKept { status }) => {
-                Some(Kept { stored: StoredResponse::not_kept(*status), sent: None })
-            }
-            Returned::Ended(_) | Returned::Failed(_) | Returned::Panicked | Returned::Stopped => None,
-        };
-        if matches!(returned, Returned::Ended(Ending::NotDone)) && progress.journal.is_at_most_once() {
+        let is_withdrawn;
+        (said, is_withdrawn) = meaning(&facts, said);
+        if is_withdrawn {
             progress.journal.not_called(HANDLER);
-            // No earlier run has started the work either. Otherwise the operation would be in doubt.
-            returned = Returned::Ended(Ending::NotStarted);
         }
-        // If this fails, the marks may still be committed, and the decision below assumes that they are.
+        note_misuse(run, &progress, &facts, said);
+        let kept = returned.ending().filter(|_| matches!(said, Said::Success | Said::Refusal));
+        let kept = kept.and_then(|ending| kept_of(run, &mut progress, ending));
+        // If this fails, the marks may still be committed, and the verdict assumes that they are.
         let _ = run.settle_earlier(&mut progress).await;
-        refused = match progress.journal.open() {
-            Some(_) if !progress.journal.is_at_most_once() || matches!(returned, Returned::Panicked) => {
-                Some(ErrorKind::EffectUnknown)
-            }
-            // The work has returned the proof of another operation.
-            _ if matches!(returned, Returned::Ended(Ending::Completed(_))) => Some(ErrorKind::Invalid),
-            _ if progress.check_end().is_err() => Some(ErrorKind::Invalid),
-            _ => progress.refused,
-        };
-        let mut end = judge(&progress, has_client, run.claim.fence().token == 1, &returned, kept);
-        let failure = explain(run, &progress, &end, &returned);
-        cause = prepare_end(run, &mut progress, &mut end, failure).await;
-        if matches!(progress.stage, Stage::Running) {
-            let _ = run.end(&mut progress, end).await;
-        }
-    }
-    match &progress.stage {
-        Stage::Completed(kept) => Ok(executed(run, kept, &returned)),
-        Stage::Released | Stage::Running => uncommitted(returned, refused, cause.as_deref()),
-        Stage::Failed(StoreErrorKind::ClaimLost) => Ok(IN_PROGRESS),
-        Stage::Failed(StoreErrorKind::Corrupt) => {
-            Err(Error::new(ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it")
-                .reported()
-                .into())
-        }
-        Stage::Failed(_) => {
-            Err(Error::new(ErrorKind::Unknown, "the end of the operation could not be confirmed")
-                .reported()
-                .into())
-        }
-    }
-}
-
-/// Logs and records what the last write does not say. Returns why the run has no answer.
-async fn prepare_end(
-    run: &Run,
-    progress: &mut Progress,
-    end: &mut End,
-    failure: Option<Failure>,
-) -> Option<String> {
-    let is_left_open = matches!(end, End::ReleaseLease);
-    if let End::Complete(kept) = end {
-        let is_doubtful = progress.dropped_transaction || run.frees_key.load(Ordering::Relaxed);
-        if is_doubtful && progress.journal.has_done() {
+        let failure = explain(run, &progress, said, returned.error());
+        let cause_of = failure.as_ref().map(Failure::kind_of_cause);
+        facts = returned.add_to(Facts { is_detached, cause: cause_of, ..run.facts(&progress) });
+        let verdict = decide(&facts, said);
+        if verdict.end != Some(End::Complete) {
+            cause = failure.as_ref().map(Failure::text);
+            facts.is_note_lost = !write_note(run, &mut progress, verdict.note, failure).await;
+        } else if let Some(kept) = &kept
+            && (facts.has_dropped_transaction || facts.leaves_key_free)
+            && facts.reached.must_finish()
+        {
             event::refused_after_effect(&run.claim, kept.stored.status());
         }
-        return None;
+        facts.stage = progress.stage.fact();
+        if let Some(end) = decide(&facts, said).end {
+            let _ = run.end(&mut progress, end, kept).await;
+        }
+        facts.stage = progress.stage.fact();
     }
-    let cause = failure.as_ref().map(Failure::text);
-    let mut is_kept = false;
-    if let Some(failure) = failure.filter(|_| is_left_open) {
-        is_kept = note(run, progress, failure).await;
-    } else if matches!(end, End::Fail) && !note_failure(run, progress).await {
-        *end = End::ReleaseLease;
+    match (decide(&facts, said).reply, &progress.stage) {
+        (Reply::Committed, Stage::Completed(kept)) => Ok(executed(run, kept, &returned)),
+        (reply, _) => uncommitted(reply, returned, cause),
     }
-    if let Some(cause) = cause.as_ref().filter(|_| !is_kept) {
-        event::cause_not_kept(&run.claim, cause);
-    }
-    cause
 }
 
-/// Records what a failed record has to say. Returns `false` if a cancel could wrongly say that nothing was done.
-async fn note_failure(run: &Run, progress: &mut Progress) -> bool {
-    // An owner that died may have made a call without a mark too.
-    let is_takeover = run.claim.fence().token > 1 && run.claim.origin() != Origin::Retried;
-    let is_news = (progress.unmarked_calls > 0 || is_takeover) && !progress.journal.may_have_called;
-    if !is_news && !run.may_be_listed() {
-        return true;
+/// Returns the final answer of the work as it is stored and sent, unless HTTP cannot carry it.
+fn kept_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<Kept> {
+    match ending {
+        Ending::Answer(answer) => {
+            if let Err(invalid) = answer.check_headers() {
+                run.noted(invalid.into());
+                progress.objection = Some(Objection::Invalid);
+                return None;
+            }
+            Some(run.kept(answer.clone()))
+        }
+        Ending::NotKept { status } => Some(Kept { stored: StoredResponse::not_kept(*status), sent: None }),
+        Ending::Completed(_) | Ending::Unfinished | Ending::NotDone | Ending::NotStarted => None,
     }
-    progress.journal.may_have_called |= is_news;
-    // A worker that has listed the operation may still claim it, and then it is in progress again.
-    progress.journal.is_given_up = run.may_be_listed();
-    run.settle_journal(progress, "settled").await.is_ok() || !is_news
 }
 
-/// Returns the answer if no answer is committed. `why` is set if the answer of the work does not count.
-fn uncommitted<E>(
-    work: Returned<E>,
-    why: Option<ErrorKind>,
-    cause: Option<&str>,
-) -> Result<Answer, RunError<E>> {
-    let error = |kind, message: &str| {
-        let mut error = Error::new(kind, message.to_owned());
-        // A known cause is logged already.
-        error.is_reported = cause.is_some();
-        Err(error.into())
-    };
-    match (work, why) {
-        (Returned::Failed(error), _) => Err(RunError::Work(error)),
-        (_, Some(ErrorKind::EffectUnknown)) => error(
+/// Returns the answer if no answer is committed. A known `cause` is logged already.
+fn uncommitted<E>(reply: Reply, returned: Returned<E>, cause: Option<String>) -> Result<Answer, RunError<E>> {
+    let is_reported = cause.is_some() || matches!(reply, Reply::Unknown | Reply::Corrupt);
+    let (kind, message) = match (reply, returned) {
+        (Reply::Own, Returned::Failed(error)) => return Err(RunError::Work(error)),
+        (Reply::Own, _) => return Ok(Answer::Unfinished),
+        (Reply::InProgress, _) => return Ok(IN_PROGRESS),
+        (Reply::Panicked, _) => return Err(RunError::Panicked),
+        (Reply::Corrupt, _) => (ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it"),
+        (Reply::Unknown, Returned::Stopped) => {
+            (ErrorKind::Unknown, "the engine stopped this run; retry with the same key")
+        }
+        (Reply::Unknown | Reply::Committed, _) => {
+            (ErrorKind::Unknown, "the end of the operation is not confirmed; retry with the same key")
+        }
+        (Reply::Objected(Objection::OpenEffect), _) => (
             ErrorKind::EffectUnknown,
             "an effect may have been done, and the operation has not ended; retry with the same key",
         ),
-        // Work without a record may have made a repeatable call.
-        (Returned::Stopped, _) => {
-            error(ErrorKind::Unknown, "the engine stopped this run; retry with the same key")
+        (Reply::Objected(Objection::RolledBack), _) => {
+            (ErrorKind::RolledBack, "the transaction that was to end the operation was rolled back")
         }
-        (Returned::Panicked, _) => Err(RunError::Panicked),
-        (Returned::Ended(Ending::Answer(_) | Ending::NotKept { .. }), Some(ErrorKind::RolledBack)) => {
-            error(ErrorKind::RolledBack, "the transaction that was to end the operation was rolled back")
+        (Reply::Objected(Objection::Invalid), _) => {
+            (ErrorKind::Invalid, cause.as_deref().unwrap_or("the response of the work was invalid"))
         }
-        (Returned::Ended(Ending::Answer(_) | Ending::NotKept { .. } | Ending::Completed(_)), Some(_)) => {
-            error(ErrorKind::Invalid, cause.unwrap_or("the response of the work was invalid"))
-        }
-        (Returned::Ended(_), _) => Ok(Answer::Unfinished),
-    }
+    };
+    let mut error = Error::new(kind, message.to_owned());
+    error.is_reported = is_reported;
+    Err(error.into())
 }
 
 /// Returns the committed answer, even if the work has returned another one.
 fn executed<E>(run: &Run, kept: &Kept, returned: &Returned<E>) -> Answer {
     let Some(sent) = kept.sent.clone() else { return Answer::NotKept };
-    let diverged = match returned {
-        Returned::Ended(Ending::Answer(answer)) => {
-            answer.status() != sent.status() || answer.body() != sent.body()
-        }
-        Returned::Failed(_) | Returned::Panicked => true,
-        Returned::Ended(_) | Returned::Stopped => false,
-    };
-    if diverged {
+    let differs = |answer: &StoredResponse| answer.status() != sent.status() || answer.body() != sent.body();
+    if matches!(returned.said(), Said::Error | Said::Panic)
+        || matches!(returned.ending(), Some(Ending::Answer(answer)) if differs(answer))
+    {
         event::diverged(&run.claim);
     }
     Answer::Executed(sent)

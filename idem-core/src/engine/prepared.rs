@@ -18,11 +18,10 @@ use super::{
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy,
-    engine::Ending,
+    engine::Reported,
     error::ErrorKind,
     event::{self, Failure},
     fingerprint::Fingerprints,
-    journal::HANDLER,
     run::early::first_mark,
     store::{ClaimRequest, MAX_SPAN, OperationId, StoredRequest},
 };
@@ -90,15 +89,10 @@ impl<'e> Prepared<'e> {
     ///
     /// If the work does anything else first, or gives the effect an input or a reference, the mark is withdrawn,
     /// which costs a commit. After a crash the effect counts as begun, so use this only if every run reaches it.
+    /// For work that begins with [`Operation::at_most_once`], pass `"handler"` and [`Effect::at_most_once`].
     pub fn first_effect(mut self, name: &'static str, effect: Effect) -> Self {
         self.first = Some((name, effect));
         self
-    }
-
-    /// The same for work that begins with [`Operation::at_most_once`]. Not a stable interface.
-    #[doc(hidden)]
-    pub fn begins_at_most_once(self) -> Self {
-        self.first_effect(HANDLER, Effect::at_most_once())
     }
 
     /// Says that the client has sent this request before, so that a record must exist. The default is `false`.
@@ -144,7 +138,7 @@ impl<'e> Prepared<'e> {
     where
         F: FnOnce(Operation) -> Fut + Send + 'static,
         Fut: Future<Output = Result<R, E>> + Send + 'static,
-        R: Into<Ending> + Send + 'static,
+        R: Into<Reported> + Send + 'static,
         E: Send + 'static,
     {
         let work: Work<E> =

@@ -10,8 +10,9 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Run, early::EarlyMark, ending::End, settle::settle_claim},
-    store::{ClaimOutcome, ClaimRequest, Origin},
+    run::{Run, early::EarlyMark, settle::settle_claim},
+    store::{ClaimOutcome, ClaimRequest},
+    verdict::{Facts, end_without_work},
 };
 
 /// The error for its caller. If the claim has stored the request, a worker may still carry it out.
@@ -39,14 +40,12 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
         };
         let (early, blank) = EarlyMark::of(&claim, Some(mark), sent).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
-        let end = match &read {
-            Ok(_) if claim.fence().token == 1 => End::Free,
-            Ok(journal) if !journal.has_done() && claim.origin() != Origin::TakenOver => End::Fail,
-            Ok(_) | Err(_) => End::ReleaseLease,
-        };
+        let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit);
-        let _ = run.end(&mut *run.lock().await, end).await;
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit, None);
+        let mut progress = run.lock().await;
+        let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
+        let _ = run.end(&mut progress, end, None).await;
     };
     drop(tokio::spawn(withdrawing.in_current_span()));
 }

@@ -2,7 +2,7 @@
 
 use std::{error::Error as StdError, iter::successors};
 
-use crate::{Error, error::ErrorKind};
+use crate::{Error, error::ErrorKind, verdict::Cause};
 
 /// The bytes of a cause that are logged and stored.
 const MAX_CAUSE: usize = 1024;
@@ -36,9 +36,19 @@ impl Failure {
         Self { kind: None, effect: None, cause: cause.to_owned(), is_logged }
     }
 
+    pub(crate) fn kind_of_cause(&self) -> Cause {
+        match self.kind {
+            Some(ErrorKind::Invalid | ErrorKind::Corrupt) => Cause::Permanent,
+            None | Some(ErrorKind::RolledBack | ErrorKind::EffectNotDone | ErrorKind::EffectUnknown) => {
+                Cause::Work
+            }
+            Some(_) => Cause::Engine,
+        }
+    }
+
     /// Returns whether a retry of the same code would fail in the same way.
     pub(crate) fn is_permanent(&self) -> bool {
-        matches!(self.kind, Some(ErrorKind::Invalid | ErrorKind::Corrupt))
+        self.kind_of_cause() == Cause::Permanent
     }
 
     pub(crate) fn text(&self) -> String {

@@ -101,7 +101,7 @@ impl fmt::Debug for Sealer {
 
 /// Seals a point as one part.
 pub(crate) fn seal(keyring: &Keyring, id: &KeyId, point: &RecoveryPoint) -> Result<RecoveryPoint, Invalid> {
-    let is_idle = Journal::decode(0, Some(point)).is_ok_and(|journal| journal.did_nothing());
+    let is_idle = Journal::decode(0, Some(point)).is_ok_and(|journal| journal.reached().is_nothing_done());
     let (line, kind) = (first_line(point.data()), if is_idle { LAST_NOTHING_DONE } else { LAST });
     let mut data = line.clone();
     push(&mut data, keyring, &context(id, &line, &[kind], Some(&named(point))), kind, point.data());

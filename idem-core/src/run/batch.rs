@@ -105,7 +105,7 @@ impl Run {
         effect: Effect,
     ) -> Result<(Vec<Option<T>>, HashSet<&'a str>), Error> {
         let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
-        progress.has_acted = true;
+        progress.has_asked = true;
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
         for &label in labels {
             let failed = |error: Error| error.in_effect(label.name);

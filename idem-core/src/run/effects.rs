@@ -15,6 +15,7 @@ use crate::{
     run::shield::shield,
     store::{RecoveryPoint, Repeat},
     values::provider_key::ProviderKey,
+    verdict::Reached,
 };
 
 impl Run {
@@ -37,7 +38,7 @@ impl Run {
         let key = ProviderKey::new(self.claim.id(), self.claim.fingerprint(), name);
         let open = {
             let mut progress = self.lock_running().await?;
-            progress.has_acted = true;
+            progress.has_asked = true;
             let is_unseen = self.doubts(effect) && progress.journal.entry(name).is_none();
             let open = match self.begin_entry(&mut progress, label).await? {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
@@ -81,7 +82,7 @@ impl Run {
         let _calling = self.calling().await?;
         let mut progress = self.lock_running().await?;
         progress.check_blocked()?;
-        if progress.journal.has_begun() || !progress.journal.is_blank() {
+        if !progress.journal.may_run_at_most_once() {
             let message = "an effect or a step has begun, so the work cannot run at most once; nothing ran";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
@@ -102,7 +103,7 @@ impl Run {
         label: Label<'_>,
     ) -> Result<EntryState, Error> {
         progress.check_blocked()?;
-        if progress.journal.is_at_most_once() {
+        if progress.journal.reached() == Reached::HandlerStarted {
             let message = "work that runs at most once cannot use effects or steps";
             return Err(Error::new(ErrorKind::Invalid, message));
         }

@@ -1,6 +1,12 @@
 //! The meaning of what the work returned.
 
-use crate::{StoredResponse, journal::HANDLER, run::Progress};
+use std::{any::Any, error::Error as StdError};
+
+use crate::{
+    BoxError, Error, StoredResponse,
+    error::ErrorKind,
+    verdict::{Denies, Facts, Said},
+};
 
 /// The value that the work of a run returns, which decides how the operation goes on.
 ///
@@ -43,10 +49,32 @@ pub fn is_try_again(status: u16) -> bool {
     status >= 500 || matches!(status, 408 | 425 | 429)
 }
 
+/// An [`Ending`] with what an adapter for a web framework knows about the response of the work.
+///
+/// Create it with `From`, and then set the fields.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Reported {
+    /// The meaning of the response.
+    pub ending: Ending,
+    /// The response refuses the request, and counts as [`Ending::NotDone`] unless an effect or a step has begun
+    /// or a worker runs the work. The default is `false`.
+    pub leaves_key_free: bool,
+    /// The error that the response reports, if it is not final. While the operation stays in progress, the caller
+    /// gets `Unknown` in place of `Unavailable`, and for a stored request also in place of `EffectNotDone`.
+    pub error: Option<ErrorKind>,
+}
+
+impl<T: Into<Ending>> From<T> for Reported {
+    fn from(ending: T) -> Self {
+        Self { ending: ending.into(), leaves_key_free: false, error: None }
+    }
+}
+
 /// The way in which the work ended.
 #[derive(Debug)]
 pub(crate) enum Returned<E> {
-    Ended(Ending),
+    Ended(Reported),
     Failed(E),
     Panicked,
     /// The engine dropped the work because the process stops.
@@ -54,12 +82,46 @@ pub(crate) enum Returned<E> {
 }
 
 impl<E> Returned<E> {
-    /// Returns whether the work gave an answer without an error status.
-    pub(crate) fn is_success(&self) -> bool {
+    pub(crate) fn ending(&self) -> Option<&Ending> {
+        if let Self::Ended(reported) = self { Some(&reported.ending) } else { None }
+    }
+
+    pub(crate) fn said(&self) -> Said {
+        let answered = |status| if status < 400 { Said::Success } else { Said::Refusal };
         match self {
-            Self::Ended(Ending::Answer(answer)) => answer.status() < 400,
-            Self::Ended(Ending::NotKept { status }) => *status < 400,
-            Self::Ended(_) | Self::Failed(_) | Self::Panicked | Self::Stopped => false,
+            Self::Ended(reported) => match &reported.ending {
+                Ending::Completed(_) => Said::Completed,
+                Ending::Answer(answer) => answered(answer.status()),
+                Ending::NotKept { status } => answered(*status),
+                Ending::Unfinished => Said::TryAgain,
+                Ending::NotDone => Said::NotDone,
+                Ending::NotStarted => Said::NotStarted,
+            },
+            Self::Failed(_) => Said::Error,
+            Self::Panicked => Said::Panic,
+            Self::Stopped => Said::Stopped,
+        }
+    }
+
+    pub(crate) fn add_to(&self, facts: Facts) -> Facts {
+        let Self::Ended(reported) = self else { return facts };
+        let denies = match reported.error {
+            Some(ErrorKind::Unavailable) => Denies::Run,
+            Some(ErrorKind::EffectNotDone) => Denies::Work,
+            _ => Denies::Nothing,
+        };
+        Facts { leaves_key_free: facts.leaves_key_free || reported.leaves_key_free, denies, ..facts }
+    }
+}
+
+impl<E: 'static> Returned<E> {
+    /// The error type of the work has no bounds, so only the usual ones can be read.
+    pub(crate) fn error(&self) -> Option<&(dyn StdError + 'static)> {
+        let Self::Failed(error) = self else { return None };
+        let error: &dyn Any = error;
+        match error.downcast_ref::<BoxError>() {
+            Some(boxed) => Some(&**boxed),
+            None => Some(error.downcast_ref::<Error>()?),
         }
     }
 }
@@ -71,60 +133,6 @@ pub(crate) struct Kept {
     pub(crate) stored: StoredResponse,
     /// The answer for the caller. `None` if the engine does not have it.
     pub(crate) sent: Option<StoredResponse>,
-}
-
-/// The last write of a run.
-#[derive(Debug)]
-pub(crate) enum End {
-    Complete(Kept),
-    /// Nothing was done. The next request begins a new operation.
-    Free,
-    /// Nothing but values is recorded. The next request runs the work again.
-    Fail,
-    /// The next request continues from the recovery point, or learns of the doubt.
-    ReleaseLease,
-}
-
-impl End {
-    /// Returns the name in metrics.
-    pub(crate) fn name(&self) -> &'static str {
-        match self {
-            Self::Complete(kept)
-                if kept.sent.as_ref().is_some_and(|sent| sent.body() == kept.stored.body()) =>
-            {
-                "completed"
-            }
-            Self::Complete(_) => "not_kept",
-            Self::Free => "freed",
-            Self::Fail => "failed",
-            Self::ReleaseLease => "lease_released",
-        }
-    }
-}
-
-/// Decides how to end a run whose work did not complete the operation. `kept` is the final answer, if there is one.
-///
-/// An answer does not end an operation while a named effect may have happened and has no result.
-pub(crate) fn judge<E>(
-    progress: &Progress,
-    has_client: bool,
-    is_first: bool,
-    returned: &Returned<E>,
-    kept: Option<Kept>,
-) -> End {
-    let journal = &progress.journal;
-    if journal.open_names().any(|name| name != HANDLER) {
-        return End::ReleaseLease;
-    }
-    match (returned, kept) {
-        (_, Some(kept)) if !progress.is_refused() => End::Complete(kept),
-        // The client may never retry. A worker can only finish an operation that has not ended.
-        (Returned::Stopped, _) => End::ReleaseLease,
-        _ if !has_client || journal.has_done() => End::ReleaseLease,
-        (Returned::Ended(Ending::NotStarted), _) => End::Free,
-        (Returned::Ended(Ending::NotDone), _) if is_first && !progress.has_acted => End::Free,
-        _ => End::Fail,
-    }
 }
 
 /// Proof that the answer is committed, for the work to return.

@@ -8,13 +8,10 @@ use crate::{
     BoxError, Effect, Error, Fault, KeyId, StoredResponse,
     error::ErrorKind,
     journal::effect::EffectName,
-    run::{
-        Run,
-        ending::{Completed, End},
-        shield::shield,
-    },
+    run::{Run, ending::Completed, shield::shield},
     store::{Fence, Origin},
     values::provider_key::ProviderKey,
+    verdict::{End, Objection},
 };
 
 /// One run of an operation, in the hands of the code that does the work.
@@ -317,13 +314,13 @@ impl Operation {
                 Ok(()) => progress.check_end().err(),
             };
             if let Some(error) = refused {
-                progress.refused = Some(ErrorKind::Invalid);
+                progress.objection = Some(Objection::Invalid);
                 return Err(error);
             }
             if progress.journal.deferred().is_some() {
                 run.settle_earlier(&mut progress).await?;
             }
-            run.end(&mut progress, End::Complete(run.kept(response))).await
+            run.end(&mut progress, End::Complete, Some(run.kept(response))).await
         };
         shield(ending).await.map_err(|error| self.run.noted(error))?;
         Ok(Completed::proof())

@@ -33,7 +33,7 @@ pub(crate) enum Stall {
 impl Progress {
     /// Returns whether giving up would leave work unbooked, or leave a doubt about a call that was never made.
     pub(crate) fn is_owed(&self) -> bool {
-        if self.is_ending { self.journal.has_done() } else { self.journal.has_called() }
+        if self.is_ending { self.journal.reached() } else { self.journal.reached_by_calls() }.must_finish()
     }
 }
 

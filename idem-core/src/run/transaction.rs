@@ -16,12 +16,13 @@ use crate::{
     error::{ErrorKind, StoreError, StoreErrorKind},
     run::{
         ProgressGuard, Run,
-        ending::{Completed, End, Kept},
+        ending::{Completed, Kept},
         patience::Patience,
         settle::catch_panic,
         shield::shield,
     },
     store::{Claim, RecoveryPoint},
+    verdict::Objection,
 };
 use outcome::Outcome;
 pub use step::{InStep, Step, StepTransaction, run_step};
@@ -77,7 +78,7 @@ impl InTransaction {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
         if let Err(error) = progress.check_end() {
-            progress.refused = Some(ErrorKind::Invalid);
+            progress.objection = Some(Objection::Invalid);
             return Err(error);
         }
         let deferred = takes_results.then(|| progress.journal.deferred_point()).flatten();
@@ -175,7 +176,7 @@ impl InTransaction {
         A: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         if let Err(invalid) = response.check_headers() {
-            self.progress.refused = Some(ErrorKind::Invalid);
+            self.progress.objection = Some(Objection::Invalid);
             return Err(self.run.noted(invalid.into()));
         }
         let kept = self.run.kept(response);
@@ -198,12 +199,12 @@ impl InTransaction {
                     Outcome::StillOwned(_) => {}
                 }
                 let Some(commit) = again().map(Box::pin) else {
-                    progress.refused.get_or_insert(ErrorKind::RolledBack);
+                    progress.objection.get_or_insert(Objection::RolledBack);
                     return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK));
                 };
                 committed = catch_panic("commit", commit).await;
             };
-            run.note_end(&mut progress, End::Complete(kept));
+            run.note_completed(&mut progress, kept);
             run.tell_that_it_ended();
             Ok(())
         };

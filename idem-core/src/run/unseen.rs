@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::{Progress, Run};
-use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origin};
+use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origin, verdict::Objection};
 
 impl Run {
     /// Says that an earlier owner may have come further than the record shows.
@@ -27,7 +27,7 @@ impl Run {
         for label in labels {
             progress.journal.suspect(label.name);
         }
-        progress.refused = Some(ErrorKind::EffectUnknown);
+        progress.objection = Some(Objection::OpenEffect);
         // If this write fails, the next retry finds no entry either.
         let _ = self.settle_earlier(progress).await;
         let message = "an earlier attempt may have done the effect, and its start record may be lost; nothing was called";

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::{
     BoxError, Engine, Operation, Policy,
-    engine::{Answer, Ending, RunError},
+    engine::{Answer, Reported, RunError},
     fingerprint::Fingerprints,
     store::Record,
 };
@@ -46,7 +46,7 @@ pub struct Handler {
 
 type Work = Arc<dyn Fn(Bytes) -> Result<Begin, BoxError> + Send + Sync>;
 type Begin = Box<dyn FnOnce(Operation) -> Working + Send>;
-type Working = Pin<Box<dyn Future<Output = Result<Ending, BoxError>> + Send>>;
+type Working = Pin<Box<dyn Future<Output = Result<Reported, BoxError>> + Send>>;
 
 impl Handler {
     /// Creates a handler that decodes the stored request and passes it to `work`. Use the engine and the policy of the route.
@@ -59,7 +59,7 @@ impl Handler {
         D: Fn(Bytes) -> Result<T, BoxError> + Send + Sync + 'static,
         F: Fn(Operation, T) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<R, E>> + Send + 'static,
-        R: Into<Ending>,
+        R: Into<Reported>,
         E: Into<BoxError>,
     {
         let work = Arc::new(work);

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, convert, pipe::Pipe};
-use crate::{Problem, proof::IsFinal, refusal::refused, run::Failed};
+use crate::{Problem, proof::Meaning, refusal::refused, run::Failed};
 
 /// How a call of a handler has ended.
 pub(super) enum Called {
@@ -96,7 +96,7 @@ async fn serve(job: oneshot::Receiver<Job>, request: HttpRequest, call: Call, he
             Called::Answered { response, is_final } => {
                 let mut response = converted(response);
                 if is_final {
-                    response.extensions_mut().insert(IsFinal);
+                    Meaning::of(&mut response).is_final = true;
                 }
                 Ok(response)
             }

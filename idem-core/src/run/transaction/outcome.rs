@@ -14,6 +14,7 @@ use crate::{
         settle::{catch_panic, settle_claim},
     },
     store::ClaimOutcome,
+    verdict::Objection,
 };
 
 /// The outcome of a transaction whose commit was not answered.
@@ -35,10 +36,11 @@ impl Run {
         let kind = error.kind();
         if matches!(kind, StoreErrorKind::Unavailable | StoreErrorKind::Unknown) {
             let journal = &progress.journal;
-            let after = journal.recorded().last().filter(|_| journal.has_done()).map(|(name, _)| name);
+            let after =
+                journal.recorded().last().filter(|_| journal.reached().must_finish()).map(|(name, _)| name);
             event::rolled_back(&self.claim, after, &error);
             if ends {
-                progress.refused.get_or_insert(ErrorKind::RolledBack);
+                progress.objection.get_or_insert(Objection::RolledBack);
             }
             return Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).reported();
         }

@@ -117,7 +117,7 @@ impl InStep {
     async fn join<T: DeserializeOwned>(run: &Arc<Run>, name: &str) -> Result<Step<T>, Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
-        progress.has_acted = true;
+        progress.has_asked = true;
         if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
             return Ok(Step::Recorded(recorded));
         }

@@ -57,7 +57,7 @@ impl Record {
     fn did_nothing(&self) -> bool {
         let is_sealed_so = self.point.as_ref().is_some_and(|point| encrypted::did_nothing(point.data()));
         matches!(self.state, State::Failed { .. })
-            && (is_sealed_so || self.journal().is_ok_and(|it| it.did_nothing()))
+            && (is_sealed_so || self.journal().is_ok_and(|it| it.reached().is_nothing_done()))
     }
 }
 

@@ -1,0 +1,62 @@
+//! Gathers what the [verdict](crate::verdict) on a run rests on.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::{Progress, Run, Stage};
+use crate::{
+    error::StoreErrorKind,
+    store::Origin,
+    verdict::{self, Caller, Facts, Found, Objection},
+};
+
+impl Run {
+    /// Returns the facts that are known with the claim.
+    pub(crate) fn facts_of_claim(&self) -> Facts {
+        let (fence, is_stored) = (self.claim.fence(), self.request.request.is_some());
+        Facts {
+            caller: match self.listed {
+                Some(_) => Caller::Worker,
+                None if is_stored => Caller::ClientWithStoredRequest,
+                None => Caller::Client,
+            },
+            found: match self.claim.origin() {
+                Origin::New | Origin::Expired => Found::FreeKey,
+                Origin::Retried => Found::FailedRecord,
+                Origin::TakenOver => Found::Abandoned,
+                Origin::Reissued => Found::OwnClaim,
+            },
+            earlier_owners: fence.token.saturating_sub(1),
+            may_be_listed: is_stored
+                && (fence.token > 1 || self.started.elapsed() >= self.policy.lease_span()),
+            is_other_operation: self.listed.is_some_and(|listed| listed != fence.operation),
+            ..Facts::default()
+        }
+    }
+
+    /// Adds what the run has done so far.
+    pub(crate) fn facts(&self, progress: &Progress) -> Facts {
+        Facts {
+            reached: progress.journal.reached(),
+            stage: progress.stage.fact(),
+            has_asked: progress.has_asked,
+            has_unmarked_call: progress.unmarked_calls > 0,
+            has_advanced: progress.journal.has_advanced(),
+            has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
+            objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
+            leaves_key_free: self.frees_key.load(Relaxed),
+            ..self.facts_of_claim()
+        }
+    }
+}
+
+impl Stage {
+    pub(crate) fn fact(&self) -> verdict::Stage {
+        match self {
+            Self::Running | Self::Released => verdict::Stage::Running,
+            Self::Completed(_) => verdict::Stage::Completed,
+            Self::Failed(StoreErrorKind::ClaimLost) => verdict::Stage::ClaimLost,
+            Self::Failed(StoreErrorKind::Corrupt) => verdict::Stage::Corrupt,
+            Self::Failed(_) => verdict::Stage::Unconfirmed,
+        }
+    }
+}

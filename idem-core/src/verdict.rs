@@ -1,0 +1,347 @@
+//! How a run ends: its last write, what its caller gets, and what the journal notes.
+//!
+//! The engine gathers the [`Facts`], asks [`decide`], and writes what it is told. Nothing here waits, locks or
+//! reads a clock. The model in tests/verification includes this file, so it imports nothing.
+
+/// How far an operation has come, by its journal. Of several that apply, the last one counts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reached {
+    /// Also after an effect that was not done, or a step that was rolled back.
+    #[default]
+    Nothing,
+    /// Recorded values, which change nothing outside the journal.
+    Values,
+    /// An earlier run has noted that a repeatable call, which has no start record, may have been made.
+    PerhapsCalled,
+    /// An effect or a step has a result.
+    Result,
+    /// A handler that runs at most once has started. Only its response is its result.
+    HandlerStarted,
+    /// An effect has a start record and no result.
+    OpenEffect,
+}
+
+impl Reached {
+    /// Whether a client may be told that nothing was done, and may cancel its key.
+    pub(crate) fn is_nothing_done(self) -> bool {
+        self <= Self::Values
+    }
+
+    /// Whether the operation stays in progress until it has a response, so that a worker or an operator sees it.
+    pub(crate) fn must_finish(self) -> bool {
+        self >= Self::Result
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Caller {
+    #[default]
+    Client,
+    /// A client whose request is stored. If the operation stays in progress, a worker carries it out.
+    ClientWithStoredRequest,
+    Worker,
+}
+
+/// What the claim of this run has found.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Found {
+    /// No record, or an expired one.
+    #[default]
+    FreeKey,
+    FailedRecord,
+    /// An operation in progress whose lease was over.
+    Abandoned,
+    /// Itself, since its first reply was lost. What it had found then is not known.
+    OwnClaim,
+}
+
+/// What the work has returned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Said {
+    /// A final response with a status below 400.
+    Success,
+    /// Any other final response, such as a 402.
+    Refusal,
+    /// A response that asks for a retry: 408, 425, 429 or 5xx.
+    TryAgain,
+    /// "This run did nothing."
+    NotDone,
+    /// "No run has started the work", from a wrapper of a handler that runs at most once.
+    NotStarted,
+    /// The proof of a commit. While this run is still [`Stage::Running`], it is that of another operation.
+    Completed,
+    Error,
+    Panic,
+    /// Nothing: the engine has dropped the work, as when the process stops.
+    Stopped,
+}
+
+/// What a response of the work that is not final tells the client.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Denies {
+    #[default]
+    Nothing,
+    /// "The work, or one effect, was not done."
+    Work,
+    /// "The store was unavailable, so nothing ran."
+    Run,
+}
+
+/// Why no response of the work may end the operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Objection {
+    /// An effect may have happened, and has no result.
+    OpenEffect,
+    /// The transaction that was to end the operation was rolled back, so its rows are missing.
+    RolledBack,
+    /// The work has broken a rule, such as by skipping a recorded effect.
+    Invalid,
+}
+
+/// The kind of the failure that the run has met.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The same code would fail in the same way.
+    Permanent,
+    /// The work, a call or a transaction has failed.
+    Work,
+    /// The store has failed, or the process stops.
+    Engine,
+}
+
+/// What has become of the run's own writes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    #[default]
+    Running,
+    /// The work has returned, but has left a call or a transaction in another task.
+    StillCalling,
+    /// A response is committed, by the work itself or as the last write.
+    Completed,
+    /// Another owner has the key.
+    ClaimLost,
+    Corrupt,
+    /// The store has not confirmed a write that was to end the run.
+    Unconfirmed,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(crate) struct Facts {
+    pub(crate) reached: Reached,
+    pub(crate) stage: Stage,
+    pub(crate) caller: Caller,
+    pub(crate) found: Found,
+    /// The owners and the operators' decisions that the operation has had before this run.
+    pub(crate) earlier_owners: u64,
+    /// The record was without a lease for a time, so a worker may be about to claim it.
+    pub(crate) may_be_listed: bool,
+
+    /// The worker's claim has met another operation than the one that it had listed.
+    pub(crate) is_other_operation: bool,
+    /// The journal has the note `given_up` of [`Note::Failed`].
+    pub(crate) was_given_up: bool,
+    /// The client has sent the request before, and yet the store had no record of it. The engine then writes the
+    /// start record of an at-most-once handler, and runs nothing.
+    pub(crate) is_unseen: bool,
+    /// The claim was confirmed only after its caller had got an error. The journal is readable.
+    pub(crate) is_claim_late: bool,
+
+    /// The work has asked for an effect or a step, whatever became of it.
+    pub(crate) has_asked: bool,
+    /// This run has made a repeatable call that is not known to have failed.
+    pub(crate) has_unmarked_call: bool,
+    /// This run has added a result to the journal.
+    pub(crate) has_advanced: bool,
+    pub(crate) has_dropped_transaction: bool,
+    /// The work has moved its `Operation` into a task that outlives it.
+    pub(crate) is_detached: bool,
+    pub(crate) objection: Option<Objection>,
+    pub(crate) cause: Option<Cause>,
+
+    /// The response is a 4xx that need not be stored.
+    pub(crate) leaves_key_free: bool,
+    pub(crate) denies: Denies,
+    /// The store has not taken the note of an earlier verdict on these facts.
+    pub(crate) is_note_lost: bool,
+}
+
+/// The last write of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum End {
+    /// Stores the response. Every retry gets it.
+    Complete,
+    /// Any request with this key begins a new operation.
+    Free,
+    /// The record is failed. No worker runs it. The same request runs the work again, and another one gets 422.
+    /// The key can be cancelled if [`Reached::is_nothing_done`], counting this run's note.
+    Fail,
+    /// The operation stays in progress. A retry or a worker resumes it, unless an effect that must not be
+    /// repeated is open or its handler runs at most once and has started. Then it is in doubt.
+    ReleaseLease,
+}
+
+/// What the caller gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reply {
+    /// The committed response, whatever the work has returned.
+    Committed,
+    /// The response or the error of the work, which is not stored.
+    Own,
+    /// 409 `in-progress`.
+    InProgress,
+    /// 500 `handler-panicked`.
+    Panicked,
+    /// 500 `corrupt`.
+    Corrupt,
+    /// 503 `outcome-unknown`.
+    Unknown,
+    /// 503 `outcome-unknown`, 503 `rolled-back` or 500 `misconfigured`.
+    Objected(Objection),
+}
+
+/// What the journal gets before the last write.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Note {
+    /// The cause, as the last error.
+    Error,
+    /// The cause, with which operators see the operation as blocked.
+    Blocked,
+    /// `called` makes the operation [`Reached::PerhapsCalled`]. `given_up` keeps a worker from starting it.
+    Failed { called: bool, given_up: bool },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    /// `None` if the run has ended already, or must keep its lease.
+    pub(crate) end: Option<End>,
+    pub(crate) reply: Reply,
+    pub(crate) note: Option<Note>,
+}
+
+/// After so many earlier owners, work that fails without a new result counts as blocked.
+const BLOCKED_AFTER: u64 = 2;
+
+/// Decides how a run ends whose work has returned. `said` is what [`meaning`] has made of its result.
+///
+/// The reply holds if the writes succeed. So the engine asks again after each of them, with the new `stage` and
+/// `is_note_lost`.
+pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
+    let without_write = |reply| Verdict { end: None, reply, note: None };
+    match facts.stage {
+        Stage::Running => {}
+        Stage::StillCalling => return without_write(reply(said, Some(Objection::Invalid))),
+        Stage::Completed => return without_write(Reply::Committed),
+        Stage::ClaimLost => return without_write(Reply::InProgress),
+        Stage::Corrupt => return without_write(Reply::Corrupt),
+        Stage::Unconfirmed => return without_write(Reply::Unknown),
+    }
+    let objection = objection(facts, said);
+    // An owner that died may have made a repeatable call too.
+    let is_takeover = facts.earlier_owners > 0 && facts.found != Found::FailedRecord;
+    let called = (facts.has_unmarked_call || is_takeover) && facts.reached < Reached::PerhapsCalled;
+    let end = match said {
+        Said::Success | Said::Refusal if objection.is_none() => End::Complete,
+        // The client may never retry, and a worker only finishes what is in progress.
+        Said::Stopped => End::ReleaseLease,
+        _ if facts.reached.must_finish() || facts.caller == Caller::Worker => End::ReleaseLease,
+        Said::NotStarted => End::Free,
+        // An earlier run may have made a repeatable call, and a provider may have seen this run's key.
+        Said::NotDone if facts.earlier_owners == 0 && !facts.has_asked => End::Free,
+        // Without its note, the failed record could be cancelled.
+        _ if called && facts.is_note_lost => End::ReleaseLease,
+        _ => End::Fail,
+    };
+    let note = match end {
+        End::ReleaseLease => note_of_cause(facts, said),
+        End::Fail if called || facts.may_be_listed => {
+            Some(Note::Failed { called, given_up: facts.may_be_listed })
+        }
+        End::Complete | End::Free | End::Fail => None,
+    };
+    // A client that reads "not done" may order again, while a worker finishes this operation.
+    let is_denied = match facts.denies {
+        Denies::Nothing => false,
+        Denies::Work => facts.caller == Caller::ClientWithStoredRequest,
+        Denies::Run => true,
+    };
+    let reply = match reply(said, objection) {
+        Reply::Own if end == End::ReleaseLease && is_denied => Reply::Unknown,
+        reply => reply,
+    };
+    Verdict { end: Some(end), reply, note }
+}
+
+/// Returns what a result of the work means, and whether the start record of an at-most-once handler is withdrawn.
+///
+/// The engine does that before it calls [`decide`]. Then the operation has reached `Nothing` again, unless the
+/// write has failed.
+pub(crate) fn meaning(facts: &Facts, said: Said) -> (Said, bool) {
+    let is_too_late = facts.has_asked || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
+    let frees_key = facts.leaves_key_free && facts.caller != Caller::Worker && !is_too_late;
+    match if frees_key { Said::NotDone } else { said } {
+        // No earlier run has started the handler either, or the operation would be in doubt.
+        Said::NotDone if facts.reached == Reached::HandlerStarted => (Said::NotStarted, true),
+        said => (said, false),
+    }
+}
+
+fn objection(facts: &Facts, said: Said) -> Option<Objection> {
+    match said {
+        _ if facts.reached == Reached::OpenEffect => Some(Objection::OpenEffect),
+        Said::Panic if facts.reached == Reached::HandlerStarted => Some(Objection::OpenEffect),
+        Said::Completed => Some(Objection::Invalid),
+        Said::Success if facts.is_detached => Some(Objection::Invalid),
+        // A refusal needs no rows.
+        Said::Success if facts.has_dropped_transaction => facts.objection.or(Some(Objection::RolledBack)),
+        _ => facts.objection,
+    }
+}
+
+/// The reply as long as no response is committed.
+fn reply(said: Said, objection: Option<Objection>) -> Reply {
+    match (said, objection) {
+        (Said::Error, _) => Reply::Own,
+        (_, Some(Objection::OpenEffect)) => Reply::Objected(Objection::OpenEffect),
+        // The work may have made a repeatable call.
+        (Said::Stopped, _) => Reply::Unknown,
+        (Said::Panic, _) => Reply::Panicked,
+        (Said::Success | Said::Refusal | Said::Completed, Some(objection)) => Reply::Objected(objection),
+        _ => Reply::Own,
+    }
+}
+
+fn note_of_cause(facts: &Facts, said: Said) -> Option<Note> {
+    // "Not done" is a failure only here, where the operation has to go on.
+    match facts.cause.or((said == Said::NotDone).then_some(Cause::Work))? {
+        Cause::Permanent => Some(Note::Blocked),
+        Cause::Work if facts.earlier_owners >= BLOCKED_AFTER && !facts.has_advanced => Some(Note::Blocked),
+        Cause::Work => Some(Note::Error),
+        Cause::Engine => None,
+    }
+}
+
+/// Returns whether the work may start for this caller. A worker runs only the operation that it has listed, and
+/// not after its client was told that nothing was done.
+pub(crate) fn may_start(facts: &Facts) -> bool {
+    facts.caller != Caller::Worker || !(facts.is_other_operation || is_given_up(facts))
+}
+
+fn is_given_up(facts: &Facts) -> bool {
+    facts.found == Found::FailedRecord || facts.was_given_up && !facts.reached.must_finish()
+}
+
+/// Decides how a run ends whose work has not started: [`may_start`] has said no, the journal cannot be used, the
+/// lease is over already, the request `is_unseen`, or `is_claim_late`.
+pub(crate) fn end_without_work(facts: &Facts) -> End {
+    match facts.found {
+        _ if facts.reached.must_finish() => End::ReleaseLease,
+        _ if facts.is_claim_late && facts.earlier_owners == 0 => End::Free,
+        Found::FailedRecord | Found::OwnClaim if facts.is_claim_late => End::Fail,
+        Found::FreeKey if !may_start(facts) => End::Free,
+        _ if !may_start(facts) && is_given_up(facts) => End::Fail,
+        // The next retry must not take this record for that of the first attempt.
+        _ if facts.is_unseen => End::Free,
+        _ => End::ReleaseLease,
+    }
+}
