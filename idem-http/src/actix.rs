@@ -36,7 +36,7 @@ use actix_web::{
 use futures_util::future::LocalBoxFuture;
 use idem_core::{Engine, Scope};
 
-use crate::status::Question;
+use crate::run::status::Question;
 pub use handler::{AtMostOnce, OperationHandler, Resumable};
 
 type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;

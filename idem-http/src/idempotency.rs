@@ -1,6 +1,7 @@
 //! The type that wraps handlers, and its settings.
 
 mod fingerprints;
+pub(crate) mod first_mark;
 mod stored;
 
 use std::{
@@ -14,8 +15,9 @@ use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts}
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
 use crate::{
-    budget::Budget, fingerprint_rule::FingerprintRule, first_mark::FirstMark, header::KeyHeader,
-    rejection::Style,
+    idempotency::first_mark::FirstMark,
+    problem::rejection::Style,
+    request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };
 
 /// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a 429, does not count.

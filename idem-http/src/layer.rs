@@ -14,10 +14,12 @@ use tower::{Layer, Service};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
-    proof::ending_with,
-    refusal::overrule,
-    run::Failed,
-    slot::{NOT_LAYERED, Slot},
+    meaning::ending_with,
+    response::refusal::overrule,
+    run::{
+        Failed,
+        slot::{NOT_LAYERED, Slot},
+    },
 };
 
 /// A tower layer that runs the inner service once for each key, and answers retries from the record.

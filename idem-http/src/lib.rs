@@ -100,57 +100,45 @@
     allow(rustdoc::broken_intra_doc_links, reason = "some lead to features that are off")
 )]
 
+// The floors, from the bottom up. Each imports only from those before it.
+mod meaning;
+
+mod problem;
+
+mod request;
+
+mod idempotency;
+
+mod response;
+mod stored;
+
+mod run;
+
 #[cfg(feature = "actix")]
 pub mod actix;
-mod admit;
-mod body;
-mod budget;
-mod buffer;
-mod captured;
-mod complete;
 #[cfg(feature = "axum")]
-mod extract;
-mod fingerprint_rule;
-mod first_mark;
-#[cfg(test)]
-mod fuzz;
-#[cfg(feature = "axum")]
-mod handler;
-mod header;
-mod idempotency;
-mod judge;
-mod keep;
+mod axum;
+mod finisher;
 mod layer;
 mod openapi;
-mod problem;
-mod proof;
-mod rebuilt;
-mod refusal;
-mod rejection;
-mod replay;
-#[cfg(any(feature = "actix", feature = "axum"))]
-mod reply;
-mod route;
-mod run;
-mod slot;
-#[cfg(any(feature = "actix", feature = "axum"))]
-mod status;
-mod trace;
-mod upload;
 
-pub use body::ResponseBody;
+#[cfg(test)]
+mod fuzz;
+
 #[cfg(feature = "axum")]
-pub use extract::OperationSlot;
+pub use crate::axum::extract::OperationSlot;
 #[cfg(feature = "axum")]
-pub use handler::{AtMostOnce, OperationHandler, PlainHandler, Resumable};
-pub use header::{IDEMPOTENCY_KEY, parse_key};
+pub use crate::axum::handler::{AtMostOnce, OperationHandler, PlainHandler, Resumable};
 pub use idempotency::{IDEMPOTENCY_ATTEMPT, Idempotency};
 pub use layer::{IdempotencyLayer, IdempotencyService};
-pub use problem::{MAX_RETRY_AFTER, Problem};
-pub use rejection::Rejection;
-pub use replay::{EXPOSED_HEADERS, IDEMPOTENT_REPLAYED};
+pub use problem::{MAX_RETRY_AFTER, Problem, rejection::Rejection};
+pub use request::header::{IDEMPOTENCY_KEY, parse_key};
 #[cfg(any(feature = "actix", feature = "axum"))]
-pub use reply::Reply;
+pub use response::reply::Reply;
 #[cfg(feature = "axum")]
-pub use reply::{replay, stored};
-pub use slot::take_operation;
+pub use response::reply::{replay, stored};
+pub use response::{
+    body::ResponseBody,
+    replay::{EXPOSED_HEADERS, IDEMPOTENT_REPLAYED},
+};
+pub use run::slot::take_operation;

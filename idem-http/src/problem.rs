@@ -1,6 +1,7 @@
 //! Errors as problem documents.
 
-mod rejections;
+pub(crate) mod rejection;
+mod render;
 
 use std::{borrow::Cow, error::Error as StdError, fmt, time::Duration};
 
@@ -15,7 +16,7 @@ use serde_json::json;
 
 use crate::{
     Rejection,
-    proof::{Meaning, ending_with},
+    meaning::{Meaning, ending_with},
 };
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.

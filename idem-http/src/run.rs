@@ -1,5 +1,10 @@
 //! Handles one request: checks it, and runs it or answers it from its record.
 
+pub(crate) mod admit;
+pub(crate) mod slot;
+#[cfg(any(feature = "actix", feature = "axum"))]
+pub(crate) mod status;
+
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, Version, header, request};
@@ -13,17 +18,12 @@ use tokio::sync::oneshot;
 
 use crate::{
     Idempotency, Rejection,
-    admit::Admitted,
-    body::ResponseBody,
-    budget::Reservation,
-    captured::{self, capture},
     idempotency::IDEMPOTENCY_ATTEMPT,
-    judge::Judge,
-    proof::Meaning,
-    replay,
-    route::route,
-    slot::Slot,
-    upload,
+    meaning::Meaning,
+    request::{budget::Reservation, route::route, upload},
+    response::{body::ResponseBody, judge::Judge, replay},
+    run::{admit::Admitted, slot::Slot},
+    stored::captured::{self, capture},
 };
 
 /// The reason why the work has no response.
@@ -165,7 +165,7 @@ impl Idempotency {
         let (hand_over, mut handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
-        let is_compressed = crate::header::is_compressed(&parts.headers);
+        let is_compressed = crate::request::header::is_compressed(&parts.headers);
         let work = move |operation: Operation| async move {
             // The run keeps the body after its client has hung up.
             let _reservation = reservation;

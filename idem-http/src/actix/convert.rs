@@ -16,7 +16,9 @@ use http_body::Body as _;
 use http_body_util::BodyExt as _;
 
 use super::pipe::Pipe;
-use crate::{Problem, Rejection, Reply, ResponseBody, problem::Boxed, route::Pattern, slot::Slot};
+use crate::{
+    Problem, Rejection, Reply, ResponseBody, problem::Boxed, request::route::Pattern, run::slot::Slot,
+};
 
 /// Our extensions of an answer, inside those of actix-web.
 struct Carried(Extensions);

@@ -23,7 +23,7 @@ use tokio::{
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, Restore, convert, pipe::Pipe};
-use crate::slot::Slot;
+use crate::run::slot::Slot;
 
 type Answer = Result<Response<Pipe>, BoxError>;
 

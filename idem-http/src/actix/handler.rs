@@ -10,7 +10,7 @@ use super::{
     Idempotency, convert,
     local::{Call, Called},
 };
-use crate::{Rejection, first_mark::FirstMark, rejection::Style};
+use crate::{Rejection, idempotency::first_mark::FirstMark, problem::rejection::Style};
 
 /// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
 #[diagnostic::on_unimplemented(

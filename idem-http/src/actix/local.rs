@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, convert, pipe::Pipe};
-use crate::{Problem, proof::Meaning, refusal::refused, run::Failed};
+use crate::{Problem, meaning::Meaning, response::refusal::refused, run::Failed};
 
 /// How a call of a handler has ended.
 pub(super) enum Called {

@@ -10,8 +10,8 @@ use http::{HeaderValue, Request, request::Parts};
 use idem_core::Scope;
 
 use crate::{
-    captured::{FINGERPRINT, hex},
     idempotency::Settings,
+    stored::captured::{FINGERPRINT, hex},
 };
 
 const OTHER_SCOPE: &str = "the worker ran nothing, because the stored request gives another scope than the \

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use idem_core::{BoxError, engine::report_failure};
 use tokio::{sync::Semaphore, time::timeout};
 
-use crate::{Rejection, budget::Reservation};
+use crate::{Rejection, request::budget::Reservation};
 
 /// The longest silence in an upload. A dead connection would otherwise keep its reservation for good.
 const MAX_SILENCE: Duration = Duration::from_mins(1);

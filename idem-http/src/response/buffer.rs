@@ -7,7 +7,7 @@ use http_body::Body;
 use idem_core::{BoxError, store::MAX_SPAN};
 use tokio::time::{Instant, timeout_at};
 
-use crate::body::{ResponseBody, Rest};
+use crate::response::body::{ResponseBody, Rest};
 
 /// The result of reading a response body into memory.
 pub(crate) enum Buffered<C> {

@@ -8,7 +8,7 @@ use idem_core::Operation;
 
 use crate::{
     Rejection,
-    slot::{NOT_LAYERED, Slot},
+    run::slot::{NOT_LAYERED, Slot},
 };
 
 /// An axum extractor that holds the [`Operation`] under a [resumable layer](crate::IdempotencyLayer::resumable).

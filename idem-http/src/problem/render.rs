@@ -5,7 +5,7 @@ use http::{Response, header};
 use metrics::counter;
 
 use super::Problem;
-use crate::{Rejection, rejection::Style};
+use crate::{Rejection, problem::rejection::Style};
 
 impl Rejection {
     /// Returns the problem document for the client.

@@ -13,12 +13,14 @@ use idem_core::{
 
 use crate::{
     IDEMPOTENT_REPLAYED, Idempotency, Rejection,
-    body::{ResponseBody, Rest},
-    buffer::{Buffered, buffer_response},
-    header::media_type,
     idempotency::Settings,
-    keep::{explains_status, is_stored},
-    proof::Meaning,
+    meaning::Meaning,
+    request::header::media_type,
+    response::{
+        body::{ResponseBody, Rest},
+        buffer::{Buffered, buffer_response},
+        keep::{explains_status, is_stored},
+    },
 };
 
 /// How long the body of an answer is awaited. A slower answer is sent to its caller, and is not stored.

@@ -6,7 +6,10 @@ use http::{HeaderValue, Response, StatusCode, header, request::Parts};
 use idem_core::{KeyId, KeyStatus, StoredResponse, engine::report_failure};
 use serde_json::{Value, json};
 
-use crate::{Idempotency, Problem, Rejection, admit::NO_SCOPE, slot::Slot};
+use crate::{
+    Idempotency, Problem, Rejection,
+    run::{admit::NO_SCOPE, slot::Slot},
+};
 
 const COVERED: &str =
     "an idempotency layer has claimed the key that this request asks about; take its route out of the layer";

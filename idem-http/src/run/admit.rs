@@ -8,7 +8,11 @@ use http_body::Body;
 use idem_core::{BoxError, KeyId, Operation, error::Invalid};
 
 use crate::{
-    Rejection, budget::Reservation, header::media_type, idempotency::Settings, refusal, slot::Slot, upload,
+    Rejection,
+    idempotency::Settings,
+    request::{budget::Reservation, header::media_type, upload},
+    response::refusal,
+    run::slot::Slot,
 };
 
 const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
@@ -80,7 +84,7 @@ impl Settings {
             if self.required {
                 return Err(Rejection::MissingKey);
             }
-            crate::header::check_query(parts).map_err(Rejection::MalformedKey)?;
+            crate::request::header::check_query(parts).map_err(Rejection::MalformedKey)?;
             return Ok(Admitted::Unkeyed(None));
         };
         self.policy.check().map_err(|invalid| Rejection::of(&invalid.into()))?;

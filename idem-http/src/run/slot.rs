@@ -8,7 +8,7 @@ use std::{
 use http::Extensions;
 use idem_core::Operation;
 
-use crate::{Rejection, rebuilt::Rebuilt};
+use crate::{Rejection, stored::rebuilt::Rebuilt};
 
 /// Takes the operation of a request, for a service inside a [resumable layer](crate::IdempotencyLayer::resumable). Returns `None`
 /// if the request has no key.

@@ -15,11 +15,12 @@ use tracing::Instrument as _;
 
 use crate::{
     Idempotency, Rejection,
-    captured::decode,
-    judge::Judge,
-    rebuilt::Rebuilt,
-    refusal::{block, overrule},
-    slot::Slot,
+    response::{
+        judge::Judge,
+        refusal::{block, overrule},
+    },
+    run::slot::Slot,
+    stored::{captured::decode, rebuilt::Rebuilt},
 };
 
 const UNAUTHENTICATED: &str = "a layer refused the worker's request, which has no credentials; give the \
@@ -79,7 +80,7 @@ impl Idempotency {
             if let Some(restore) = &idem.settings.restore {
                 restore(operation.id().scope(), request.extensions_mut());
             }
-            let span = crate::trace::resumed(request.headers_mut());
+            let span = crate::stored::trace::resumed(request.headers_mut());
             work(service.clone(), judge, operation, request).instrument(span)
         };
         Handler::new(&self.engine, self.settings.policy.clone(), decode, work)

@@ -4,7 +4,7 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header::HeaderMap, request::Parts};
 use idem_core::{BoxError, Fingerprint, Scope, error::Invalid, store::StoredRequest};
 
-use crate::fingerprint_rule::{FingerprintRule, original_path};
+use crate::request::fingerprint_rule::{FingerprintRule, original_path};
 
 /// Version 1: method, path with query, headers and body. Each of them except the body has its length before it.
 const V1: u8 = 1;
@@ -91,7 +91,7 @@ pub(crate) fn capture(
 ) -> Result<Option<StoredRequest>, Invalid> {
     let fits = |data: &Bytes| data.len() <= StoredRequest::MAX_DATA;
     let encoded = |headers: &HeaderMap| fits(body).then(|| encode(parts, body, headers)).filter(fits);
-    let data = crate::trace::added(headers).as_ref().and_then(encoded).or_else(|| encoded(headers));
+    let data = crate::stored::trace::added(headers).as_ref().and_then(encoded).or_else(|| encoded(headers));
     let is_kept = data.is_some();
     let request = StoredRequest::new(route, data.unwrap_or_default())?;
     Ok(is_kept.then_some(request))

@@ -3,10 +3,10 @@
 use http::Response;
 use idem_core::engine::Completed;
 
-use crate::proof::ending_with;
+use crate::meaning::ending_with;
 #[cfg(feature = "axum")]
 use {
-    crate::judge,
+    crate::response::judge,
     axum::response::IntoResponse,
     futures_util::FutureExt as _,
     http::StatusCode,
@@ -84,6 +84,6 @@ pub fn stored(answer: impl IntoResponse) -> Result<StoredResponse, Error> {
 /// ```
 #[cfg(feature = "axum")]
 pub fn replay(stored: &StoredResponse) -> axum::response::Response {
-    crate::replay::replayed(stored)
+    crate::response::replay::replayed(stored)
         .unwrap_or_else(|rejection| crate::Problem::from(rejection).into_response())
 }

@@ -13,8 +13,8 @@ use axum::{
 use idem_core::{Effect, Operation, engine::Ending, worker};
 
 use crate::{
-    Idempotency, Rejection, ResponseBody, first_mark::FirstMark, proof::Meaning, refusal::refused,
-    run::Failed,
+    Idempotency, Rejection, ResponseBody, idempotency::first_mark::FirstMark, meaning::Meaning,
+    response::refusal::refused, run::Failed,
 };
 
 /// The answer of a handler that has not started yet.
