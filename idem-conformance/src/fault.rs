@@ -253,22 +253,6 @@ impl KeyStore for Faulty {
             .await
     }
 
-    fn max_recovery_data(&self) -> usize {
-        self.store.max_recovery_data()
-    }
-
-    async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        self.store.key_status(id).await
-    }
-
-    async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        self.store.cancel_key(id, retention).await
-    }
-
-    fn identity(&self) -> Option<String> {
-        self.store.identity()
-    }
-
     fn takes_marks(&self) -> bool {
         false // a planned fault has to meet each checkpoint
     }
@@ -279,6 +263,8 @@ impl KeyStore for Faulty {
         // `ended` returns nothing, so its caller cannot see the fault.
         let _unanswered = self.meet(Call::Ended, |()| None, notice).await;
     }
+
+    idem_core::__forward!(self, self.store => max_recovery_data key_status cancel_key identity);
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -318,23 +304,6 @@ impl Admin for Faulty {
         self.meet(Call::Decisions, |_| None, |store| async move { store.decisions(&id).await }).await
     }
 
-    async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.drop_answers(older_than, limit).await
-    }
-
-    async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.sweep_decisions(older_than, limit).await
-    }
-
-    async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
-        self.store.erase_scope(scope, dry_run).await
-    }
-
-    async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        self.store.export_rows(table, after).await
-    }
-
-    async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
-        self.store.import_rows(rows).await
-    }
+    idem_core::__forward!(self, self.store => drop_answers sweep_decisions erase_scope export_rows
+        import_rows);
 }

@@ -213,42 +213,6 @@ impl Stuck {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait]
 impl<S: Admin + ?Sized> Admin for Arc<S> {
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        (**self).sweep(limit).await
-    }
-    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        (**self).stuck(limit).await
-    }
-    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        (**self).find(id).await
-    }
-    async fn resolve(
-        &self,
-        seen: &Record,
-        decision: &Decision,
-        decided: &Decided,
-        retention: Duration,
-    ) -> Result<(), StoreError> {
-        (**self).resolve(seen, decision, decided, retention).await
-    }
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        (**self).decisions(id).await
-    }
-    async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        (**self).drop_answers(older_than, limit).await
-    }
-    async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        (**self).sweep_decisions(older_than, limit).await
-    }
-    async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
-        (**self).erase_scope(scope, dry_run).await
-    }
-    async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        (**self).export_rows(table, after).await
-    }
-    async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
-        (**self).import_rows(rows).await
-    }
+    crate::__forward!(self, **self => Admin);
 }

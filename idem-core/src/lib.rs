@@ -57,6 +57,8 @@ pub mod outbox;
 #[cfg(not(all(test, idem_schedules)))]
 pub mod encryption;
 
+mod forward;
+
 #[cfg(test)]
 #[cfg(not(idem_schedules))]
 mod fuzz;

@@ -37,7 +37,7 @@ use crate::{
     event::{self, Failure},
     journal::{Journal, Open},
     store::{Claim, ClaimRequest, OperationId},
-    verdict::{End, Objection},
+    verdict::{End, Objection, Stage},
 };
 use early::EarlyMark;
 use ending::Kept;
@@ -89,6 +89,8 @@ pub(crate) struct Progress {
     pub(crate) journal: Journal,
     early: Option<EarlyMark>,
     pub(crate) stage: Stage,
+    /// The committed answer.
+    pub(crate) kept: Option<Kept>,
     /// Set if an answer of the work cannot end the operation.
     pub(crate) objection: Option<Objection>,
     /// The transaction that was to end the operation was dropped.
@@ -103,18 +105,6 @@ pub(crate) struct Progress {
     pub(crate) is_ending: bool,
     /// The effects whose findings did not decode, each with the type that was asked for.
     pub(crate) reopen: Vec<(String, &'static str)>,
-}
-
-/// The stage of a run.
-#[derive(Debug)]
-pub(crate) enum Stage {
-    Running,
-    /// The answer is committed. The caller gets it even if the work returns another one.
-    Completed(Kept),
-    /// The run ended without an answer, and its lease is released.
-    Released,
-    /// The last write failed. No further write follows.
-    Failed(StoreErrorKind),
 }
 
 impl Progress {
@@ -171,6 +161,7 @@ impl Run {
                 journal,
                 early,
                 stage: Stage::Running,
+                kept: None,
                 objection: None,
                 dropped_transaction: false,
                 is_blocked: false,
@@ -283,7 +274,8 @@ impl Run {
 
     pub(crate) fn note_completed(&self, progress: &mut Progress, kept: Kept) {
         let is_whole = kept.sent.as_ref().is_some_and(|sent| sent.body() == kept.stored.body());
-        self.note_end(progress, if is_whole { "completed" } else { "not_kept" }, Stage::Completed(kept));
+        self.note_end(progress, if is_whole { "completed" } else { "not_kept" }, Stage::Completed);
+        progress.kept = Some(kept);
     }
 
     /// Notes an end that is committed, with its name in metrics.
@@ -311,10 +303,13 @@ impl Run {
         } else {
             event::failure(self.claim.id(), &error);
         }
-        if matches!(error.kind(), StoreErrorKind::Invalid | StoreErrorKind::TooLate) {
-            progress.objection = Some(Objection::Invalid);
-        } else {
-            progress.stage = Stage::Failed(error.kind());
+        match error.kind() {
+            StoreErrorKind::Invalid | StoreErrorKind::TooLate => {
+                progress.objection = Some(Objection::Invalid);
+            }
+            StoreErrorKind::ClaimLost => progress.stage = Stage::ClaimLost,
+            StoreErrorKind::Corrupt => progress.stage = Stage::Corrupt,
+            StoreErrorKind::Unavailable | StoreErrorKind::Unknown => progress.stage = Stage::Unconfirmed,
         }
         Error::from(error).reported()
     }

@@ -169,52 +169,6 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
 }
 
 #[deny(clippy::missing_trait_methods)]
-#[async_trait]
 impl<S: KeyStore + ?Sized> KeyStore for Arc<S> {
-    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        (**self).claim(request).await
-    }
-    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        (**self).look(request).await
-    }
-    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
-        (**self).renew(claim, lease).await
-    }
-    async fn checkpoint(
-        &self,
-        claim: &Claim,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> Result<(), StoreError> {
-        (**self).checkpoint(claim, point, repeat).await
-    }
-    async fn complete(
-        &self,
-        claim: &Claim,
-        response: &StoredResponse,
-        retention: Duration,
-    ) -> Result<(), StoreError> {
-        (**self).complete(claim, response, retention).await
-    }
-    async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
-        (**self).release(claim, retention).await
-    }
-    async fn ended(&self, claim: &Claim) {
-        (**self).ended(claim).await;
-    }
-    async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        (**self).key_status(id).await
-    }
-    async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        (**self).cancel_key(id, retention).await
-    }
-    fn max_recovery_data(&self) -> usize {
-        (**self).max_recovery_data()
-    }
-    fn identity(&self) -> Option<String> {
-        (**self).identity()
-    }
-    fn takes_marks(&self) -> bool {
-        (**self).takes_marks()
-    }
+    crate::__forward!(self, **self => KeyStore);
 }

@@ -3,6 +3,8 @@
 //! The engine gathers the [`Facts`], asks [`decide`], and writes what it is told. Nothing here waits, locks or
 //! reads a clock. The model in tests/verification includes this file, so it imports nothing.
 
+#![expect(clippy::wildcard_enum_match_arm, reason = "the rules are lists in which the first match counts")]
+
 /// How far an operation has come, by its journal. Of several that apply, the last one counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reached {
@@ -118,6 +120,8 @@ pub(crate) enum Stage {
     StillCalling,
     /// A response is committed, by the work itself or as the last write.
     Completed,
+    /// The run has ended without a response, as an earlier verdict on these facts has said.
+    Released,
     /// Another owner has the key.
     ClaimLost,
     Corrupt,
@@ -229,7 +233,7 @@ const BLOCKED_AFTER: u64 = 2;
 pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
     let without_write = |reply| Verdict { end: None, reply, note: None };
     match facts.stage {
-        Stage::Running => {}
+        Stage::Running | Stage::Released => {}
         Stage::StillCalling => return without_write(reply(said, Some(Objection::Invalid))),
         Stage::Completed => return without_write(Reply::Committed),
         Stage::ClaimLost => return without_write(Reply::InProgress),

@@ -18,21 +18,19 @@ use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
     connection::{Bound, Columns, Kind, micros},
     sql::Statement,
+    store::Unencrypted,
 };
 use claim::Place;
 
 const RELAY: &str = "relay";
 
 #[async_trait]
-impl OutboxStore for PostgresStore {
+impl OutboxStore for Unencrypted {
     async fn claim_messages(
         &self,
         request: &BatchRequest,
         cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.claim_messages(request, cursor).await;
-        }
         cursor.state::<Place>().claim(self, request).await
     }
 
@@ -70,23 +68,23 @@ impl OutboxStore for PostgresStore {
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        self.outbox_depth().await
+        self.0.outbox_depth().await
     }
 
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        self.dead_letters(limit).await
+        self.0.dead_letters(limit).await
     }
 
     async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.emit_again(ids).await
+        self.0.emit_again(ids).await
     }
 
     async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.retry_dead_letters(ids).await
+        self.0.retry_dead_letters(ids).await
     }
 
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.discard_dead_letters(ids).await
+        self.0.discard_dead_letters(ids).await
     }
 }
 

@@ -12,10 +12,7 @@ use std::{
     },
 };
 
-use idem_core::{
-    encryption::{Encrypted, Keyring},
-    error::StoreError,
-};
+use idem_core::{encryption::Keyring, error::StoreError};
 use sqlx::postgres::PgPool;
 
 use crate::{
@@ -44,8 +41,7 @@ pub struct PostgresStore {
     pub(crate) outbox: Arc<Outbox>,
     /// Counts the sweeps; selects the table that the next one begins with.
     pub(crate) next_table: Arc<AtomicUsize>,
-    /// The same store without keys, inside the wrapper that gets each call with content.
-    pub(crate) encrypted: Option<Arc<Encrypted<Self>>>,
+    pub(crate) keyring: Option<Keyring>,
 }
 
 /// What the store knows about its table of parts.
@@ -92,7 +88,7 @@ impl PostgresStore {
             inbox: Arc::new(inbox),
             outbox: Arc::new(outbox),
             next_table: Arc::default(),
-            encrypted: None,
+            keyring: None,
             sessions,
         }
     }
@@ -104,8 +100,7 @@ impl PostgresStore {
     #[must_use]
     pub fn encrypted(self, keyring: Keyring) -> Self {
         let outbox = Arc::new(self.outbox().encrypted(keyring.clone()));
-        let plain = Self { encrypted: None, ..self };
-        Self { outbox, encrypted: Some(Arc::new(Encrypted::new(plain.clone(), keyring))), ..plain }
+        Self { outbox, keyring: Some(keyring), ..self }
     }
 
     /// The connection pool, for your own statements.
@@ -135,3 +130,5 @@ impl fmt::Debug for PostgresStore {
         f.debug_struct("PostgresStore").field("table", &self.settings.qualified()).finish_non_exhaustive()
     }
 }
+
+idem_core::__forward!(for PostgresStore);

@@ -118,15 +118,6 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
         Ok(())
     }
 
-    async fn checkpoint(
-        &self,
-        claim: &Claim,
-        point: &RecoveryPoint,
-        repeat: Repeat,
-    ) -> Result<(), StoreError> {
-        self.store.checkpoint(claim, point, repeat).await
-    }
-
     /// Removes the hint while the store commits, so the call waits only for the slower of the two. A hint that goes too early
     /// costs the store a question. A hint that goes too late tells a client to wait for a finished operation.
     async fn complete(
@@ -144,46 +135,17 @@ impl<S: KeyStore> KeyStore for NegativeCache<S> {
         join!(forget, self.store.release(claim, retention)).1
     }
 
-    async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        self.store.key_status(id).await
-    }
-
-    async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        self.store.cancel_key(id, retention).await
-    }
-
-    fn max_recovery_data(&self) -> usize {
-        self.store.max_recovery_data()
-    }
-
-    fn identity(&self) -> Option<String> {
-        self.store.identity()
-    }
-
-    fn takes_marks(&self) -> bool {
-        self.store.takes_marks()
-    }
-
     async fn ended(&self, claim: &Claim) {
         join!(self.hints.forget(claim.id(), claim.fence()), self.store.ended(claim));
     }
+
+    idem_core::__forward!(self, self.store => checkpoint key_status cancel_key max_recovery_data identity
+        takes_marks);
 }
 
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl<S: Admin> Admin for NegativeCache<S> {
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        self.store.sweep(limit).await
-    }
-
-    async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        self.store.stuck(limit).await
-    }
-
-    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        self.store.find(id).await
-    }
-
     async fn resolve(
         &self,
         seen: &Record,
@@ -196,27 +158,6 @@ impl<S: Admin> Admin for NegativeCache<S> {
         Ok(())
     }
 
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        self.store.decisions(id).await
-    }
-
-    async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.drop_answers(older_than, limit).await
-    }
-
-    async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.sweep_decisions(older_than, limit).await
-    }
-
-    async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
-        self.store.erase_scope(scope, dry_run).await
-    }
-
-    async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        self.store.export_rows(table, after).await
-    }
-
-    async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
-        self.store.import_rows(rows).await
-    }
+    idem_core::__forward!(self, self.store => sweep stuck find decisions drop_answers sweep_decisions
+        erase_scope export_rows import_rows);
 }

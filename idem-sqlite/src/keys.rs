@@ -24,23 +24,18 @@ use crate::{
         Records,
         call::{Call, owned},
     },
+    store::Unencrypted,
 };
 
 #[async_trait]
-impl KeyStore for SqliteStore {
+impl KeyStore for Unencrypted {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.claim(request).await;
-        }
         let mut same = request.again();
         same.attempt = request.attempt;
         self.queue.send(Call::Claim(same)).await?.ok_or(StoreError::new(StoreErrorKind::Unknown, "claim"))
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.look(request).await;
-        }
         let record = told("look", self.queue.leases.current(&request.id)).await?;
         state::look(record.as_ref(), request, clock::time(clock::now()))
     }
@@ -60,9 +55,6 @@ impl KeyStore for SqliteStore {
         point: &RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.checkpoint(claim, point, repeat).await;
-        }
         self.write(claim, Call::Checkpoint(owned(claim), point.clone(), repeat)).await
     }
 
@@ -72,9 +64,6 @@ impl KeyStore for SqliteStore {
         response: &StoredResponse,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.complete(claim, response, retention).await;
-        }
         self.write(claim, Call::Complete(owned(claim), response.clone(), retention)).await
     }
 
@@ -85,9 +74,6 @@ impl KeyStore for SqliteStore {
     async fn ended(&self, _claim: &Claim) {}
 
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.key_status(id).await;
-        }
         told("key_status", async {
             let mut snapshot = self.database.read().await?;
             let records = Records::read(vec![id], &mut snapshot).await?;
@@ -98,9 +84,6 @@ impl KeyStore for SqliteStore {
     }
 
     async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.cancel_key(id, retention).await;
-        }
         state::check_span("cancel_key", "retention", retention)?;
         // The transaction of the request may hold the write lock.
         let status = self.key_status(id).await?;
@@ -127,9 +110,6 @@ impl KeyStore for SqliteStore {
     }
 
     fn max_recovery_data(&self) -> usize {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.max_recovery_data();
-        }
         RecoveryPoint::MAX_LONG_DATA
     }
 }

@@ -38,7 +38,7 @@ impl Outbox {
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
     pub async fn add(&self, tx: &mut Transaction<'_, Sqlite>, message: Message) -> Result<MessageId, Error> {
-        let (id, message) = message.for_outbox(self.store.encrypted.as_ref().map(|it| it.keyring()))?;
+        let (id, message) = message.for_outbox(self.store.keyring.as_ref())?;
         self.store.database.files.verify().map_err(|failure| failure.of(ADD))?;
         insert(tx, id, None, &message, clock::now()).await?;
         self.store.database.pools.locked();

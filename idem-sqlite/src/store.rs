@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use idem_core::{
-    encryption::{Encrypted, Keyring},
+    encryption::Keyring,
     error::{StoreError, StoreErrorKind},
 };
 use sqlx::{
@@ -29,8 +29,7 @@ use crate::{
 pub struct SqliteStore {
     pub(crate) database: Arc<Database>,
     pub(crate) queue: Arc<Queue>,
-    /// The same store without keys, inside the wrapper that gets each call with content.
-    pub(crate) encrypted: Option<Arc<Encrypted<Self>>>,
+    pub(crate) keyring: Option<Keyring>,
 }
 
 impl SqliteStore {
@@ -79,7 +78,7 @@ impl SqliteStore {
     /// A dropped call may have created an empty database.
     pub async fn with(options: SqliteConnectOptions, settings: Settings) -> Result<Self, StoreError> {
         let database = Arc::new(told("connect", Database::open(options, settings)).await?);
-        Ok(Self { queue: Arc::new(Queue::new(&database)), database, encrypted: None })
+        Ok(Self { queue: Arc::new(Queue::new(&database)), database, keyring: None })
     }
 
     /// Returns this store with [encryption](idem_core::encryption): it seals the content of records and
@@ -88,8 +87,7 @@ impl SqliteStore {
     /// Call it before you clone the store, since earlier clones have no keys. It replaces an earlier keyring.
     #[must_use]
     pub fn encrypted(self, keyring: Keyring) -> Self {
-        let plain = Self { encrypted: None, ..self };
-        Self { encrypted: Some(Arc::new(Encrypted::new(plain.clone(), keyring))), ..plain }
+        Self { keyring: Some(keyring), ..self }
     }
 
     /// Returns a pool of 10 connections for your own statements. The store does not use it.
@@ -131,3 +129,5 @@ impl fmt::Debug for SqliteStore {
         f.debug_struct("SqliteStore").field("file", &self.database.files.path()).finish_non_exhaustive()
     }
 }
+
+idem_core::__forward!(for SqliteStore);

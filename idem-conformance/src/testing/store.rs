@@ -58,10 +58,6 @@ impl KeyStore for Watched {
         Ok(ClaimOutcome::Claimed(claim.probed(Arc::new(run))))
     }
 
-    async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        self.store.look(request).await
-    }
-
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
         let _write = self.stage.count(|state| &mut state.writes);
         alive(&self.stage, claim.fence())?;
@@ -98,29 +94,8 @@ impl KeyStore for Watched {
         self.store.release(claim, retention).await
     }
 
-    fn max_recovery_data(&self) -> usize {
-        self.store.max_recovery_data()
-    }
-
-    async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        self.store.key_status(id).await
-    }
-
-    async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        self.store.cancel_key(id, retention).await
-    }
-
-    fn identity(&self) -> Option<String> {
-        self.store.identity()
-    }
-
-    fn takes_marks(&self) -> bool {
-        self.store.takes_marks()
-    }
-
-    async fn ended(&self, claim: &Claim) {
-        self.store.ended(claim).await;
-    }
+    idem_core::__forward!(self, self.store => look max_recovery_data key_status cancel_key identity
+        takes_marks ended);
 }
 
 impl fmt::Debug for Watched {

@@ -19,10 +19,6 @@ use crate::{
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl<S: Admin> Admin for Encrypted<S> {
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        self.store.sweep(limit).await
-    }
-
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
         let mut stuck = self.store.stuck(limit).await?;
         for route in stuck.iter_mut().filter_map(|it| it.route.as_mut()).filter(|it| it.starts_with(SEALED)) {
@@ -61,27 +57,6 @@ impl<S: Admin> Admin for Encrypted<S> {
         self.store.resolve(&bare, &sealed, decided, retention).await
     }
 
-    async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        self.store.decisions(id).await
-    }
-
-    async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.drop_answers(older_than, limit).await
-    }
-
-    async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
-        self.store.sweep_decisions(older_than, limit).await
-    }
-
-    async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
-        self.store.erase_scope(scope, dry_run).await
-    }
-
-    async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        self.store.export_rows(table, after).await
-    }
-
-    async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
-        self.store.import_rows(rows).await
-    }
+    crate::__forward!(self, self.store => sweep decisions drop_answers sweep_decisions erase_scope
+        export_rows import_rows);
 }

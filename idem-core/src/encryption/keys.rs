@@ -112,10 +112,6 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
             .transpose()
     }
 
-    async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
-        self.store.renew(claim, lease).await
-    }
-
     async fn checkpoint(
         &self,
         claim: &Claim,
@@ -138,14 +134,6 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         self.store.complete(claim, &self.seal_answer(claim.id(), response), retention).await
     }
 
-    async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
-        self.store.release(claim, retention).await
-    }
-
-    async fn ended(&self, claim: &Claim) {
-        self.store.ended(claim).await;
-    }
-
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
         self.open_status(id, self.store.key_status(id).await?, "key_status")
     }
@@ -158,11 +146,5 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         encrypted::fits_into(self.store.max_recovery_data().min(RecoveryPoint::MAX_LONG_DATA))
     }
 
-    fn identity(&self) -> Option<String> {
-        self.store.identity()
-    }
-
-    fn takes_marks(&self) -> bool {
-        self.store.takes_marks()
-    }
+    crate::__forward!(self, self.store => renew release ended identity takes_marks);
 }

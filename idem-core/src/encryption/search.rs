@@ -68,28 +68,10 @@ impl<S: Search> Search for Encrypted<S> {
         Ok(found)
     }
 
-    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        self.store.latest_decisions().await
-    }
-
-    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        self.store.place().await
-    }
-
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
         let Listing { records, next } = self.store.list_records(filter).await?;
         Ok(Listing { records: records.into_iter().map(|record| self.shown(record)).collect(), next })
     }
 
-    async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        self.store.count_begun(span).await
-    }
-
-    async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
-        self.store.count_states(newest).await
-    }
-
-    async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        self.store.messages_of(operation).await
-    }
+    crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of);
 }

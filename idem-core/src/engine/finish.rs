@@ -13,10 +13,10 @@ use crate::{
     event::{self, Failure},
     journal::HANDLER,
     run::{
-        Progress, Run, Stage,
+        Progress, Run,
         ending::{Kept, Returned},
     },
-    verdict::{self, End, Facts, Objection, Reply, Said, decide, meaning},
+    verdict::{End, Facts, Objection, Reply, Said, Stage, decide, meaning},
 };
 
 /// Ends a run whose work has returned, and returns the answer for its caller.
@@ -26,9 +26,9 @@ pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) ->
     if !run.close() {
         run.report("left");
         event::failed(Some(run.claim.id()), &Failure::of(&Error::new(ErrorKind::Invalid, DETACHED)), true);
-        let facts = Facts { stage: verdict::Stage::StillCalling, ..run.facts_of_claim() };
+        let facts = Facts { stage: Stage::StillCalling, ..run.facts_of_claim() };
         let reply = decide(&facts, returned.said()).reply;
-        return uncommitted(reply, returned, Some(DETACHED.to_owned()));
+        return uncommitted(reply, returned, Some(DETACHED));
     }
     let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
@@ -61,15 +61,15 @@ pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) ->
         {
             event::refused_after_effect(&run.claim, kept.stored.status());
         }
-        facts.stage = progress.stage.fact();
+        facts.stage = progress.stage;
         if let Some(end) = decide(&facts, said).end {
             let _ = run.end(&mut progress, end, kept).await;
         }
-        facts.stage = progress.stage.fact();
+        facts.stage = progress.stage;
     }
-    match (decide(&facts, said).reply, &progress.stage) {
-        (Reply::Committed, Stage::Completed(kept)) => Ok(executed(run, kept, &returned)),
-        (reply, _) => uncommitted(reply, returned, cause),
+    match (decide(&facts, said).reply, &progress.kept) {
+        (Reply::Committed, Some(kept)) => Ok(executed(run, kept, &returned)),
+        (reply, _) => uncommitted(reply, returned, cause.as_deref()),
     }
 }
 
@@ -90,7 +90,7 @@ fn kept_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<Kept> 
 }
 
 /// Returns the answer if no answer is committed. A known `cause` is logged already.
-fn uncommitted<E>(reply: Reply, returned: Returned<E>, cause: Option<String>) -> Result<Answer, RunError<E>> {
+fn uncommitted<E>(reply: Reply, returned: Returned<E>, cause: Option<&str>) -> Result<Answer, RunError<E>> {
     let is_reported = cause.is_some() || matches!(reply, Reply::Unknown | Reply::Corrupt);
     let (kind, message) = match (reply, returned) {
         (Reply::Own, Returned::Failed(error)) => return Err(RunError::Work(error)),
@@ -112,7 +112,7 @@ fn uncommitted<E>(reply: Reply, returned: Returned<E>, cause: Option<String>) ->
             (ErrorKind::RolledBack, "the transaction that was to end the operation was rolled back")
         }
         (Reply::Objected(Objection::Invalid), _) => {
-            (ErrorKind::Invalid, cause.as_deref().unwrap_or("the response of the work was invalid"))
+            (ErrorKind::Invalid, cause.unwrap_or("the response of the work was invalid"))
         }
     };
     let mut error = Error::new(kind, message.to_owned());

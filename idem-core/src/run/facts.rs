@@ -2,11 +2,10 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::{Progress, Run, Stage};
+use super::{Progress, Run};
 use crate::{
-    error::StoreErrorKind,
     store::Origin,
-    verdict::{self, Caller, Facts, Found, Objection},
+    verdict::{Caller, Facts, Found, Objection},
 };
 
 impl Run {
@@ -37,7 +36,7 @@ impl Run {
     pub(crate) fn facts(&self, progress: &Progress) -> Facts {
         Facts {
             reached: progress.journal.reached(),
-            stage: progress.stage.fact(),
+            stage: progress.stage,
             has_asked: progress.has_asked,
             has_unmarked_call: progress.unmarked_calls > 0,
             has_advanced: progress.journal.has_advanced(),
@@ -45,18 +44,6 @@ impl Run {
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
             leaves_key_free: self.frees_key.load(Relaxed),
             ..self.facts_of_claim()
-        }
-    }
-}
-
-impl Stage {
-    pub(crate) fn fact(&self) -> verdict::Stage {
-        match self {
-            Self::Running | Self::Released => verdict::Stage::Running,
-            Self::Completed(_) => verdict::Stage::Completed,
-            Self::Failed(StoreErrorKind::ClaimLost) => verdict::Stage::ClaimLost,
-            Self::Failed(StoreErrorKind::Corrupt) => verdict::Stage::Corrupt,
-            Self::Failed(_) => verdict::Stage::Unconfirmed,
         }
     }
 }

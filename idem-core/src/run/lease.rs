@@ -54,6 +54,11 @@ impl Lease {
         self.ends().is_none_or(|ends| ends <= Instant::now())
     }
 
+    /// Returns whether less than this time is left of a lease that is not lost.
+    pub(crate) fn ends_within(&self, time: Duration) -> bool {
+        self.ends().is_some_and(|ends| ends < Instant::now() + time)
+    }
+
     /// Waits until the lease is lost.
     pub(crate) async fn lost(&self) {
         // `self` owns the sender, so the channel stays open.
@@ -73,7 +78,7 @@ impl Run {
         if waited >= span / 2 {
             let (_progress, within) = (self.lock().await, self.policy.settle_span());
             // The renewal and the first mark may each wait as long again.
-            self.renew_for(span + waited.min(within) * 2, Instant::now() + within).await;
+            self.renew_for(span + waited.min(within) * 2, Instant::now() + within, true).await;
         }
     }
 
@@ -127,10 +132,19 @@ impl Run {
 
     /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in time.
     pub(crate) async fn renew(&self, answered_by: Instant) -> bool {
-        self.renew_for(self.policy.lease_span(), answered_by).await
+        self.renew_for(self.policy.lease_span(), answered_by, true).await
     }
 
-    async fn renew_for(&self, span: Duration, answered_by: Instant) -> bool {
+    /// Stands in for the heartbeat while the holder of the lock waits for the store. A failure says nothing, since
+    /// the write that the run waits for may have ended the operation.
+    pub(super) async fn renew_while_waiting(&self) {
+        let span = self.policy.lease_span();
+        if self.lease.ends_within(span * 2 / 3) {
+            self.renew_for(span, Instant::now() + self.policy.settle_span(), false).await;
+        }
+    }
+
+    async fn renew_for(&self, span: Duration, answered_by: Instant, trusts_errors: bool) -> bool {
         let sent = Instant::now();
         let renewal = catch_panic("renew", self.store.renew(&self.claim, span));
         match timeout_at(answered_by, renewal).await {
@@ -138,6 +152,7 @@ impl Run {
                 self.lease.extend(span, sent);
                 return true;
             }
+            Ok(Err(_)) if !trusts_errors => {}
             Ok(Err(error)) if error.kind() == StoreErrorKind::ClaimLost => {
                 event::claim_lost(&self.claim, "renew");
                 self.lease.lose();

@@ -8,12 +8,9 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
-use super::{
-    Progress, Run,
-    settle::{catch_panic, settle},
-};
+use super::{Progress, Run, settle::settle};
 use crate::{
     error::{StoreError, StoreErrorKind},
     event,
@@ -75,9 +72,7 @@ impl Run {
         }
         self.stall(Stall::Write, Some(error));
         sleep_until(Instant::now() + PAUSE).await;
-        if self.renewal().is_some_and(|due| due <= Instant::now()) {
-            self.renew_quietly().await;
-        }
+        self.renew_while_waiting().await;
         true
     }
 
@@ -97,20 +92,6 @@ impl Run {
         // `self` owns the sender, so the channel stays open.
         let _ = self.stall.subscribe().wait_for(Option::is_some).await;
         self.stall.borrow().unwrap_or(Stall::Write)
-    }
-
-    /// When the lease needs its next renewal, unless it is lost.
-    fn renewal(&self) -> Option<Instant> {
-        Some(self.lease.ends()? - self.policy.lease_span() * 2 / 3)
-    }
-
-    /// A failure says nothing, since the write that the run waits for may have ended the operation.
-    async fn renew_quietly(&self) {
-        let (sent, span) = (Instant::now(), self.policy.lease_span());
-        let renewal = catch_panic("renew", self.store.renew(&self.claim, span));
-        if let Ok(Ok(())) = timeout(self.policy.settle_span(), renewal).await {
-            self.lease.renewed(sent);
-        }
     }
 }
 
@@ -173,12 +154,10 @@ impl Patience {
     }
 
     async fn keep_lease(&self) -> Infallible {
-        while let Some(due) = self.run.renewal() {
-            sleep_until(due).await;
-            Box::pin(self.run.renew_quietly()).await;
+        loop {
+            Box::pin(self.run.renew_while_waiting()).await;
             sleep_until(Instant::now() + self.run.policy.lease_span() / 12).await;
         }
-        pending().await
     }
 
     /// Leaves an attempt the time that it takes by default, so that a short queue still ends in an answer.

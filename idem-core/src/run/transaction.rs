@@ -40,7 +40,6 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 pub struct InTransaction {
     run: Arc<Run>,
     progress: ProgressGuard,
-    deferred: Option<RecoveryPoint>,
     _calling: OwnedSemaphorePermit,
 }
 
@@ -56,7 +55,7 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_transaction(self) -> Result<InTransaction, Error> {
-        InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))
+        Ok(InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))?.0)
     }
 
     /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
@@ -65,16 +64,18 @@ impl Operation {
         self.run.expects_transaction.store(true, Ordering::Relaxed);
     }
 
-    /// The same as `join_transaction`, for a store that commits [`InTransaction::deferred`] with the answer.
-    /// Not a stable interface.
+    /// The same as `join_transaction`, for a store that commits the returned checkpoint with the answer, with
+    /// `Repeat::Always`. Not a stable interface.
     #[doc(hidden)]
-    pub async fn join_transaction_with_results(self) -> Result<InTransaction, Error> {
+    pub async fn join_transaction_with_results(
+        self,
+    ) -> Result<(InTransaction, Option<RecoveryPoint>), Error> {
         InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.noted(error))
     }
 }
 
 impl InTransaction {
-    async fn join(run: Arc<Run>, takes_results: bool) -> Result<Self, Error> {
+    async fn join(run: Arc<Run>, takes_results: bool) -> Result<(Self, Option<RecoveryPoint>), Error> {
         let calling = run.calling().await?;
         let mut progress = run.lock_running().await?;
         if let Err(error) = progress.check_end() {
@@ -87,7 +88,7 @@ impl InTransaction {
             run.settle_earlier(&mut progress).await?;
         }
         progress.dropped_transaction = true; // until a call completes it or rolls it back
-        Ok(Self { deferred, ..Self::begin(run, progress, calling).await? })
+        Ok((Self::begin(run, progress, calling).await?, deferred))
     }
 
     /// Keeps the lock on the record of the run, so that no renewal is in progress or follows.
@@ -101,13 +102,7 @@ impl InTransaction {
         }
         // The store lets a paused owner hold the row only for the rest of the lease.
         run.renew_if_overdue().await;
-        Ok(Self { run, progress, deferred: None, _calling: calling })
-    }
-
-    /// Returns the checkpoint to write before the answer, with `Repeat::Always`. Not a stable interface.
-    #[doc(hidden)]
-    pub fn deferred(&self) -> Option<&RecoveryPoint> {
-        self.deferred.as_ref()
+        Ok(Self { run, progress, _calling: calling })
     }
 
     /// Returns how long to wait for the transaction. Not a stable interface.

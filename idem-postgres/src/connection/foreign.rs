@@ -6,6 +6,7 @@
 use std::{
     ops::{Deref, DerefMut},
     sync::Arc,
+    time::Duration,
 };
 
 use idem_core::{
@@ -92,36 +93,29 @@ impl<T: Transaction> Foreign<T> {
         statement: Statement,
         values: Texts,
     ) -> Result<Option<R>, Failure> {
-        let theirs = self.take_role(statement, self.identity.has_role).await?;
-        let row = self.send_plain(statement, values).await?;
-        self.give_back(theirs).await.map(|()| row)
+        let late = late(self.sessions.call_timeout());
+        self.send_as_store(statement, values, self.identity.has_role, late).await
     }
 
-    async fn send_plain<R: DeserializeOwned>(
+    /// Changes the role around the statement as [`Sessions::fetch_as_store`] does for sqlx.
+    async fn send_as_store<R: DeserializeOwned>(
         &mut self,
         statement: Statement,
         values: Texts,
+        may_differ: bool,
+        answered_by: impl Future<Output = ()> + Send,
     ) -> Result<Option<R>, Failure> {
-        let late = tokio::time::sleep_until(Instant::now() + self.sessions.call_timeout());
-        let sessions = self.sessions.clone();
-        self.send_until(sessions.catalogue().foreign(statement, sessions.form()), &values.0, late).await
-    }
-
-    /// Takes the role of the login if the present one lacks the right to the statement, and returns that one.
-    async fn take_role(&mut self, statement: Statement, may_differ: bool) -> Result<Option<String>, Failure> {
-        let Some(right) = self.sessions.catalogue().right(statement).filter(|_| may_differ) else {
-            return Ok(None);
-        };
-        let values = right.into_iter().fold(Texts::default(), Texts::bind);
-        let role: Option<Role> = self.send_plain(Statement::RoleOfStore, values).await?;
-        Ok(role.and_then(|role| role.theirs))
-    }
-
-    async fn give_back(&mut self, role: Option<String>) -> Result<(), Failure> {
-        if let Some(role) = role {
-            self.send_plain::<IgnoredAny>(Statement::RoleOfApplication, Texts::default().bind(role)).await?;
+        let (within, mut role) = (self.sessions.call_timeout(), None::<Role>);
+        if let Some(right) = self.sessions.catalogue().right(statement).filter(|_| may_differ) {
+            let values = right.into_iter().fold(Texts::default(), Texts::bind);
+            role = self.send_until(Statement::RoleOfStore, values, late(within)).await?;
         }
-        Ok(())
+        let row = self.send_until(statement, values, answered_by).await?;
+        if let Some(theirs) = role.and_then(|role| role.theirs) {
+            let values = Texts::default().bind(theirs);
+            self.send_until::<IgnoredAny>(Statement::RoleOfApplication, values, late(within)).await?;
+        }
+        Ok(row)
     }
 
     /// Like [`send`](Self::send), for a statement that always has a row.
@@ -144,34 +138,29 @@ impl<T: Transaction> Foreign<T> {
     ) -> Result<Option<R>, Failure> {
         let sessions = self.sessions.clone();
         let sql = sessions.catalogue().foreign(statement, sessions.form());
-        let theirs =
-            self.take_role(statement, self.identity.has_role || sessions.roles().may_differ()).await?;
-        let sent = self
-            .send_until(
-                sql,
-                &values.0,
-                Box::pin(sessions.server().not_running(|start| sql.starts_with(start))),
-            )
-            .await;
+        let not_running = Box::pin(sessions.server().not_running(|start| sql.starts_with(start)));
+        let may_differ = self.identity.has_role || sessions.roles().may_differ();
+        let sent = self.send_as_store(statement, values, may_differ, not_running).await;
         if sent.as_ref().is_err_and(|failure| failure.has_code(DENIED)) {
             sessions.roles().denied();
         }
-        let row = sent?;
-        self.give_back(theirs).await.map(|()| row)
+        sent
     }
 
     async fn send_until<R: DeserializeOwned>(
         &mut self,
-        sql: &str,
-        values: &[Option<String>],
+        statement: Statement,
+        values: Texts,
         late: impl Future<Output = ()> + Send,
     ) -> Result<Option<R>, Failure> {
         if std::mem::replace(&mut self.is_spoiled, true) {
             return Err(DriverError::new("an earlier statement has failed", Some("25P02")).into_failure());
         }
+        let sessions = self.sessions.clone();
+        let sql = sessions.catalogue().foreign(statement, sessions.form());
         let sent = tokio::select! {
             biased;
-            row = Box::pin(self.fetch(sql, values)) => row.map_err(DriverError::into_failure),
+            row = Box::pin(self.fetch(sql, &values.0)) => row.map_err(DriverError::into_failure),
             () = late => Err(Failure::timed_out()),
         };
         let row = sent.map_err(Failure::not_done)?.map(|row| serde_json::from_str(&row)).transpose();
@@ -293,6 +282,11 @@ impl Identity {
         self.check_server(&row, COMMITTING)?;
         Columns::of(&row, COMMITTING).value("status")
     }
+}
+
+/// Counts from its first poll.
+async fn late(within: Duration) {
+    tokio::time::sleep_until(Instant::now() + within).await;
 }
 
 /// Asks on one of the store's connections. As for every call, the standbys confirm what the server shows.

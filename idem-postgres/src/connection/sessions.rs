@@ -20,8 +20,7 @@ use tokio::{
 use super::{
     CONNECTIONS, Failure, Turn,
     citus::Citus,
-    gate::Gate,
-    lines::Lines,
+    gate::{Gate, Line},
     opening::{Opener, Own},
     server::Server,
 };
@@ -52,7 +51,6 @@ struct Shared {
     /// The size of the pool.
     most: usize,
     gate: Gate,
-    lines: Lines,
     /// The permits for transactions that all scopes share, where calls have groups and where they have none.
     permits: [Arc<Semaphore>; 2],
     #[cfg(feature = "__test")]
@@ -84,8 +82,7 @@ impl Sessions {
         let late_after = opener.server.moment().min(Duration::from_secs(1));
         let most = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
         let shared = Arc::new(Shared {
-            gate: Gate::new(late_after),
-            lines: Lines::new(late_after, settings.call_timeout),
+            gate: Gate::new(late_after, settings.call_timeout),
             // A quarter of the places for transactions stays for scopes that have none.
             permits: [true, false].map(|has_groups| {
                 let places = most.saturating_sub(usual(most, has_groups));
@@ -194,14 +191,10 @@ impl Sessions {
         &self.0.gate
     }
 
-    pub(crate) fn lines(&self) -> &Lines {
-        &self.0.lines
-    }
-
     /// Waits until a transaction of this scope may take a connection of the pool.
     pub(crate) async fn permit(&self, scope: &Scope) -> Option<OwnedSemaphorePermit> {
         let [with_groups, without] = &self.0.permits;
-        self.0.lines.permit(if self.0.has_groups() { with_groups } else { without }, scope).await
+        self.0.gate.permit(if self.0.has_groups() { with_groups } else { without }, scope).await
     }
 
     /// How long one attempt waits for a connection of a full pool.
@@ -275,7 +268,7 @@ impl Sessions {
 
     /// Gives idle connections to the calls that wait, and opens another one if there are too few.
     fn serve(&self, is_strained: bool) {
-        let last = if self.0.gate.has_backlog() { Turn::Other } else { Turn::Claim };
+        let last = if self.0.gate.is_late(&Line::Pool) { Turn::Other } else { Turn::Claim };
         let mut state = self.0.state();
         while let Some(own) = state.idle.pop() {
             let Some(waiting) = state.waiting.first_entry().filter(|first| first.key().0 <= last) else {

@@ -17,7 +17,7 @@ use tokio::{
 };
 
 use super::{
-    BEGIN, Backend, Bound, CONNECTIONS, Failure, Manager, Sessions, after_sending, guest::end_session,
+    BEGIN, Backend, Bound, CONNECTIONS, Failure, Line, Manager, Sessions, after_sending, guest::end_session,
     in_time, role::DENIED, server::Server,
 };
 use crate::sql::Statement;
@@ -96,7 +96,7 @@ impl Tx {
         } else {
             Instant::now() + within
         };
-        let queued = (!has_failed || server.is_busy()).then(|| sessions.gate().queue());
+        let queued = (!has_failed || server.is_busy()).then(|| sessions.gate().queue(Line::Pool));
         let connection = timeout_at(until, server.home.open(server.pool.acquire())).await;
         let connection = connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(Failure::unsent)?;
         let mut tx = Self::of(sessions, Held::Ours { connection, is_spoiled: false });

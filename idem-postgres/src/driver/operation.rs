@@ -27,7 +27,7 @@ use crate::{
     connection::{Failure, Foreign, Line, Texts},
     keys::{
         transaction::{judge_fence, when_lost},
-        write::{Write, fenced},
+        write::{Write, Writer, fenced, is_written},
     },
     sql::Statement,
 };
@@ -120,14 +120,12 @@ impl PostgresStore {
         step: &str,
         mut patience: Patience,
     ) -> Result<Tx<T>, StoreError> {
-        let (handler, lines) = (patience.request().handler, self.sessions.lines());
+        let (handler, gate) = (patience.request().handler, self.sessions.gate());
         let fenced = Box::pin(async {
-            let (mut begin, waiting) = (pin!(begin), lines.queue(Line::Handler(handler)));
+            let (mut begin, waiting) = (pin!(begin), gate.queue(Line::Handler(handler)));
             let transaction = loop {
                 match patience.during(Foreign::awaited(&self.sessions, begin.as_mut())).await {
-                    Err(late)
-                        if patience.tries_again(&late, self.sessions.gate().has_transactions(true)).await => {
-                    }
+                    Err(late) if patience.tries_again(&late, gate.has_transactions(true)).await => {}
                     waited => break waited??,
                 }
             };
@@ -136,14 +134,14 @@ impl PostgresStore {
         })
         .await;
         match &fenced {
-            Ok(_) => lines.set_broken(handler, false),
+            Ok(_) => gate.set_broken(handler, false),
             // The retries of one operation that can never begin must not close its route again and again.
             Err(error)
                 if error.kind() != StoreErrorKind::ClaimLost
                     && patience.is_owed()
                     && claim.fence().token == 1 =>
             {
-                lines.set_broken(handler, true);
+                gate.set_broken(handler, true);
             }
             Err(_) => {}
         }
@@ -215,24 +213,25 @@ impl<T: Transaction> StepTransaction for Tx<T> {
     }
 }
 
-/// Writes the record and commits. After the verdict `gap`, it tries the next write.
+/// Writes the record and commits.
 async fn commit<T: Transaction>(
-    Tx { mut foreign, store, .. }: Tx<T>,
+    mut tx: Tx<T>,
     claim: &Claim,
     writes: &[Write<'_>],
 ) -> Result<(), StoreError> {
-    foreign.check_open().await?;
-    for write in writes {
+    tx.foreign.check_open().await?;
+    (&mut tx, claim).write_first(writes).await?;
+    tx.foreign.commit(Failure::of_handler).await
+}
+
+impl<T: Transaction> Writer for (&mut Tx<T>, &Claim) {
+    async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
+        let (tx, claim) = self;
         let sent =
-            foreign.send(write.statement(), write.bind(Texts::default(), claim, &store.settings)).await;
-        let row: Option<Written> = sent.map_err(|failure| failure.into_error("commit"))?;
-        match row.as_ref().map(|row| row.verdict.as_str()) {
-            Some("written") => return foreign.commit(Failure::of_handler).await,
-            Some("gap") => {}
-            _ => break,
-        }
+            tx.foreign.send(write.statement(), write.bind(Texts::default(), claim, &tx.store.settings));
+        let row: Option<Written> = sent.await.map_err(|failure| failure.into_error("commit"))?;
+        is_written(row.as_ref().map(|row| row.verdict.as_str()))
     }
-    Err(StoreError::new(StoreErrorKind::ClaimLost, "commit"))
 }
 
 impl<T: Transaction> Deref for OperationTx<T> {

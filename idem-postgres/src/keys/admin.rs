@@ -23,7 +23,7 @@ use crate::{
     connection::{Columns, Kind, bigint, delete, micros},
     keys::parts::Split,
     sql::Statement,
-    store::PostgresStore,
+    store::{PostgresStore, Unencrypted},
 };
 
 /// A sweep flags the operations that are in progress for longer than this. Most operations end before, without a further write.
@@ -33,7 +33,7 @@ const STEP: i64 = 10_000;
 const STEPS: usize = 1000;
 
 #[async_trait]
-impl Admin for PostgresStore {
+impl Admin for Unencrypted {
     /// Deletes ended records, markers of the [`Inbox`](crate::Inbox) and published messages of the [`Outbox`](crate::Outbox)
     /// after their retention. `limit` applies to all tables together.
     ///
@@ -65,9 +65,6 @@ impl Admin for PostgresStore {
     /// Reads the operations that took longer than a minute when they were last swept, and all that began after this minute. So it
     /// is fast while a [`Worker`](idem_core::worker::Worker) runs, and reads the whole table without one.
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.stuck(limit).await;
-        }
         let rows =
             self.call(Kind::Stuck).answer(Statement::Stuck, |query| query.bind(i64::from(limit))).await?;
         let stuck = |row| {
@@ -95,9 +92,6 @@ impl Admin for PostgresStore {
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.find(id).await;
-        }
         let rows = self
             .call(Kind::Find)
             .answer(Statement::Find, |query| {
@@ -115,9 +109,6 @@ impl Admin for PostgresStore {
         decided: &Decided,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.resolve(seen, decision, decided, retention).await;
-        }
         check_resolve(seen, decision, retention)?;
         let (status, response, point) = match decision {
             Decision::Complete(response) => ("completed", Some(response), None),

@@ -5,7 +5,11 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
-use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
+use idem_core::{
+    Error, Operation, StoredResponse,
+    engine::Completed,
+    store::{RecoveryPoint, transaction::InTransaction},
+};
 use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use tokio::task::JoinSet;
 
@@ -56,6 +60,7 @@ pub struct OperationTx {
     // Dropped before the operation, so that the rollback has started when the run goes on.
     open: Open,
     operation: InTransaction,
+    deferred: Option<RecoveryPoint>,
 }
 
 impl OperationTx {
@@ -64,14 +69,14 @@ impl OperationTx {
         operation: Operation,
         theirs: Option<Transaction<'static, Postgres>>,
     ) -> Result<Self, Error> {
-        let operation = operation.join_transaction_with_results().await?;
+        let (operation, deferred) = operation.join_transaction_with_results().await?;
         let open = match Open::begin(store, operation.claim(), "", theirs, &mut operation.patience()).await {
             Ok(open) => open,
             Err(error) => return Err(operation.failed(error)),
         };
         let mut watch = JoinSet::new();
         watch.spawn(operation.stop_when(open.lost()));
-        Ok(Self { watch, open, operation })
+        Ok(Self { watch, open, operation, deferred })
     }
 }
 
@@ -158,9 +163,9 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { open, operation, watch } = self;
+        let Self { open, operation, watch, deferred } = self;
         drop(watch);
-        let (deferred, retention) = (operation.deferred().cloned(), operation.retention());
+        let retention = operation.retention();
         let commit =
             |kept| async move { open.complete(deferred.as_ref(), Write::Complete(&kept, retention)).await };
         operation.complete(response, commit).await
@@ -171,7 +176,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call rolls the transaction back too.
     pub async fn rollback(self) -> Operation {
-        let Self { open, operation, watch } = self;
+        let Self { open, operation, watch, .. } = self;
         drop(watch);
         open.tx.roll_back().await;
         operation.rolled_back()

@@ -16,53 +16,12 @@ use uuid::Uuid;
 use crate::{
     connection::{Bound, Columns, Kind, micros},
     sql::Statement,
-    store::PostgresStore,
+    store::{PostgresStore, Unencrypted},
 };
 
 #[async_trait]
-impl Search for PostgresStore {
+impl Search for Unencrypted {
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        self.search(wanted).await
-    }
-
-    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        self.latest_decisions().await
-    }
-
-    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        self.place().await
-    }
-
-    async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.list_records(filter).await;
-        }
-        self.list(filter).await
-    }
-
-    async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        self.begun(span).await
-    }
-
-    async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
-        self.states(newest).await
-    }
-
-    async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        self.emitted_by(operation).await
-    }
-}
-
-impl PostgresStore {
-    /// Finds records for a person.
-    ///
-    /// # Errors
-    /// The errors of [`Admin::find`](idem_core::admin::Admin::find). `Unavailable` if a large table takes longer than
-    /// [`Settings::call_timeout`](crate::Settings::call_timeout).
-    pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.search(wanted).await;
-        }
         let call = self.call(Kind::Search);
         let has_parts = || self.parts_allow(Kind::Search, &["SELECT"]);
         let rows = match wanted {
@@ -89,6 +48,41 @@ impl PostgresStore {
             }
         };
         self.with_parts(readable(&rows, |row| Columns::of(row, "search").record())?).await
+    }
+
+    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
+        self.0.latest_decisions().await
+    }
+
+    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
+        self.0.place().await
+    }
+
+    async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
+        self.list(filter).await
+    }
+
+    async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
+        self.begun(span).await
+    }
+
+    async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
+        self.states(newest).await
+    }
+
+    async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
+        self.emitted_by(operation).await
+    }
+}
+
+impl PostgresStore {
+    /// Finds records for a person.
+    ///
+    /// # Errors
+    /// The errors of [`Admin::find`](idem_core::admin::Admin::find). `Unavailable` if a large table takes longer than
+    /// [`Settings::call_timeout`](crate::Settings::call_timeout).
+    pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
+        Search::search(self, wanted).await
     }
 
     pub(super) async fn with_parts(&self, found: Vec<Record>) -> Result<Vec<Record>, StoreError> {

@@ -18,18 +18,15 @@ use crate::{
     group::{End, Mark, Seek},
     keys::{claim, write::Write},
     row::claim::FirstMark,
-    store::PostgresStore,
+    store::Unencrypted,
 };
 
 #[async_trait]
-impl KeyStore for PostgresStore {
+impl KeyStore for Unencrypted {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.claim(request).await;
-        }
         check_claim(request)?;
         let since = Instant::now();
-        if !(self.sessions.gate().is_open() && self.sessions.lines().are_open(request))
+        if !self.sessions.gate().is_open(request)
             && let Some(outcome) = Box::pin(claim::at_gate(self, request, since)).await?
         {
             return Ok(outcome);
@@ -42,9 +39,6 @@ impl KeyStore for PostgresStore {
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.look(request).await;
-        }
         check_claim(request)?;
         self.groups
             .of(&request.id)
@@ -64,9 +58,6 @@ impl KeyStore for PostgresStore {
         point: &RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.checkpoint(claim, point, repeat).await;
-        }
         if let Repeat::Until(window) = repeat {
             check_span("checkpoint", "window", window)?;
         }
@@ -85,9 +76,6 @@ impl KeyStore for PostgresStore {
         response: &StoredResponse,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.complete(claim, response, retention).await;
-        }
         check_span("complete", "retention", retention)?;
         let writes = [Write::Complete(response, retention)];
         let alone = || self.write(claim, &writes);
@@ -102,25 +90,16 @@ impl KeyStore for PostgresStore {
     async fn ended(&self, _claim: &Claim) {}
 
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.key_status(id).await;
-        }
         let read = self.read_now(Kind::KeyStatus, id).await?;
         Ok(read.map_or(KeyStatus::Unknown, |(record, now)| state::status(Some(&record), now)))
     }
 
     async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.cancel_key(id, retention).await;
-        }
         check_span("cancel_key", "retention", retention)?;
         self.cancel(id, retention).await
     }
 
     fn max_recovery_data(&self) -> usize {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.max_recovery_data();
-        }
         if self.parts.is_missed.load(Relaxed) {
             RecoveryPoint::MAX_DATA
         } else {

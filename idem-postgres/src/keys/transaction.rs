@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     connection::{Bound, Columns, Failure, Line, Sessions, Tx},
-    keys::write::{Write, fenced},
+    keys::write::{Write, Writer, fenced, is_written},
     sql::{Form, Statement},
     store::PostgresStore,
 };
@@ -59,7 +59,7 @@ impl Open {
                     Ok(begun) => break (begun, permit),
                     Err(failure) => failed(failure),
                 };
-                line.get_or_insert_with(|| sessions.lines().queue(Line::Scope(claim.id().scope().clone())));
+                line.get_or_insert_with(|| sessions.gate().queue(Line::Scope(claim.id().scope().clone())));
                 if !patience.tries_again(&error, sessions.gate().has_transactions(false)).await {
                     return Err(error);
                 }
@@ -114,13 +114,13 @@ impl Open {
     ) -> Result<(), StoreError> {
         // Only the plain form takes both.
         if let Some(point) = deferred.filter(|_| self.store.sessions.form() == Form::Citus) {
-            self.write(Write::Checkpoint(point, Repeat::Always), None).await?;
+            self.verdict(Write::Checkpoint(point, Repeat::Always), None).await?;
         }
         self.commit_with(&[answer], deferred).await
     }
 
     /// Returns the verdict, or `None` if the fence is not current.
-    async fn write(
+    async fn verdict(
         &mut self,
         write: Write<'_>,
         deferred: Option<&RecoveryPoint>,
@@ -132,7 +132,7 @@ impl Open {
         rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()
     }
 
-    /// Writes the record and commits. After the verdict `gap`, it tries the next write.
+    /// Writes the record and commits.
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
     pub(crate) async fn commit(self, writes: &[Write<'_>]) -> Result<(), StoreError> {
@@ -150,16 +150,7 @@ impl Open {
                 StoreError::new(StoreErrorKind::Unavailable, COMMITTING).because("transaction rolled back")
             );
         }
-        let mut verdict: Option<String> = None;
-        for &write in writes {
-            verdict = self.write(write, deferred).await?;
-            if verdict.as_deref() != Some("gap") {
-                break;
-            }
-        }
-        if verdict.as_deref() != Some("written") {
-            return Err(StoreError::new(StoreErrorKind::ClaimLost, COMMITTING));
-        }
+        (&mut self, deferred).write_first(writes).await?;
         if self.tx.has_savepoint() {
             return Err(
                 StoreError::new(StoreErrorKind::Invalid, COMMITTING).because("a savepoint is still open")
@@ -167,6 +158,12 @@ impl Open {
         }
         let until = Instant::now() + self.store.settings.call_timeout;
         self.tx.commit(until).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))
+    }
+}
+
+impl Writer for (&mut Open, Option<&RecoveryPoint>) {
+    async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
+        is_written(self.0.verdict(write, self.1).await?.as_deref())
     }
 }
 

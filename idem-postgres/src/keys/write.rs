@@ -103,6 +103,41 @@ fn checkpointed<Q: Bind>(query: Q, point: &RecoveryPoint, data: &[u8], repeat: R
     query.bind(bigint(point.checkpoint())).bind(point.name()).bind(data).bind(name).bind(micros(window))
 }
 
+/// A way to the server: a connection of the store, or an open transaction of any driver.
+pub(crate) trait Writer: Send {
+    /// Returns `false` if nothing was written because a part of a long point does not follow the last one.
+    fn write(&mut self, write: Write<'_>) -> impl Future<Output = Result<bool, StoreError>> + Send;
+
+    /// Sends one write after the other, until one leaves no gap. The last one never does.
+    fn write_first(&mut self, writes: &[Write<'_>]) -> impl Future<Output = Result<(), StoreError>> + Send {
+        async move {
+            for &write in writes {
+                if self.write(write).await? {
+                    return Ok(());
+                }
+            }
+            Err(StoreError::new(StoreErrorKind::Corrupt, "checkpoint"))
+        }
+    }
+}
+
+/// Reads the verdict on a write in a transaction, whose fence has locked the record.
+pub(crate) fn is_written(verdict: Option<&str>) -> Result<bool, StoreError> {
+    match verdict {
+        Some(verdict @ ("written" | "gap")) => Ok(verdict == "written"),
+        _ => Err(StoreError::new(StoreErrorKind::ClaimLost, "commit")),
+    }
+}
+
+/// Each write is its own transaction.
+impl Writer for (&PostgresStore, &Claim) {
+    async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
+        let (store, claim) = *self;
+        let bind = |query: Bound<'static>| write.bind_plain(query, claim, &store.settings, None);
+        store.verdict(write.kind(), write.statement(), bind).await
+    }
+}
+
 impl PostgresStore {
     /// Returns the writes of a checkpoint. The next one is sent only after the verdict `gap`: a long point is
     /// written from what is new, and else from its beginning.
@@ -117,15 +152,8 @@ impl PostgresStore {
         Ok([point.stable().start, 0].map(|start| Write::Part(point, repeat, start)).into())
     }
 
-    /// Sends one write after the other, each as its own transaction, until one has no gap.
     pub(super) async fn write(&self, claim: &Claim, writes: &[Write<'_>]) -> Result<(), StoreError> {
-        for write in writes {
-            let bind = |query: Bound<'static>| write.bind_plain(query, claim, &self.settings, None);
-            if self.verdict(write.kind(), write.statement(), bind).await? {
-                return Ok(());
-            }
-        }
-        Err(StoreError::new(StoreErrorKind::Corrupt, "checkpoint"))
+        (self, claim).write_first(writes).await
     }
 
     /// Sends a write and turns its verdict into a result. No row means that the fence is not current. Returns

@@ -95,13 +95,13 @@ impl WriteSet {
     /// a success can no longer end the operation.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
         let Self { store, operation, statements, messages } = self;
-        let operation = operation.join_transaction_with_results().await?;
+        let (operation, deferred) = operation.join_transaction_with_results().await?;
         let statements = match statements.into_iter().collect() {
             Ok(statements) => statements,
             Err(error) => return Err(operation.failed(error)),
         };
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
-        let (mut counter, deferred) = (MessageCounter::new(&claim, ""), operation.deferred().cloned());
+        let mut counter = MessageCounter::new(&claim, "");
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
         let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
         let (mut repeats, again) = (0..REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));

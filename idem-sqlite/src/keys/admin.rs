@@ -17,7 +17,6 @@ use sqlx::Row as _;
 use tracing::error;
 
 use crate::{
-    SqliteStore,
     connection::{
         clock::{self, micros, span},
         error::told,
@@ -27,6 +26,7 @@ use crate::{
         call::Call,
         row::{self, array},
     },
+    store::Unencrypted,
 };
 
 const SWEEPS: [&str; 3] = [
@@ -50,7 +50,7 @@ SELECT * FROM (
 WHERE place <= $2";
 
 #[async_trait]
-impl Admin for SqliteStore {
+impl Admin for Unencrypted {
     /// Also deletes old markers of the inbox and published messages, within the same limit.
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
         let mut swept = 0_u64;
@@ -66,9 +66,6 @@ impl Admin for SqliteStore {
     }
 
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.stuck(limit).await;
-        }
         told("stuck", async {
             let mut snapshot = self.database.read().await?;
             let (now, mut all) = (clock::now(), Vec::new());
@@ -100,9 +97,6 @@ impl Admin for SqliteStore {
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.find(id).await;
-        }
         told("find", async {
             let mut snapshot = self.database.read().await?;
             let records = Records::read(vec![id], &mut snapshot).await?;
@@ -121,9 +115,6 @@ impl Admin for SqliteStore {
         decided: &Decided,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.resolve(seen, decision, decided, retention).await;
-        }
         let call = Call::Resolve(Box::new(seen.clone()), decision.clone(), decided.clone(), retention);
         self.queue.send(call).await.map(drop)
     }

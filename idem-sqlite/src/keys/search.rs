@@ -20,6 +20,7 @@ use crate::{
         error::{Failure, told},
     },
     records::row::{self, Stored},
+    store::Unencrypted,
 };
 
 /// Each part reads only an index, and only if it has something to look for.
@@ -60,11 +61,8 @@ fn candidates(wanted: &Wanted<'_>, most: u32) -> Bound {
 }
 
 #[async_trait]
-impl Search for SqliteStore {
+impl Search for Unencrypted {
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.search(wanted).await;
-        }
         told("search", async {
             let mut snapshot = self.database.read().await?;
             let (mut found, mut damaged) = (Vec::new(), None);
@@ -114,9 +112,6 @@ impl Search for SqliteStore {
     }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.list_records(filter).await;
-        }
         told("search", self.list(filter)).await
     }
 

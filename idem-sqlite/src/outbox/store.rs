@@ -12,11 +12,12 @@ use sqlx::{Row as _, sqlite::SqliteRow};
 use uuid::Uuid;
 
 use crate::{
-    MessageId, Outgoing, SqliteStore,
+    MessageId, Outgoing,
     connection::{
         clock::{self, micros, span},
         error::{Failure, told},
     },
+    store::Unencrypted,
 };
 
 /// Reads at most `$2` messages that are due at `$1`, without the topics `$4`, unless a topic is in `$5` and the
@@ -67,15 +68,12 @@ macro_rules! about {
 }
 
 #[async_trait]
-impl OutboxStore for SqliteStore {
+impl OutboxStore for Unencrypted {
     async fn claim_messages(
         &self,
         request: &BatchRequest,
-        cursor: &mut Cursor,
+        _cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        if let Some(encrypted) = &self.encrypted {
-            return encrypted.claim_messages(request, cursor).await;
-        }
         let database = &self.database;
         let due = |now: i64, limit: u32| {
             sqlx::query(DUE)

@@ -87,7 +87,7 @@ impl Run {
                 let corrupt = error.kind() == StoreErrorKind::Corrupt;
                 let error = self.failed(progress, error);
                 if !corrupt {
-                    progress.stage = Stage::Failed(StoreErrorKind::Unknown);
+                    progress.stage = Stage::Unconfirmed;
                 }
                 Err(Error::new(ErrorKind::Unknown, "the commit could not be confirmed in time")
                     .with_source(error)
@@ -103,7 +103,7 @@ impl Run {
     /// Renews the lease if less than a third is left. [`keep_lease`](Self::keep_lease) does not renew it during a transaction.
     pub(super) async fn renew_if_overdue(&self) {
         let span = self.policy.lease_span() / 3;
-        if self.lease.ends().is_some_and(|ends| ends.saturating_duration_since(Instant::now()) < span) {
+        if self.lease.ends_within(span) {
             self.renew(Instant::now() + span).await;
         }
     }
