@@ -18,7 +18,7 @@ use crate::{
 };
 pub(crate) use begin::{EntryState, Limits, name_used};
 pub(crate) use entry::{Entry, Label, Note, Open};
-use format::Sealed;
+use format::Frozen;
 pub(crate) use format::{BLOCKED, other_version};
 
 /// The name of the single effect of work that runs at most once.
@@ -48,8 +48,8 @@ pub(crate) struct Journal {
     /// The operation needs version 2 of the stored form.
     pub(crate) is_extended: bool,
     /// Shared, so that a copy of a long journal is cheap.
-    sealed: Option<Arc<Sealed>>,
-    /// The entries that are not sealed, in the order of their start.
+    frozen: Option<Arc<Frozen>>,
+    /// The entries that are not frozen, in the order of their start.
     effects: Vec<Entry>,
     checkpoint: u64,
 }
@@ -60,7 +60,7 @@ impl Journal {
         self.route = self.route.take().or(route);
         self.error = self.failure.take().or(self.error.take());
         self.is_given_up = false;
-        self.seal();
+        self.freeze();
     }
 
     /// An empty journal after this checkpoint, for a record whose journal could not be read.
@@ -112,8 +112,8 @@ impl Journal {
     }
 
     fn results(&self) -> usize {
-        let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.entries.len());
-        sealed + self.effects.iter().filter(|entry| entry.result.is_some()).count()
+        let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.entries.len());
+        frozen + self.effects.iter().filter(|entry| entry.result.is_some()).count()
     }
 
     /// Returns whether `later` still has every result of this journal. `None` is also refused while a named effect is open.
@@ -148,7 +148,7 @@ impl Journal {
 
     /// Returns the checkpoint with the deferred results, if it is short and leaves no effect open.
     pub(crate) fn deferred_point(&mut self) -> Option<RecoveryPoint> {
-        let name = self.deferred().filter(|_| self.sealed.is_none() && self.open().is_none())?.to_owned();
+        let name = self.deferred().filter(|_| self.frozen.is_none() && self.open().is_none())?.to_owned();
         self.point(&name)
             .ok()
             .filter(|point| point.data().len() <= encrypted::fits_into(RecoveryPoint::MAX_DATA))
@@ -166,11 +166,11 @@ impl Journal {
     pub(crate) fn pass(&mut self, name: &str) {
         if let Some(entry) = self.effects.iter_mut().find(|entry| entry.name == name) {
             (entry.passed, entry.note) = (true, None);
-        } else if let Some(sealed) = self.sealed.as_mut().map(Arc::make_mut)
-            && let Some(entry) = sealed.by_name.get(name).and_then(|&at| sealed.entries.get_mut(at))
+        } else if let Some(frozen) = self.frozen.as_mut().map(Arc::make_mut)
+            && let Some(entry) = frozen.by_name.get(name).and_then(|&at| frozen.entries.get_mut(at))
         {
             entry.passed = true;
-            sealed.skip_used();
+            frozen.skip_used();
         }
     }
 
@@ -219,10 +219,10 @@ impl Journal {
         for entry in &mut self.effects {
             entry.unsettled = false;
         }
-        if let Some(sealed) = &mut self.sealed {
-            Arc::make_mut(sealed).prefix.confirm();
+        if let Some(frozen) = &mut self.frozen {
+            Arc::make_mut(frozen).prefix.confirm();
         }
-        self.seal();
+        self.freeze();
     }
 
     /// Notes that an effect was not called, so that its mark can be removed.
@@ -263,16 +263,16 @@ impl Journal {
     }
 
     pub(crate) fn entries(&self) -> impl Iterator<Item = &Entry> {
-        self.sealed.iter().flat_map(|sealed| &sealed.entries).chain(&self.effects)
+        self.frozen.iter().flat_map(|frozen| &frozen.entries).chain(&self.effects)
     }
 
     pub(crate) fn entry(&self, name: &str) -> Option<&Entry> {
-        let sealed = self.sealed.as_ref().and_then(|sealed| sealed.entries.get(*sealed.by_name.get(name)?));
-        sealed.or_else(|| self.effects.iter().find(|entry| entry.name == name))
+        let frozen = self.frozen.as_ref().and_then(|frozen| frozen.entries.get(*frozen.by_name.get(name)?));
+        frozen.or_else(|| self.effects.iter().find(|entry| entry.name == name))
     }
 
     fn len(&self) -> usize {
-        self.sealed.as_ref().map_or(0, |sealed| sealed.entries.len()) + self.effects.len()
+        self.frozen.as_ref().map_or(0, |frozen| frozen.entries.len()) + self.effects.len()
     }
 
     /// Returns the entry of an effect without a final result, or a new one, as begun by this run.

@@ -9,7 +9,7 @@ use crate::{
 impl PostgresStore {
     /// The name and the text of every statement, to measure and prepare them by hand.
     pub fn statements(&self) -> Vec<(&'static str, String)> {
-        let text = |it| self.sessions.catalogue().sql(it, Form::Plain).text.as_str().to_owned();
+        let text = |it| self.sessions.catalogue().sql(it, Form::Local).text.as_str().to_owned();
         Statement::ALL.iter().map(|&it| (&*it.name().leak(), text(it))).collect()
     }
 

@@ -16,6 +16,7 @@ macro_rules! sql {
 mod catalogue;
 mod citus;
 mod copy;
+mod fast;
 mod groups;
 mod inbox;
 mod keys;
@@ -23,7 +24,6 @@ mod list;
 mod operators;
 mod outbox;
 mod parts;
-mod plain;
 mod rules;
 mod search;
 mod session;
@@ -41,7 +41,8 @@ pub(crate) use session::{BACKEND, STANDBYS, distributed};
 /// The kind of tables for which a statement is written. Both forms have the same parameters and results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
-    Plain,
+    /// Tables on one server.
+    Local,
     Citus,
 }
 
@@ -61,7 +62,7 @@ macro_rules! statements {
 statements! {
     GroupOfSeeks GroupOfMarks GroupOfEnds GroupOfWriteSets Sharable
     Claim Look Take Wipe Reissue Renew Checkpoint Complete Release Fence
-    PlainCheckpoint PlainComplete PlainFence
+    FastCheckpoint FastComplete FastFence
     Resolve Decisions Sweep Flag Stuck Find
     CheckpointParts ResolveParts FindParts SweepParts Privileges
     KeyStatus Cancel Entomb EntombParts OfScope OldAnswers SweepDecisions EraseParts EraseDecisions EraseMessages
@@ -76,13 +77,13 @@ statements! {
 }
 
 impl Statement {
-    /// The form of `plain.rs` that is tried first.
+    /// The form of `fast.rs` that is tried first.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few statements have one")]
-    fn plain(self) -> Option<Self> {
+    fn fast(self) -> Option<Self> {
         match self {
-            Self::Checkpoint => Some(Self::PlainCheckpoint),
-            Self::Complete => Some(Self::PlainComplete),
-            Self::Fence => Some(Self::PlainFence),
+            Self::Checkpoint => Some(Self::FastCheckpoint),
+            Self::Complete => Some(Self::FastComplete),
+            Self::Fence => Some(Self::FastFence),
             _ => None,
         }
     }

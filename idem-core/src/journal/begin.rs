@@ -113,8 +113,8 @@ impl Journal {
     /// # Errors
     /// [`Invalid`] if the store has no room for so many more bytes.
     pub(crate) fn check_room(&self, more: usize, limits: Limits) -> Result<(), Invalid> {
-        let sealed = self.sealed.as_ref().map_or(0, |sealed| sealed.prefix.len());
-        let size = sealed + self.effects.iter().map(Entry::size).sum::<usize>() + more;
+        let frozen = self.frozen.as_ref().map_or(0, |frozen| frozen.prefix.len());
+        let size = frozen + self.effects.iter().map(Entry::size).sum::<usize>() + more;
         let most = limits.bytes.clamp(RecoveryPoint::MAX_DATA, RecoveryPoint::MAX_LONG_DATA) - RESERVE;
         if size > most {
             let allowed = format!("at most {most} bytes in an operation, in this store");
@@ -131,7 +131,7 @@ impl Journal {
     }
 
     fn first_unused(&self) -> Option<&Entry> {
-        let sealed = self.sealed.as_ref().and_then(|sealed| sealed.entries.get(sealed.used));
-        sealed.or_else(|| self.effects.iter().find(|entry| entry.is_unused()))
+        let frozen = self.frozen.as_ref().and_then(|frozen| frozen.entries.get(frozen.used));
+        frozen.or_else(|| self.effects.iter().find(|entry| entry.is_unused()))
     }
 }

@@ -26,8 +26,8 @@ pub(crate) const BLOCKED: &str = "idem:blocked ";
 /// Precedes the notes, which are stored as the name of a blank entry: readers of version 1 refuse unknown
 /// fields, but pass over such an entry and keep it.
 const NOTES: &str = "idem:notes ";
-/// Final entries are sealed once they have so many bytes. Each checkpoint writes the others again.
-const SEAL_AT: usize = 1024;
+/// Final entries are frozen once they have so many bytes. Each checkpoint writes the others again.
+const FREEZE_AT: usize = 1024;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -61,7 +61,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 /// The final entries of a long journal. They are encoded once, and no work of a run visits all of them.
 #[derive(Clone, Default)]
-pub(super) struct Sealed {
+pub(super) struct Frozen {
     pub(super) entries: Vec<Entry>,
     pub(super) by_name: HashMap<String, usize>,
     /// No entry before this index is unused.
@@ -69,7 +69,7 @@ pub(super) struct Sealed {
     pub(super) prefix: Prefix,
 }
 
-impl Sealed {
+impl Frozen {
     pub(super) fn skip_used(&mut self) {
         while self.entries.get(self.used).is_some_and(|entry| !entry.is_unused()) {
             self.used += 1;
@@ -127,7 +127,7 @@ impl Journal {
             is_given_up: notes.given_up,
             may_have_called: notes.called,
             values: if notes.values == results { results } else { 0 },
-            sealed: None,
+            frozen: None,
         })
     }
 
@@ -139,12 +139,12 @@ impl Journal {
             name.insert_str(0, BLOCKED);
             name.truncate(name.floor_char_boundary(RecoveryPoint::MAX_NAME));
         }
-        let data = self.notes().and_then(|notes| self.after_sealed(self.effects.iter().chain(&notes)));
+        let data = self.notes().and_then(|notes| self.after_frozen(self.effects.iter().chain(&notes)));
         let mut data = data.map_err(|error| {
             Error::new(ErrorKind::Invalid, "the journal does not serialise").with_source(error)
         })?;
         data.extend_from_slice(b"]}");
-        let prefix = self.sealed.as_ref().map(|sealed| &sealed.prefix);
+        let prefix = self.frozen.as_ref().map(|frozen| &frozen.prefix);
         Ok(RecoveryPoint::long(self.checkpoint, name, data)?.after(prefix))
     }
 
@@ -167,10 +167,10 @@ impl Journal {
         Ok(Some(Entry::named(format!("{NOTES}{}", serde_json::to_string(&notes)?))))
     }
 
-    /// Encodes entries as they follow the sealed ones, or the start of the journal if there are none.
-    fn after_sealed<'a>(&'a self, entries: impl Iterator<Item = &'a Entry>) -> serde_json::Result<Vec<u8>> {
+    /// Encodes entries as they follow the frozen ones, or the start of the journal if there are none.
+    fn after_frozen<'a>(&'a self, entries: impl Iterator<Item = &'a Entry>) -> serde_json::Result<Vec<u8>> {
         let mut data = Vec::new();
-        if self.sealed.is_none() {
+        if self.frozen.is_none() {
             let route = self.route.as_deref().map(|route| format!("\"route\":{},", Value::from(route)));
             let (version, route) = (1 + u8::from(self.is_extended), route.unwrap_or_default());
             data = format!("{{\"v\":{version},{route}\"effects\":[").into_bytes();
@@ -185,21 +185,21 @@ impl Journal {
     }
 
     /// Moves the final entries of a long journal out of the part that each checkpoint writes.
-    pub(super) fn seal(&mut self) {
+    pub(super) fn freeze(&mut self) {
         let is_large = |entry: &Entry| entry.result.as_ref().is_some_and(|it| it.get().len() > MAX_RESULT);
         self.is_extended = self.is_extended || self.len() > MAX_EFFECTS || self.effects.iter().any(is_large);
         let finals = || self.effects.iter().filter(|entry| entry.is_final());
-        if !self.is_extended || finals().map(Entry::size).sum::<usize>() < SEAL_AT {
+        if !self.is_extended || finals().map(Entry::size).sum::<usize>() < FREEZE_AT {
             return;
         }
-        let Ok(data) = self.after_sealed(finals()) else { return };
-        let sealed = Arc::make_mut(self.sealed.get_or_insert_default());
-        sealed.prefix.extend(&data);
+        let Ok(data) = self.after_frozen(finals()) else { return };
+        let frozen = Arc::make_mut(self.frozen.get_or_insert_default());
+        frozen.prefix.extend(&data);
         for entry in self.effects.extract_if(.., |entry| entry.is_final()) {
-            sealed.by_name.insert(entry.name.clone(), sealed.entries.len());
-            sealed.entries.push(entry);
+            frozen.by_name.insert(entry.name.clone(), frozen.entries.len());
+            frozen.entries.push(entry);
         }
-        sealed.skip_used();
+        frozen.skip_used();
     }
 }
 
@@ -218,7 +218,7 @@ mod tests {
         crate::fuzz::run("journals", &valid.map(str::as_bytes), |data| {
             let point = RecoveryPoint::new(1, "a", data.to_vec()).expect("small");
             let Ok(mut journal) = Journal::decode(1, Some(&point)) else { return false };
-            journal.seal();
+            journal.freeze();
             let Ok(point) = journal.point("a") else { return false };
             let again = Journal::decode(2, Some(&point)).expect("what was written decodes");
             assert!(again.recorded().eq(journal.recorded()) && again.open() == journal.open());

@@ -77,9 +77,9 @@ impl Hosts {
             }
             connected => return connected.map(|it| (options, it)),
         };
-        let plain = options.ssl_mode(PgSslMode::Disable);
+        let without_tls = options.ssl_mode(PgSslMode::Disable);
         tracing::warn!(%error, "TLS has failed, so sslmode=prefer connects without it");
-        connect(plain.clone()).await.map(|it| (plain, it))
+        connect(without_tls.clone()).await.map(|it| (without_tls, it))
     }
 
     /// Turns the error of a first connection into ours, with its remedy. Not a stable interface.

@@ -158,7 +158,7 @@ impl Opener {
                     if refusal.code().is_some_and(|code| !is_servers(&code)) => {}
                 Err(error) => return Err(Failure::unsent(error)),
             }
-            let mut connection = self.plain().await?;
+            let mut connection = self.without_settings().await?;
             let are_tracked = match self.soon(are_names_tracked(&mut connection)).await {
                 // Another client has left a statement with the same name.
                 Err(sqlx::Error::Database(_)) => false,
@@ -167,7 +167,7 @@ impl Opener {
             self.is_pooled.store(true, Ordering::Relaxed);
             self.has_names.store(are_tracked, Ordering::Relaxed);
         }
-        self.plain().await
+        self.without_settings().await
     }
 
     /// Waits for the answer as long as for a connection.
@@ -179,7 +179,7 @@ impl Opener {
         timeout(limit, answer).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
-    async fn plain(&self) -> Result<PoolConnection<Postgres>, Failure> {
+    async fn without_settings(&self) -> Result<PoolConnection<Postgres>, Failure> {
         self.own.set_connect_options(self.server.options());
         Ok(self.soon(self.greeted()).await.map_err(Failure::unsent)?.0)
     }

@@ -123,7 +123,7 @@ impl Sessions {
 
     /// Ask it for each statement, since the tables can be distributed under a running process.
     pub(crate) fn form(&self) -> Form {
-        if self.citus().is_distributed() { Form::Citus } else { Form::Plain }
+        if self.citus().is_distributed() { Form::Citus } else { Form::Local }
     }
 
     pub(crate) fn sql(&self, statement: Statement) -> &Sql {

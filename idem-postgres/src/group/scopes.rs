@@ -40,7 +40,7 @@ impl Scopes {
     pub(crate) fn new(sessions: &Sessions) -> Self {
         Self {
             sessions: sessions.clone(),
-            shared: Groups::new(sessions, Form::Plain),
+            shared: Groups::new(sessions, Form::Local),
             in_flight: Mutex::default(),
         }
     }

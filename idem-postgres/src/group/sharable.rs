@@ -75,12 +75,12 @@ impl Verdicts {
 async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
     let lower = sql.to_ascii_lowercase();
     // `WITH … SELECT … INTO` creates a table, and names with escapes are not read.
-    let is_plain = starts_with(sql, &["insert", "update", "delete", "merge", "with"])
+    let is_simple = starts_with(sql, &["insert", "update", "delete", "merge", "with"])
         && !words(&lower).any(|word| matches!(word, "temp" | "temporary" | "pg_temp"))
         && !lower.contains("\"\"")
         && !lower.contains("u&")
         && !may_compare_times(&lower);
-    if !is_plain {
+    if !is_simple {
         return false;
     }
     let (qualified, bare): (Vec<_>, Vec<_>) =

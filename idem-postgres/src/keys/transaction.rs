@@ -112,7 +112,7 @@ impl Open {
         deferred: Option<&RecoveryPoint>,
         answer: Write<'_>,
     ) -> Result<(), StoreError> {
-        // Only the plain form takes both.
+        // Only the fast form takes both.
         if let Some(point) = deferred.filter(|_| self.store.sessions.form() == Form::Citus) {
             self.verdict(Write::Checkpoint(point, Repeat::Always), None).await?;
         }
@@ -126,7 +126,7 @@ impl Open {
         deferred: Option<&RecoveryPoint>,
     ) -> Result<Option<String>, StoreError> {
         let bind =
-            |query: Bound<'static>| write.bind_plain(query, &self.claim, &self.store.settings, deferred);
+            |query: Bound<'static>| write.bind_fast(query, &self.claim, &self.store.settings, deferred);
         let written = self.tx.send(&self.store.sessions, write.statement(), bind).await;
         let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
         rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()

@@ -67,8 +67,8 @@ impl Write<'_> {
         }
     }
 
-    /// Also binds what only the plain forms take. An answer writes the `deferred` results with it.
-    pub(crate) fn bind_plain<'q>(
+    /// Also binds what only the fast forms take. An answer writes the `deferred` results with it.
+    pub(crate) fn bind_fast<'q>(
         self,
         query: Bound<'q>,
         claim: &Claim,
@@ -133,7 +133,7 @@ pub(crate) fn is_written(verdict: Option<&str>) -> Result<bool, StoreError> {
 impl Writer for (&PostgresStore, &Claim) {
     async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
         let (store, claim) = *self;
-        let bind = |query: Bound<'static>| write.bind_plain(query, claim, &store.settings, None);
+        let bind = |query: Bound<'static>| write.bind_fast(query, claim, &store.settings, None);
         store.verdict(write.kind(), write.statement(), bind).await
     }
 }

@@ -15,7 +15,7 @@ use crate::settings::Settings;
 #[derive(Clone, Debug)]
 pub(crate) struct Sql {
     /// Sent first, with the same values. The statement follows only if this one returns no row.
-    plain: Option<SqlStr>,
+    fast: Option<SqlStr>,
     pub(crate) text: SqlStr,
     /// Sent with the same values if the statement returns no row.
     pub(crate) otherwise: Option<SqlStr>,
@@ -24,12 +24,12 @@ pub(crate) struct Sql {
 impl Sql {
     pub(crate) fn new(text: String, otherwise: Option<String>) -> Self {
         let shared = |text: String| AssertSqlSafe(Arc::<str>::from(text)).into_sql_str();
-        Self { plain: None, text: shared(text), otherwise: otherwise.map(shared) }
+        Self { fast: None, text: shared(text), otherwise: otherwise.map(shared) }
     }
 
     /// The texts to send, until one returns a row.
     pub(crate) fn texts(&self) -> impl Iterator<Item = &SqlStr> + Send {
-        self.plain.iter().chain([&self.text]).chain(&self.otherwise)
+        self.fast.iter().chain([&self.text]).chain(&self.otherwise)
     }
 
     pub(crate) fn starts_with(&self, start: &str) -> bool {
@@ -57,9 +57,9 @@ impl Catalogue {
     pub(crate) fn sql(&self, statement: Statement, form: Form) -> &Sql {
         self.built[statement as usize][form as usize].0.get_or_init(|| {
             let text = self.text(statement, form, Parameters::Typed);
-            let plain = statement.plain().filter(|_| form == Form::Plain);
+            let fast = statement.fast().filter(|_| form == Form::Local);
             Sql {
-                plain: plain.map(|it| self.sql(it, form).text.clone()),
+                fast: fast.map(|it| self.sql(it, form).text.clone()),
                 ..Sql::new(text.joined(), text.otherwise)
             }
         })
@@ -89,7 +89,7 @@ impl Catalogue {
     /// Replaces a statement by a mutant.
     #[cfg(all(test, feature = "__test"))]
     pub(crate) fn replace(&mut self, statement: Statement, sql: Sql) {
-        self.built[statement as usize][Form::Plain as usize].0 = sql.into();
+        self.built[statement as usize][Form::Local as usize].0 = sql.into();
     }
 
     fn text(&self, statement: Statement, form: Form, parameters: Parameters) -> Text {

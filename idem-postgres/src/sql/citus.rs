@@ -47,7 +47,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep | S::ExportEvents | S::ExportQueues
         | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf
         // These are not sent there.
-        | S::PlainCheckpoint | S::PlainComplete | S::PlainFence
+        | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.
         | S::GroupOfWriteSets | S::Sharable | S::Privileges | S::Place | S::Identity | S::Outcome
         | S::BeforeCommit | S::RoleOfStore | S::RoleOfApplication => return None,

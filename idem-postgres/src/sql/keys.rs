@@ -143,7 +143,7 @@ pub(super) fn checkpoint(table: &str, part: Option<(&str, Form)>, parameters: Pa
     let [number, name, data, repeat, window, new_part, after] =
         &parameters.from(6, ["int8", "text", "bytea", "text", "int8", "bytea", "bytea"]);
     let locked = on_shard(
-        part.map_or(Form::Plain, |(_, form)| form),
+        part.map_or(Form::Local, |(_, form)| form),
         format!(
             "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', {wait}, true) AS lock_timeout),
@@ -287,7 +287,7 @@ pub(super) fn idle_limit(lease_left: &str) -> String {
 /// worker. The row stays locked while the other parts judge and write.
 pub(super) fn on_shard(form: Form, locked: String) -> String {
     match form {
-        Form::Plain => locked,
+        Form::Local => locked,
         Form::Citus => format!("WITH c AS MATERIALIZED ({locked}\n  SELECT * FROM c)"),
     }
 }

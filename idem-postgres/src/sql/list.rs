@@ -40,7 +40,7 @@ pub(super) fn in_progress(table: &str, late: &str, form: Form) -> String {
 fn may_be_open(table: &str, late: &str, form: Form) -> String {
     let looked_until = format!("coalesce((SELECT min(looked_until) FROM {late}), '-infinity')");
     match form {
-        Form::Plain => format!(
+        Form::Local => format!(
             "(SELECT * FROM {table} WHERE is_late AND created_at > '-infinity' AND created_at < {looked_until}
   UNION ALL SELECT * FROM {table} WHERE created_at >= {looked_until} AND created_at < 'infinity')"
         ),

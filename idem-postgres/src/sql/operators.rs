@@ -67,7 +67,7 @@ FROM {decision} WHERE scope = $1 AND key = $2 ORDER BY {decision}.decided_at, to
 /// Citus cannot lock rows across shards. So there the DELETE waits for a row that a claim is replacing, and judges it again.
 pub(super) fn sweep(table: &str, form: Form) -> String {
     let (once, lock, now) = match form {
-        Form::Plain => ("(SELECT clock_timestamp())", " FOR UPDATE SKIP LOCKED", "clock_timestamp()"),
+        Form::Local => ("(SELECT clock_timestamp())", " FOR UPDATE SKIP LOCKED", "clock_timestamp()"),
         Form::Citus => ("statement_timestamp()", "", "statement_timestamp()"),
     };
     format!(

@@ -12,7 +12,7 @@ fn records(from: &str, limit: u32) -> String {
 /// primary key. `OFFSET 0` fixes the order of the parts.
 pub(super) fn any(table: &str, form: Form) -> String {
     let from = match form {
-        Form::Plain => format!(
+        Form::Local => format!(
             "(SELECT scope, key FROM {table} WHERE name = ANY ($1) OR operation = ANY ($2) OR key = ANY ($3) OFFSET 0) f
   CROSS JOIN LATERAL (SELECT * FROM {table} WHERE scope = f.scope AND key = f.key OFFSET 0) k"
         ),
@@ -52,7 +52,7 @@ pub(super) fn effect(table: &str, part: Option<&str>, form: Form) -> String {
 fn newest(table: &str, form: Form) -> String {
     let window = format!("FROM {table} ORDER BY created_at DESC LIMIT {}", Wanted::WINDOW);
     match form {
-        Form::Plain => format!("(SELECT * {window})"),
+        Form::Local => format!("(SELECT * {window})"),
         // The records stay on their shards, and only their times travel.
         Form::Citus => format!(
             "(SELECT * FROM {table} WHERE created_at < 'infinity' AND created_at >= (

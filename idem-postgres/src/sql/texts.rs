@@ -1,7 +1,7 @@
 //! How each statement is built. Those that take the form differ on Citus only in a few words.
 
 use super::{
-    Form, Statement, copy, groups, inbox, keys, list, operators, outbox, parts, plain, search, session,
+    Form, Statement, copy, fast, groups, inbox, keys, list, operators, outbox, parts, search, session,
     text::{Parameters, Tables, Text},
     tombstones, write_sets,
 };
@@ -21,9 +21,9 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::Complete => keys::complete(table, parameters),
         S::Release => keys::release(table).into(),
         S::Fence => keys::fence(table, parameters),
-        S::PlainCheckpoint => plain::checkpoint(table).into(),
-        S::PlainComplete => plain::complete(table).into(),
-        S::PlainFence => plain::fence(table).into(),
+        S::FastCheckpoint => fast::checkpoint(table).into(),
+        S::FastComplete => fast::complete(table).into(),
+        S::FastFence => fast::fence(table).into(),
         S::GroupOfSeeks => groups::seeks(table).into(),
         S::GroupOfMarks => groups::marks(table).into(),
         S::GroupOfEnds => groups::ends(table).into(),

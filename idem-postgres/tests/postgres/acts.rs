@@ -46,8 +46,8 @@ impl Act {
             Self::Expired => "wipe",
             Self::Reissued => "reissue",
             Self::Renew => "renew",
-            Self::Checkpoint => "plain_checkpoint",
-            Self::Complete => "plain_complete",
+            Self::Checkpoint => "fast_checkpoint",
+            Self::Complete => "fast_complete",
             Self::Release => "release",
             Self::Resolve => "resolve",
         }

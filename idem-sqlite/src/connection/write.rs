@@ -301,8 +301,8 @@ impl Write {
     }
 
     pub(crate) async fn roll_back(mut self) {
-        let is_plain = matches!(self.has_savepoint().await, Ok(false));
-        if is_plain && sqlx::query("ROLLBACK").execute(&mut *self).await.is_ok() {
+        let is_outermost = matches!(self.has_savepoint().await, Ok(false));
+        if is_outermost && sqlx::query("ROLLBACK").execute(&mut *self).await.is_ok() {
             self.release();
         }
     }

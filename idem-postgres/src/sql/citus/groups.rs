@@ -1,4 +1,4 @@
-//! The statements of groups for the calls of one scope, with the parameters and results of the plain ones.
+//! The statements of groups for the calls of one scope, with the parameters and results of the local ones.
 
 use crate::sql::{
     groups::{BEGIN, POINT, RESPONSE, fence},

@@ -7,7 +7,7 @@ use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 
 use crate::{PostgresStore, Settings};
 
-/// The beginnings of the names of plain statements that a distributed table refuses or runs in parts, and why.
+/// The beginnings of the names of local statements that a distributed table refuses or runs in parts, and why.
 const EXCEPTED: [(&str, &str); 18] = [
     ("claim", "one round trip: in two parts, it would be an insert, and a look if there is a row"),
     ("cancel", "a lone insert, as in the claim for Citus"),
@@ -23,8 +23,8 @@ const EXCEPTED: [(&str, &str); 18] = [
     ("search_", "it reads many keys"),
     ("list_", "it reads many keys"),
     ("count_", "it reads many keys"),
-    ("plain_checkpoint", "it is not sent there"),
-    ("plain_complete", "it is not sent there"),
+    ("fast_checkpoint", "it is not sent there"),
+    ("fast_complete", "it is not sent there"),
     ("group_of_write_sets", "it is not sent there"),
     ("group_of_", "a group has many keys, so it needs one server"),
 ];

@@ -9,7 +9,7 @@ use super::texts::texts;
 use crate::{PostgresStore, Settings};
 
 const SCRIPTS: [&str; 10] = [
-    "plain.sql",
+    "fast.sql",
     "groups.sql",
     "parts.sql",
     "citus.sql",

@@ -1465,7 +1465,7 @@ SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database,
 SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now
 ;
 
--- plain_checkpoint
+-- fast_checkpoint
 UPDATE "public"."idempotency_key" k
 SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
       WHEN $9 = 'until' THEN LEAST(k.repeat_until, statement_timestamp() + $10 * interval '1 microsecond') ELSE k.repeat_until END
@@ -1475,7 +1475,7 @@ WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.st
 RETURNING 'written' AS verdict, CASE WHEN NOT $11 THEN set_config('synchronous_commit', 'off', true) END
 ;
 
--- plain_complete
+-- fast_complete
 UPDATE "public"."idempotency_key" k
 SET status = 'completed', response_code = $6, response_headers = $7, response_body = $8,
       version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
@@ -1487,7 +1487,7 @@ WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.st
 RETURNING 'written' AS verdict
 ;
 
--- plain_fence
+-- fast_fence
 SELECT true AS read_committed, true AS held, pg_current_xact_id_if_assigned() IS NOT NULL AS has_written,
   pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
   CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,

@@ -9,7 +9,7 @@ use crate::{
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/sql/tests/statements.sql");
 
-const FORMS: [(&str, Form); 2] = [("", Form::Plain), ("citus_", Form::Citus)];
+const FORMS: [(&str, Form); 2] = [("", Form::Local), ("citus_", Form::Citus)];
 
 /// Each text that sqlx sends, with its name.
 pub(super) fn texts(settings: &Settings) -> Vec<(String, String)> {
@@ -17,7 +17,7 @@ pub(super) fn texts(settings: &Settings) -> Vec<(String, String)> {
     for (prefix, form) in FORMS {
         for &statement in Statement::ALL {
             let (name, sql) = (format!("{prefix}{}", statement.name()), catalogue.sql(statement, form));
-            if form == Form::Plain || sql.text != catalogue.sql(statement, Form::Plain).text {
+            if form == Form::Local || sql.text != catalogue.sql(statement, Form::Local).text {
                 texts.push((name.clone(), sql.text.as_str().to_owned()));
             }
             texts
@@ -45,7 +45,7 @@ fn every_statement_is_as_it_was_reviewed() {
     ] {
         for (prefix, form) in FORMS {
             let text = catalogue.foreign(statement, form);
-            if form == Form::Plain || text != catalogue.foreign(statement, Form::Plain) {
+            if form == Form::Local || text != catalogue.foreign(statement, Form::Local) {
                 texts.push((format!("{prefix}{} as text", statement.name()), text.to_owned()));
             }
         }

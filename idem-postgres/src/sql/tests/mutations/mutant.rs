@@ -117,7 +117,7 @@ fn mutated(store: &PostgresStore, settings: Settings) -> PostgresStore {
     let (mut catalogue, unnamed) = (Catalogue::of(&settings), Catalogue::of(&Settings::new()));
     if let Some(mutant) = MUTANT.with_borrow(Clone::clone) {
         for &statement in Statement::ALL {
-            if let Some(text) = mutant.of(unnamed.sql(statement, Form::Plain).text.as_str()) {
+            if let Some(text) = mutant.of(unnamed.sql(statement, Form::Local).text.as_str()) {
                 let text = text.replace("\"idempotency_key", settings.qualified().trim_end_matches('"'));
                 catalogue.replace(statement, Sql::new(text, None));
             }

@@ -64,7 +64,7 @@ async fn ask(connection: &mut PgConnection, sql: &str) -> Vec<String> {
 #[tokio::test]
 async fn each_statement_finds_its_keys_through_an_index() {
     const SINGLE: &str = "claim look take wipe reissue renew checkpoint complete release resolve decisions sweep flag stuck find fence \
-        plain_checkpoint plain_complete plain_fence key_status of_scope old_answers export_records \
+        fast_checkpoint fast_complete fast_fence key_status of_scope old_answers export_records \
         list_newest list_in_progress list_window count_begun count_states";
     const ROWS: &str = "
         INSERT INTO idempotency_key (scope, key, operation, attempt, token, fingerprint, status, version, checkpoint,

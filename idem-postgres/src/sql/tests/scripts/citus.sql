@@ -1,4 +1,4 @@
--- The forms for Citus that are written apart from the plain ones. Plain Postgres runs them too.
+-- The forms for Citus that are written apart from the local ones. Plain Postgres runs them too.
 
 PREPARE it (text, text, uuid, bytea, bytea[], bigint, bigint, text, text, bytea, text, text, bytea, bigint) AS citus_claim otherwise;
 EXECUTE it ('s', 'a', id(1), '1a', '{1a}', span(1), span(5), '1s', NULL, NULL, 'N1', NULL, NULL, NULL); --

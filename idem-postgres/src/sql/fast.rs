@@ -1,4 +1,4 @@
-//! Plain forms of an owner's statements, for the common case.
+//! Fast forms of an owner's statements, for the common case.
 //!
 //! The server spends more time on setting up the parts of a `WITH` than on one row. So these have none, and judge
 //! nothing: they succeed, or return no row and have written nothing. Then the statement of `keys.rs` follows, with the
