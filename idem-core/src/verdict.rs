@@ -1,19 +1,23 @@
 //! How a run ends: its last write, what its caller gets, and what the journal notes.
 //!
-//! The engine gathers the [`Facts`], asks [`decide`], and writes what it is told. Nothing here waits, locks or
-//! reads a clock. The model in tests/verification includes this file, so it imports nothing.
+//! The engine gathers the [`Facts`] and asks [`may_start`]. Then it runs the work, passes its result through
+//! [`meaning`], and writes what [`decide`] says. docs/concepts.md explains the terms.
+//!
+//! Nothing here waits, locks or reads a clock. The model in tests/verification includes this file, so it imports
+//! nothing.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "the rules are lists in which the first match counts")]
 
-/// How far an operation has come, by its journal. Of several that apply, the last one counts.
+/// How far an operation has come, by its journal. The highest variant that applies counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reached {
-    /// Also after an effect that was not done, or a step that was rolled back.
+    /// An effect that was not done, and a step that was rolled back, add nothing.
     #[default]
     Nothing,
     /// Recorded values, which change nothing outside the journal.
     Values,
-    /// An earlier run has noted that a repeatable call, which has no start record, may have been made.
+    /// A repeatable call, which has no start record, may have been made: an earlier run made one without learning
+    /// its outcome, or an owner died.
     PerhapsCalled,
     /// An effect or a step has a result.
     Result,
@@ -24,7 +28,7 @@ pub(crate) enum Reached {
 }
 
 impl Reached {
-    /// Whether a client may be told that nothing was done, and may cancel its key.
+    /// Whether a failed key has the status "unknown", and can be cancelled.
     pub(crate) fn is_nothing_done(self) -> bool {
         self <= Self::Values
     }
@@ -37,6 +41,7 @@ impl Reached {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Caller {
+    /// A client whose request is not stored, so that only its own retry resumes the operation.
     #[default]
     Client,
     /// A client whose request is stored. If the operation stays in progress, a worker carries it out.
@@ -66,7 +71,7 @@ pub(crate) enum Said {
     Refusal,
     /// A response that asks for a retry: 408, 425, 429 or 5xx.
     TryAgain,
-    /// "This run did nothing."
+    /// "This run did nothing", as from `Problem::not_done` or an extractor. It says nothing about earlier runs.
     NotDone,
     /// "No run has started the work", from a wrapper of a handler that runs at most once.
     NotStarted,
@@ -78,7 +83,7 @@ pub(crate) enum Said {
     Stopped,
 }
 
-/// What a response of the work that is not final tells the client.
+/// What the text of a `TryAgain` or `NotDone` response tells the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Denies {
     #[default]
@@ -100,12 +105,13 @@ pub(crate) enum Objection {
     Invalid,
 }
 
-/// The kind of the failure that the run has met.
+/// The kind of the run's failure: its first permanent one, or else its last. Each result but `NotDone` and
+/// `NotStarted` has one, which counts only if no response is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The same code would fail in the same way.
     Permanent,
-    /// The work, a call or a transaction has failed.
+    /// A call or a transaction has failed, or the work has returned an error, panicked or asked for a retry.
     Work,
     /// The store has failed, or the process stops.
     Engine,
@@ -138,7 +144,8 @@ pub(crate) struct Facts {
     pub(crate) found: Found,
     /// The owners and the operators' decisions that the operation has had before this run.
     pub(crate) earlier_owners: u64,
-    /// The record was without a lease for a time, so a worker may be about to claim it.
+    /// The request is stored, and a lease may have ended before or during this run. So a worker may have seen the
+    /// operation as abandoned, and be about to claim it.
     pub(crate) may_be_listed: bool,
 
     /// The worker's claim has met another operation than the one that it had listed.
@@ -151,19 +158,21 @@ pub(crate) struct Facts {
     /// The claim was confirmed only after its caller had got an error. The journal is readable.
     pub(crate) is_claim_late: bool,
 
-    /// The work has asked for an effect or a step, whatever became of it.
+    /// The work has asked for an effect of any kind or a step, even one that was recorded or not done.
     pub(crate) has_asked: bool,
-    /// This run has made a repeatable call that is not known to have failed.
+    /// This run has made a repeatable call that has succeeded, or whose outcome is unknown.
     pub(crate) has_unmarked_call: bool,
     /// This run has added a result to the journal.
     pub(crate) has_advanced: bool,
+    /// The work has dropped the transaction that was to end the operation.
     pub(crate) has_dropped_transaction: bool,
     /// The work has moved its `Operation` into a task that outlives it.
     pub(crate) is_detached: bool,
+    /// One that the engine has met during the run. A call that was not done is none.
     pub(crate) objection: Option<Objection>,
     pub(crate) cause: Option<Cause>,
 
-    /// The response is a 4xx that need not be stored.
+    /// The response is a 4xx that asks not to be stored. [`meaning`] says whether it is too late for that.
     pub(crate) leaves_key_free: bool,
     pub(crate) denies: Denies,
     /// The store has not taken the note of an earlier verdict on these facts.
@@ -180,8 +189,8 @@ pub(crate) enum End {
     /// The record is failed. No worker runs it. The same request runs the work again, and another one gets 422.
     /// The key can be cancelled if [`Reached::is_nothing_done`], counting this run's note.
     Fail,
-    /// The operation stays in progress. A retry or a worker resumes it, unless an effect that must not be
-    /// repeated is open or its handler runs at most once and has started. Then it is in doubt.
+    /// The operation stays in progress. A retry resumes it, or a worker if the request is stored, and repeats an
+    /// open keyed effect. If an at-most-once effect or handler is open, it is in doubt instead: retries get 409.
     ReleaseLease,
 }
 
@@ -209,15 +218,15 @@ pub(crate) enum Reply {
 pub(crate) enum Note {
     /// The cause, as the last error.
     Error,
-    /// The cause, with which operators see the operation as blocked.
+    /// The cause, with which operators see the operation as blocked. Retries and the worker still run it.
     Blocked,
-    /// `called` makes the operation [`Reached::PerhapsCalled`]. `given_up` keeps a worker from starting it.
+    /// `called` makes the operation [`Reached::PerhapsCalled`]. `given_up` stops a worker that has listed it.
     Failed { called: bool, given_up: bool },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Verdict {
-    /// `None` if the run has ended already, or must keep its lease.
+    /// `None` if the run can write no more, or must keep its lease.
     pub(crate) end: Option<End>,
     pub(crate) reply: Reply,
     pub(crate) note: Option<Note>,
@@ -228,8 +237,8 @@ const BLOCKED_AFTER: u64 = 2;
 
 /// Decides how a run ends whose work has returned. `said` is what [`meaning`] has made of its result.
 ///
-/// The reply holds if the writes succeed. So the engine asks again after each of them, with the new `stage` and
-/// `is_note_lost`.
+/// The engine writes the note and then the end. After each write it asks again, with the new `stage`, `objection`
+/// and `is_note_lost`. Only the reply of the last verdict is sent.
 pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
     let without_write = |reply| Verdict { end: None, reply, note: None };
     match facts.stage {
@@ -241,16 +250,17 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
         Stage::Unconfirmed => return without_write(Reply::Unknown),
     }
     let objection = objection(facts, said);
-    // An owner that died may have made a repeatable call too.
+    // An owner that died may have made a repeatable call too. One that failed has left its own note.
     let is_takeover = facts.earlier_owners > 0 && facts.found != Found::FailedRecord;
     let called = (facts.has_unmarked_call || is_takeover) && facts.reached < Reached::PerhapsCalled;
     let end = match said {
         Said::Success | Said::Refusal if objection.is_none() => End::Complete,
         // The client may never retry, and a worker only finishes what is in progress.
         Said::Stopped => End::ReleaseLease,
+        // A worker fails no record, since the client would never hear of it.
         _ if facts.reached.must_finish() || facts.caller == Caller::Worker => End::ReleaseLease,
         Said::NotStarted => End::Free,
-        // An earlier run may have made a repeatable call, and a provider may have seen this run's key.
+        // Only then is it certain that no provider was called under this key.
         Said::NotDone if facts.earlier_owners == 0 && !facts.has_asked => End::Free,
         // Without its note, the failed record could be cancelled.
         _ if called && facts.is_note_lost => End::ReleaseLease,
@@ -263,7 +273,8 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
         }
         End::Complete | End::Free | End::Fail => None,
     };
-    // A client that reads "not done" may order again, while a worker finishes this operation.
+    // A client that reads "not done" may order again, while a worker finishes this operation. Without a stored
+    // request, "an effect was not done" is true and asks for the retry that is needed, but "nothing ran" is false.
     let is_denied = match facts.denies {
         Denies::Nothing => false,
         Denies::Work => facts.caller == Caller::ClientWithStoredRequest,
@@ -278,7 +289,7 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
 
 /// Returns what a result of the work means, and whether the start record of an at-most-once handler is withdrawn.
 ///
-/// The engine does that before it calls [`decide`]. Then the operation has reached `Nothing` again, unless the
+/// The engine withdraws it before it calls [`decide`]. Then the operation has reached `Nothing` again, unless the
 /// write has failed.
 pub(crate) fn meaning(facts: &Facts, said: Said) -> (Said, bool) {
     let is_too_late = facts.has_asked || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
@@ -293,6 +304,7 @@ pub(crate) fn meaning(facts: &Facts, said: Said) -> (Said, bool) {
 fn objection(facts: &Facts, said: Said) -> Option<Objection> {
     match said {
         _ if facts.reached == Reached::OpenEffect => Some(Objection::OpenEffect),
+        // The handler is itself the effect.
         Said::Panic if facts.reached == Reached::HandlerStarted => Some(Objection::OpenEffect),
         Said::Completed => Some(Objection::Invalid),
         Said::Success if facts.is_detached => Some(Objection::Invalid),
@@ -305,6 +317,7 @@ fn objection(facts: &Facts, said: Said) -> Option<Objection> {
 /// The reply as long as no response is committed.
 fn reply(said: Said, objection: Option<Objection>) -> Reply {
     match (said, objection) {
+        // It goes to the code that has called the engine, and is no response for a client.
         (Said::Error, _) => Reply::Own,
         (_, Some(Objection::OpenEffect)) => Reply::Objected(Objection::OpenEffect),
         // The work may have made a repeatable call.
@@ -332,7 +345,7 @@ pub(crate) fn may_start(facts: &Facts) -> bool {
 }
 
 fn is_given_up(facts: &Facts) -> bool {
-    facts.found == Found::FailedRecord || facts.was_given_up && !facts.reached.must_finish()
+    facts.found == Found::FailedRecord || (facts.was_given_up && !facts.reached.must_finish())
 }
 
 /// Decides how a run ends whose work has not started: [`may_start`] has said no, the journal cannot be used, the
@@ -344,7 +357,7 @@ pub(crate) fn end_without_work(facts: &Facts) -> End {
         Found::FailedRecord | Found::OwnClaim if facts.is_claim_late => End::Fail,
         Found::FreeKey if !may_start(facts) => End::Free,
         _ if !may_start(facts) && is_given_up(facts) => End::Fail,
-        // The next retry must not take this record for that of the first attempt.
+        // No start record was written, and the next retry must not take this record for that of the first attempt.
         _ if facts.is_unseen => End::Free,
         _ => End::ReleaseLease,
     }

@@ -1,7 +1,8 @@
 //! Checks the state machine exhaustively, and checks the check itself.
 //!
-//! `idem-model` explores every interleaving of a few attempts on one key, with the shipped decisions ([`idem_core::store::state`]). Then
-//! it breaks every rule once, and a promise must detect each broken rule. See docs/design/verification.md.
+//! `idem-model` explores every interleaving of a few attempts on one key, with the shipped decisions
+//! ([`idem_core::store::state`] and [`verdict`]). Then it breaks every rule once, and a promise must detect each
+//! broken rule. See docs/design/verification.md.
 //!
 //! | command (`cargo run --release -p idem-model -F explore -- …`) | does |
 //! |---|---|
@@ -23,6 +24,7 @@
 
 mod action;
 mod configuration;
+mod ending;
 mod lies;
 mod machine;
 mod model;
@@ -39,6 +41,9 @@ mod store;
 mod tell;
 #[cfg(test)]
 mod tests;
+#[expect(dead_code, reason = "the model has no HTTP, no notes and no misuse")]
+#[path = "../../../../idem-core/src/verdict.rs"]
+mod verdict;
 mod world;
 
 use std::process::ExitCode;

@@ -1,12 +1,13 @@
 //! The engine and its handler: the next statement of an attempt, and its reaction to the reply.
 
 use crate::{
-    machine::{How, Journal, Mark, Repeats},
+    machine::{Journal, Mark, Repeats},
     model::{Handler, Kind, Model},
     promise::Promise,
     rule::Rule,
     sometimes::Sometimes,
     store::RECONCILER,
+    verdict,
     world::{At, Attempt, Fence, Reply, Said, Statement, World},
 };
 
@@ -129,23 +130,13 @@ impl Model {
         }
     }
 
-    fn is_worker(&self, number: Number) -> bool {
-        self.bounds.handler == Handler::Priced && number == 1
-    }
-
-    /// Whether the journal has a result of an effect. A recorded value is none.
-    pub(crate) fn has_done(&self, journal: Journal) -> bool {
-        let is_value = self.bounds.handler == Handler::Priced && !self.breaks(Rule::ValuesAreNotDone);
-        (if is_value { journal.with(0, Mark::Blank) } else { journal }).holds_result()
-    }
-
     /// Handles the reply to the statement that was sent at the tick `sent`.
     pub(crate) fn take_reply(&self, world: &mut World, number: Number, reply: Reply, sent: u8) {
         if let (At::Doubt(effect), Reply::Done) = (world.attempts[number].at, reply) {
             // From now on only the reconciler may give this effect a result.
             world.life().results[usize::from(effect)] = RECONCILER;
         }
-        let clock = world.clock;
+        let (clock, was_told) = (world.clock, world.attempts[0].at == At::Answered(Said::Failed));
         let attempt = &mut world.attempts[number];
         let by = id(number);
         let unknown = std::mem::take(&mut attempt.unknown);
@@ -165,10 +156,10 @@ impl Model {
                 // Of two attempts, the other one has recorded whatever the claim hands over.
                 let differs = self.bounds.handler == Handler::OtherInput && journal != Journal::default();
                 let is_own = fence.token == 1 || self.breaks(Rule::EarlyMarkIsOwn);
-                if self.is_worker(number) && fence.token == 1 {
-                    At::Free
+                if let Some(refusal) = self.refusal(number, attempt, was_told) {
+                    refusal
                 } else if differs && !self.breaks(Rule::InputCompared) {
-                    At::ReleaseLease
+                    self.fail(number, attempt)
                 } else if self.bounds.handler == Handler::FewerCommits && is_own && journal.0[0] == Mark::Open
                 {
                     attempt.marked = attempt.asked.unwrap_or(sent);
@@ -176,9 +167,6 @@ impl Model {
                 } else {
                     self.next(number, attempt)
                 }
-            }
-            (_, Reply::Write(seen)) if self.is_worker(number) && seen.how == How::Retried => {
-                said(Said::InProgress)
             }
             (_, Reply::Write(seen)) => At::Take(seen),
             (_, Reply::StartAgain) => At::Claim,
@@ -196,7 +184,7 @@ impl Model {
             (_, Reply::Lost) => said(Said::InProgress),
             (At::Mark(_), Reply::TooLate) => {
                 self.reached(Sometimes::TooLate);
-                At::ReleaseLease
+                self.fail(number, attempt)
             }
             (At::Release | At::Free, Reply::Invalid) => {
                 world.broken.note(Promise::S16);
@@ -235,7 +223,7 @@ impl Model {
                 attempt.journal = attempt.journal.with(effect, Mark::Result(by));
                 self.next(usize::from(by) - 1, attempt)
             }
-            At::Doubt(_) => At::ReleaseLease,
+            At::Doubt(_) => self.fail(usize::from(by) - 1, attempt),
             At::Call(effect) => At::Note(effect),
             At::Note(effect) => {
                 attempt.checkpoint += 1;
@@ -248,7 +236,12 @@ impl Model {
                 if self.bounds.handler == Handler::Fallback && effect == 0 && attempt.refused {
                     return self.next(usize::from(by) - 1, attempt);
                 }
-                if self.is_whole_handler() { self.nothing_done(attempt) } else { self.fail(attempt.journal) }
+                let number = usize::from(by) - 1;
+                if self.is_whole_handler() {
+                    self.nothing_done(number, attempt)
+                } else {
+                    self.fail(number, attempt)
+                }
             }
             At::Complete => At::Answered(Said::Success { life: attempt.fence.life, response: by }),
             At::Release => At::Answered(Said::Failed),
@@ -256,27 +249,6 @@ impl Model {
             At::ReleaseLease => At::Answered(Said::LeaseReleased),
             At::Claim | At::Take(_) | At::Answered(_) | At::Dead => at,
         }
-    }
-
-    /// The next step after a handler failed. With a recorded result or an open effect, only the lease is released.
-    pub(crate) fn fail(&self, journal: Journal) -> At {
-        let recorded = self.has_done(journal) && !self.breaks(Rule::ReleaseNothingRecorded);
-        if recorded || journal.open().next().is_some() { At::ReleaseLease } else { At::Release }
-    }
-
-    /// The end of a run that did nothing. It frees the key only if no owner of the operation has begun an effect.
-    ///
-    /// A repeatable effect leaves no mark, so a later owner of a resumable handler never frees the key. An at-most-once handler
-    /// marks its whole run.
-    pub(crate) fn nothing_done(&self, attempt: &Attempt) -> At {
-        let first = attempt.fence.token == 1 || self.is_whole_handler() || self.breaks(Rule::FreeFirstOwner);
-        let recorded = attempt.journal != Journal::default() && !self.breaks(Rule::FreeNothingRecorded);
-        let called = attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled);
-        if first && !recorded && !called {
-            return At::Free;
-        }
-        self.reached(Sometimes::NotFreed);
-        self.fail(attempt.journal)
     }
 
     /// The next effect without a result, or the end.
@@ -302,7 +274,7 @@ impl Model {
                 Mark::Open => {
                     let kind = self.effects[at];
                     if !kind.is_keyed() && !self.breaks(Rule::OpenNotRepeated) {
-                        return At::ReleaseLease;
+                        return self.fail(number, attempt);
                     }
                     attempt.again = kind.is_keyed();
                 }
@@ -314,8 +286,11 @@ impl Model {
         if std::mem::take(&mut attempt.calling) {
             return At::Note(0);
         }
-        let passed = attempt.passed.contains(&true);
-        if passed { At::ReleaseLease } else { At::Complete }
+        self.end(number, attempt, verdict::Said::Success)
+    }
+
+    pub(crate) fn fail(&self, number: Number, attempt: &Attempt) -> At {
+        self.end(number, attempt, verdict::Said::Error)
     }
 
     /// The outcome of the statement is unknown, so it is sent again if this is allowed.
@@ -339,7 +314,7 @@ impl Model {
                 attempt.marked = clock;
                 At::Call(effect)
             }
-            At::Call(effect) => self.call_unknown(attempt, effect),
+            At::Call(effect) => self.call_unknown(number, attempt, effect),
             At::Complete if self.breaks(Rule::UnknownIsNoFailure) => At::Answered(Said::Failed),
             At::Complete if self.breaks(Rule::UnknownIsNoSuccess) => {
                 At::Answered(Said::Success { life: attempt.fence.life, response: id(number) })
@@ -349,7 +324,7 @@ impl Model {
         self.judge_answer(world, number);
     }
 
-    fn call_unknown(&self, attempt: &mut Attempt, effect: u8) -> At {
+    fn call_unknown(&self, number: Number, attempt: &mut Attempt, effect: u8) -> At {
         match self.effects[usize::from(effect)] {
             Kind::Repeatable => At::Call(effect),
             Kind::Keyed if self.breaks(Rule::EveryCallMarks) => At::Call(effect),
@@ -363,7 +338,7 @@ impl Model {
             Kind::AtMostOnce | Kind::WholeHandler if self.breaks(Rule::OpenNotRepeated) => At::Call(effect),
             Kind::WholeHandler if self.breaks(Rule::DoubtAtOnce) => At::Answered(Said::LeaseReleased),
             // The mark stays open, so the operation is in doubt at once.
-            Kind::AtMostOnce | Kind::WholeHandler => At::ReleaseLease,
+            Kind::AtMostOnce | Kind::WholeHandler => self.fail(number, attempt),
         }
     }
 

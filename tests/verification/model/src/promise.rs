@@ -161,7 +161,7 @@ fn failed_is_clean(model: &Model, world: &World) -> bool {
     let window = world.known.of[usize::from(world.known.lives) - 1].window;
     let happened = world.known.windows[usize::from(window)].effects;
     let effect = |effect: usize| !model.effects[effect].is_repeatable() && happened[effect] > 0;
-    !model.has_done(row.journal()) && !(0..model.effects.len()).any(effect)
+    !model.has_result(row.journal()) && !(0..model.effects.len()).any(effect)
 }
 
 fn freed_is_untouched(_: &Model, world: &World) -> bool {

@@ -8,6 +8,7 @@ use crate::{
     promise::Promise,
     rule::Rule,
     sometimes::Sometimes,
+    verdict,
     world::{At, Reconciler, Reply, Said, Statement, World},
 };
 
@@ -99,8 +100,8 @@ impl Model {
         attempt.refused |= matches!(action, Action::NotDone(_))
             && matches!(self.bounds.handler, Handler::Fallback | Handler::Priced);
         attempt.at = match (action, attempt.at) {
-            (Action::DoNothing(_), _) => self.nothing_done(attempt),
-            (Action::Fail(_), _) => self.fail(attempt.journal),
+            (Action::DoNothing(_), _) => self.nothing_done(number, attempt),
+            (Action::Fail(_), _) => self.fail(number, attempt),
             (Action::NotDone(_), At::Call(_))
                 if self.is_whole_handler() && self.breaks(Rule::WithdrawBeforeFree) =>
             {
@@ -121,7 +122,7 @@ impl Model {
                 }
                 self.next(number, attempt)
             }
-            _ => At::ReleaseLease,
+            _ => self.end(number, attempt, verdict::Said::Stopped),
         };
         attempt.unknown = false;
     }
