@@ -3,9 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use idem_core::{
+    KeyStatus,
     admin::{Doubt, Recorded, Stuck},
     engine::ProviderKey,
-    store::{Record, State},
+    store::{Record, State, state::status},
 };
 use serde::Serialize;
 use serde_json::Value;
@@ -36,7 +37,7 @@ pub enum Condition {
     Running,
     /// It has an answer.
     Completed,
-    /// It did nothing. The next request with its key runs the work.
+    /// It has failed, and has no effect to finish. A retry runs the work. [`Case::words`] tells the kinds apart.
     Free,
 }
 
@@ -63,7 +64,7 @@ impl Condition {
             Self::Abandoned => "waiting for its client",
             Self::Running => "running",
             Self::Completed => "completed",
-            Self::Free => "free",
+            Self::Free => "failed",
         }
     }
 }
@@ -136,9 +137,24 @@ impl Case {
         self.condition() == Condition::Abandoned && Stuck::of(&self.record, self.now).is_blocked()
     }
 
-    /// The state for people: `blocked`, or the words of the [`condition`](Self::condition).
+    /// Whether its client is told that only a retry continues it.
+    fn needs_retry(&self) -> bool {
+        status(Some(&self.record), self.now) == KeyStatus::NeedsRetry
+    }
+
+    /// The state for people: the words of the [`condition`](Self::condition), or more exactly `blocked`, `free`,
+    /// `not done` or `in need of a retry`.
     pub fn words(&self) -> &'static str {
-        if self.is_blocked() { "blocked" } else { self.condition().words() }
+        match self.condition() {
+            Condition::Abandoned if self.is_blocked() => "blocked",
+            Condition::Free if self.record.is_expired(self.now) => "free",
+            Condition::Free if self.needs_retry() => "in need of a retry",
+            Condition::Free => "not done",
+            other @ (Condition::InDoubt
+            | Condition::Abandoned
+            | Condition::Running
+            | Condition::Completed) => other.words(),
+        }
     }
 
     /// The recorded effects and steps, in the order of their start. Empty if the record cannot be read. In an ended operation,
@@ -228,8 +244,13 @@ impl Case {
                     "waits for the response, or gets 409. The owner has the key until {until}, unless it renews its lease"
                 )
             }
+            _ if self.needs_retry() => {
+                "runs the work again, which no worker does. A repeatable call may have been made, so the key \
+                 cannot be cancelled"
+                    .to_owned()
+            }
             (_, Condition::Free | Condition::Completed) => {
-                "runs the work, because nothing was done".to_owned()
+                "runs the work, because nothing was done. A different request gets 422".to_owned()
             }
         }
     }

@@ -50,7 +50,7 @@ impl Query {
         ("abandoned", Condition::Abandoned.words()),
         ("running", "running"),
         ("completed", "completed"),
-        ("free", "free"),
+        ("free", "failed or free"),
     ];
 
     /// Checks the filters without a store.
@@ -91,7 +91,7 @@ impl Query {
                 filter.before = cursor;
             }
         }
-        Ok((filter, words))
+        Ok((filter, words.filter(|_| self.state != "free")))
     }
 }
 

@@ -2,6 +2,8 @@
 
 #![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
 
+#[path = "pages/failed.rs"]
+mod failed;
 #[path = "pages/lists.rs"]
 mod lists;
 #[path = "pages/many.rs"]

@@ -203,6 +203,35 @@ async fn a_key_that_did_nothing_can_be_cancelled_and_its_cause_is_logged() {
 }
 
 #[tokio::test]
+async fn a_long_journal_says_whether_nothing_was_done() {
+    let (_harness, plain) = start().await;
+    let engine = idem::Engine::new(plain.clone().encrypted(keyring(1)));
+    // One large value, many small ones, and a reference after 1 KB each make a journal of several parts.
+    for (values, bytes, has_reference) in [(1, 20_000, false), (40, 100, false), (1, 1200, true)] {
+        for is_refused in [true, false] {
+            let work = async move |mut op: idem::Operation| {
+                for number in 0..values {
+                    op.record(format!("item {number}"), "x".repeat(bytes)).await?;
+                }
+                let name = idem::engine::EffectName::<()>::from("notify");
+                let fault =
+                    if is_refused { idem::Fault::not_done("no") } else { idem::Fault::Unknown("?".into()) };
+                let name = if has_reference { name.reference("order 7") } else { name };
+                op.effect(name, idem::Effect::repeatable(), async |_| Err(fault)).await?;
+                op.complete(StoredResponse::new(201, "")?).await
+            };
+            let (id, policy) = (id(), Policy::default().max_result(50_000));
+            engine.run(id.clone(), idem::Fingerprint::of("order").finish(), &policy, work).await.unwrap_err();
+            let [with_key, without] =
+                [engine.status(&id).await, idem::Engine::new(plain.clone()).status(&id).await];
+            assert_eq!(with_key.unwrap() == KeyStatus::Unknown, is_refused, "{values} of {bytes} bytes");
+            assert_eq!(without.unwrap() == KeyStatus::Unknown, is_refused, "{values} of {bytes} bytes");
+            assert_eq!(engine.cancel(&id, &policy).await.unwrap() == KeyStatus::Cancelled, is_refused);
+        }
+    }
+}
+
+#[tokio::test]
 async fn an_operator_searches_and_settles_with_the_key_and_can_only_answer_once_it_is_lost() {
     let (_harness, plain) = start().await;
     let shop = Shop::new(plain.clone().encrypted(keyring(1)), "sought");

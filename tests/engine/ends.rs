@@ -260,3 +260,13 @@ async fn a_returned_answer_that_no_message_can_carry_is_not_committed() {
         assert_eq!(rig.record().await.state, later);
     }
 }
+
+#[tokio::test]
+async fn a_response_that_the_store_refuses_is_not_sent() {
+    let rig = Rig::new();
+    rig.faulty.fail(Call::Complete, idem::error::StoreErrorKind::Invalid);
+    let ran = rig.run(resumable(), async |_| Ok(answer(201, "paid"))).await;
+    // `Unfinished` would tell the caller to send the 201 itself.
+    assert_eq!(engine_error(&ran), Some(ErrorKind::Invalid), "{ran:?}");
+    assert_eq!(rig.record().await.state, State::InProgress);
+}

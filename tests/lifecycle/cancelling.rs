@@ -111,9 +111,9 @@ async fn a_call_without_a_mark_that_may_have_happened_prevents_a_cancel() {
     let (engine, policy) = (Engine::new(harness.store()), Policy::default());
     for (key, attempts, expected) in [
         ("refused", &[REFUSES, REFUSES][..], KeyStatus::Cancelled),
-        ("silent", &[IS_SILENT], KeyStatus::Running),
-        ("silent at first", &[IS_SILENT, REFUSES], KeyStatus::Running),
-        ("after a crash", &[REFUSES], KeyStatus::Running),
+        ("silent", &[IS_SILENT], KeyStatus::NeedsRetry),
+        ("silent at first", &[IS_SILENT, REFUSES], KeyStatus::NeedsRetry),
+        ("after a crash", &[REFUSES], KeyStatus::NeedsRetry),
     ] {
         let id = id("a", key);
         if key == "after a crash" {
@@ -131,7 +131,7 @@ async fn a_call_without_a_mark_that_may_have_happened_prevents_a_cancel() {
         }
         assert_eq!(engine.cancel(&id, &policy).await.unwrap(), expected, "{key}");
         let runs = charge(&engine, &id, &policy, Effect::repeatable(), WORKS).await.1;
-        assert_eq!(runs, expected == KeyStatus::Running, "{key}");
+        assert_eq!(runs, expected == KeyStatus::NeedsRetry, "{key}");
     }
 }
 

@@ -158,6 +158,7 @@ pub(crate) async fn ask(service: &Service, key: Key, method: Method) -> Option<S
         facts.note(format!("{key}: the client gets {}", read(status, &body).1));
         return None;
     };
+    let state = if document["needs_retry"] == true { "needs_retry" } else { state };
     facts.note(format!("{key}: the client gets the state \"{state}\""));
     let response = &document["response"];
     let told = match state {

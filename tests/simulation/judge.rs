@@ -38,8 +38,6 @@ pub(crate) enum Symptom {
     DoneAfterNotDone,
     DoneAfterCancel,
     ChargedAfterDecline,
-    /// The status says "running", and the command says "free".
-    RunningButFree,
     Disagreement,
     // 4. Without a client, the calls and process deaths that one operation causes are bounded.
     EndlessCalls,
@@ -226,11 +224,12 @@ impl Judge {
         let symptom = match (state, condition) {
             // The command then says that the retention is over.
             ("unknown" | "expired", _) if shown.is_some_and(|case| case.record.is_expired(case.now)) => None,
-            ("unknown", None | Some(Condition::Free))
+            ("unknown", Some(Condition::Free)) if words == "not done" => None,
+            ("needs_retry", Some(Condition::Free)) if words == "in need of a retry" => None,
+            ("unknown", None)
             | ("running", Some(Condition::Running | Condition::Abandoned))
             | ("in_doubt", Some(Condition::InDoubt))
             | ("done" | "cancelled" | "expired", Some(Condition::Completed)) => None,
-            ("running", Some(Condition::Free)) => Some(Symptom::RunningButFree),
             _ => Some(Symptom::Disagreement),
         };
         verdicts.extend(

@@ -83,27 +83,6 @@ pub(crate) const KNOWN: &[Known] = &[
         cause: |met| met.has(F::Rehearsals) && met.has(F::Moves) && met.has(F::AbsentWorker),
         seed: 296,
     },
-    Known {
-        fault: "a failed key that may have made a call stays running",
-        symptoms: &[RunningButFree],
-        cause: |met| {
-            met.has_any(&[
-                F::RepeatableCalls,
-                F::Kills,
-                F::Freezes,
-                F::StoreErrors,
-                F::Reconciliation,
-                F::Decisions,
-            ])
-        },
-        seed: 3,
-    },
-    Known {
-        fault: "a sealed journal in parts does not say that nothing was done",
-        symptoms: &[RunningButFree],
-        cause: |met| met.has(F::Encryption) && met.has(F::LargeValues),
-        seed: 294,
-    },
 ];
 
 /// Returns the place in the list.

@@ -117,6 +117,8 @@ impl Core {
 struct Document {
     r#type: String,
     state: String,
+    #[serde(default)]
+    needs_retry: bool,
     response: Option<Answer>,
 }
 
@@ -130,7 +132,7 @@ struct Answer {
 
 impl Document {
     fn status(self) -> Option<KeyStatus> {
-        use KeyStatus::{Cancelled, Done, Expired, InDoubt, Running, Unknown};
+        use KeyStatus::{Cancelled, Done, Expired, InDoubt, NeedsRetry, Running, Unknown};
         if self.r#type != "urn:idem:key-status" {
             return None;
         }
@@ -139,7 +141,7 @@ impl Document {
             let answer = StoredResponse::new(status, body).ok()?;
             Some(Done(headers.into_iter().fold(answer, |answer, (name, value)| answer.header(name, value))))
         });
-        [Unknown, Running, InDoubt, Cancelled, Expired]
+        [Unknown, if self.needs_retry { NeedsRetry } else { Running }, InDoubt, Cancelled, Expired]
             .into_iter()
             .chain(done)
             .find(|it| it.name() == self.state)

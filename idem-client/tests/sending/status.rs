@@ -39,6 +39,7 @@ async fn a_cancel_ends_the_intent_only_with_an_outcome() {
         (done(201), Ok(StoredResponse::new(201, vec![0xff]).unwrap())),
         (done(500), Err(Some(Doubt::Indeterminate(http::StatusCode::INTERNAL_SERVER_ERROR)))),
         (r#""state":"running""#.to_owned(), Err(Some(Doubt::Begun))),
+        (r#""state":"running","needs_retry":true"#.to_owned(), Err(Some(Doubt::Begun))),
         (r#""state":"in_doubt""#.to_owned(), Err(Some(Doubt::Begun))),
         (r#""state":"expired""#.to_owned(), Err(Some(Doubt::DoneBefore))),
     ] {
@@ -91,5 +92,14 @@ async fn an_expired_answer_is_never_a_refusal() {
             rig.wire.will([Answer(409, headers, body)]);
             assert!(rig.unknown().await.needs_look_up());
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_running_key_may_need_a_retry() {
+    let rig = without_an_answer().await;
+    for (more, expected) in [("", KeyStatus::Running), (r#","needs_retry":true"#, KeyStatus::NeedsRetry)] {
+        rig.wire.will([state(&format!(r#""state":"running"{more}"#))]);
+        assert_eq!(rig.client.ask(&rig.charge().await, "/keys").await.unwrap(), expected);
     }
 }

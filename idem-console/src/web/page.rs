@@ -105,7 +105,7 @@ pub(super) fn tone(words: &str) -> &'static str {
         "in doubt" | "blocked" => "bad",
         "completed" => "good",
         "running" => "busy",
-        "free" => "plain",
+        "free" | "not done" => "plain",
         _ => "warn",
     }
 }

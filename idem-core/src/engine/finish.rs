@@ -65,7 +65,8 @@ pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) ->
         if let Some(end) = decide(&facts, said).end {
             let _ = run.end(&mut progress, end, kept).await;
         }
-        facts.stage = progress.stage;
+        // The store may have refused the response.
+        (facts.stage, facts.objection) = (progress.stage, facts.objection.or(progress.objection));
     }
     match (decide(&facts, said).reply, &progress.kept) {
         (Reply::Committed, Some(kept)) => Ok(executed(run, kept, &returned)),

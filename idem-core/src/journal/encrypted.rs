@@ -6,6 +6,7 @@
 
 use std::{
     fmt,
+    iter::from_fn,
     sync::{Mutex, PoisonError},
 };
 
@@ -80,14 +81,9 @@ impl Sealer {
             |plain| ends.partition_point(|end| end.plain <= plain).checked_sub(1).and_then(|at| ends.get(at));
         let Some(end) = reached(stable.end) else { return seal(&self.keyring, id, point) };
         let mut data = Vec::new();
-        let named = named(point);
-        push(
-            &mut data,
-            &self.keyring,
-            &context(id, &end.tag, &[LAST], Some(&named)),
-            LAST,
-            &point.data_from(end.plain),
-        );
+        let (named, kind) = (named(point), [if point.is_nothing_done { LAST_NOTHING_DONE } else { LAST }]);
+        let context = context(id, &end.tag, &kind, Some(&named));
+        push(&mut data, &self.keyring, &context, kind[0], &point.data_from(end.plain));
         let prefix = prefix.with_stable(reached(stable.start).map_or(0, |start| start.sealed)..end.sealed);
         Ok(RecoveryPoint::long(point.checkpoint(), point.name(), data)?.after(Some(&prefix)))
     }
@@ -134,7 +130,8 @@ pub(crate) fn sealed(data: &[u8]) -> Option<SealedValue> {
 }
 
 pub(crate) fn did_nothing(data: &[u8]) -> bool {
-    split(data).is_some_and(|(_, parts)| parts.first() == Some(&LAST_NOTHING_DONE))
+    let Some((_, mut parts)) = split(data) else { return false };
+    from_fn(|| take(&mut parts)).last().is_some_and(|(kind, _)| kind == LAST_NOTHING_DONE)
 }
 
 /// Reads the route from the start of a journal, plain or sealed.

@@ -145,7 +145,9 @@ impl Journal {
         })?;
         data.extend_from_slice(b"]}");
         let prefix = self.frozen.as_ref().map(|frozen| &frozen.prefix);
-        Ok(RecoveryPoint::long(self.checkpoint, name, data)?.after(prefix))
+        let mut point = RecoveryPoint::long(self.checkpoint, name, data)?.after(prefix);
+        point.is_nothing_done = self.reached().is_nothing_done();
+        Ok(point)
     }
 
     fn notes(&self) -> serde_json::Result<Option<Entry>> {

@@ -26,6 +26,8 @@ pub struct RecoveryPoint {
     /// The start of long data, and the whole data once it was asked for.
     prefix: Option<Arc<(Prefix, OnceLock<Bytes>)>>,
     needs_sync: bool,
+    /// Set by the journal, so that sealing a long one need not decode it.
+    pub(crate) is_nothing_done: bool,
 }
 
 /// The start that all later checkpoints of a claim share, so that none of them has to copy it.
@@ -99,7 +101,7 @@ impl RecoveryPoint {
         if data.len() > Self::MAX_LONG_DATA {
             return Err(Invalid::new("recovery point data", "at most 67108864 bytes").seen(data.len()));
         }
-        Ok(Self { checkpoint, name, data, prefix: None, needs_sync: true })
+        Ok(Self { checkpoint, name, data, prefix: None, needs_sync: true, is_nothing_done: false })
     }
 
     pub(crate) fn after(self, prefix: Option<&Prefix>) -> Self {

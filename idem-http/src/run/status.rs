@@ -28,8 +28,9 @@ impl Idempotency {
     /// Returns an axum handler that says what has become of the key in the request's header. It writes nothing.
     ///
     /// The answer is a 200 with a JSON object. Its `state` is the [name](KeyStatus::name) of the status, and for
-    /// `done` its `response` has the stored answer. Put the route behind your authentication. The scope closure
-    /// has to give it the same scope as the request that has used the key.
+    /// `done` its `response` has the stored answer. [`KeyStatus::NeedsRetry`] adds `"needs_retry": true`.
+    /// Put the route behind your authentication. The scope closure has to give it the same scope as the request
+    /// that has used the key.
     ///
     /// ```
     /// # fn routes(idem: idem_http::Idempotency) -> axum::Router {
@@ -69,9 +70,14 @@ impl Idempotency {
             Err(rejection) => return rejection.response(&self.settings.style),
         };
         let mut document = json!({ "type": "urn:idem:key-status", "state": status.name() });
-        if let (KeyStatus::Done(answer), Some(members)) = (&status, document.as_object_mut()) {
-            members.insert("response".to_owned(), described(answer));
-        }
+        match (&status, document.as_object_mut()) {
+            (KeyStatus::Done(answer), Some(members)) => {
+                members.insert("response".to_owned(), described(answer))
+            }
+            // Not a state of its own, which released clients would refuse.
+            (KeyStatus::NeedsRetry, Some(members)) => members.insert("needs_retry".to_owned(), true.into()),
+            _ => None,
+        };
         let mut response = Response::new(Bytes::from(document.to_string()));
         if question == Question::Cancel && status != KeyStatus::Cancelled {
             *response.status_mut() = StatusCode::CONFLICT;

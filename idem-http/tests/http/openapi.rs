@@ -25,7 +25,8 @@ fn a_document_gets_every_problem_and_keeps_its_own_words() {
     for target in text.split("\"$ref\":\"#").skip(1) {
         assert!(api.pointer(target.split('"').next().unwrap()).is_some(), "{target}");
     }
-    let names = include_str!("../../src/rejection.rs").split("const fn ").find(|it| it.starts_with("name"));
+    let names =
+        include_str!("../../src/problem/rejection.rs").split("const fn ").find(|it| it.starts_with("name"));
     for name in names.unwrap().split('"').skip(1).step_by(2) {
         assert!(text.contains(&format!("`urn:idem:problem:{name}`")), "{name}");
     }

@@ -98,3 +98,22 @@ async fn a_layer_around_the_question_does_not_use_up_the_key() {
     assert_eq!(send(&app, keyed("a")).await.problem(), "not-done");
     assert_eq!(send(&bench.app(bench.idem(), |_| "charged"), keyed("a")).await.status, 200);
 }
+
+#[tokio::test]
+async fn a_key_that_only_a_retry_continues_says_so() {
+    let idem = Bench::new().idem();
+    let notify = idem.resumable(async |mut op: idem_core::Operation, body: Bytes| {
+        let call =
+            async |_| if body.is_empty() { Err(std::io::Error::other("timed out").into()) } else { Ok(()) };
+        op.effect("notify", idem_core::Effect::repeatable(), call).await?;
+        Err::<(), _>(idem_http::Problem::from_error("the order could not be written"))
+    });
+    let start = |route| Server::start(Version::HTTP_11, Router::new().route("/charges", route));
+    let (notify, status) = (start(any(notify)).await, start(any(idem.status())).await);
+    // With a result, the operation stays in progress.
+    for (key, body, needs_retry) in [("a", "", json!(true)), ("b", "works", Value::Null)] {
+        assert!(notify.send(with_key(key), body).await.status >= 500);
+        let document = document(&status.send(with_key(key), "").await);
+        assert_eq!((&document["state"], &document["needs_retry"]), (&json!("running"), &needs_retry));
+    }
+}

@@ -136,7 +136,7 @@ async fn a_claim_whose_commit_hangs_leaves_no_doubt() {
         let policy = policy().settle_within(Duration::from_secs(3));
         engine
             .prepare(key(), print(1), &policy)
-            .first_effect("handler", idem_core::Effect::at_most_once())
+            .first_effect("handler", Effect::at_most_once())
             .run(work)
             .await
     };

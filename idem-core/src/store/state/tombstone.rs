@@ -31,14 +31,17 @@ pub enum KeyStatus {
     Cancelled,
     /// The request may have been carried out. Its answer has passed its retention, or was erased.
     Expired,
+    /// The last run has failed, and a repeatable call may have been made. No worker continues the operation, and
+    /// it cannot be cancelled, so send the request again.
+    NeedsRetry,
 }
 
 impl KeyStatus {
-    /// Returns the name in HTTP answers and metrics, such as `in_doubt`.
+    /// Returns the name in HTTP answers and metrics, such as `in_doubt`. That of `NeedsRetry` is `running`.
     pub const fn name(&self) -> &'static str {
         match self {
             Self::Unknown => "unknown",
-            Self::Running => "running",
+            Self::Running | Self::NeedsRetry => "running",
             Self::InDoubt => "in_doubt",
             Self::Done(_) => "done",
             Self::Cancelled => "cancelled",
@@ -77,7 +80,8 @@ pub fn status(record: Option<&Record>, now: SystemTime) -> KeyStatus {
         }
         _ if is_expired || record.is_tombstone() => KeyStatus::Expired,
         State::Completed { response, .. } => KeyStatus::Done(response.clone()),
-        State::InProgress | State::Failed { .. } => KeyStatus::Running,
+        State::InProgress => KeyStatus::Running,
+        State::Failed { .. } => KeyStatus::NeedsRetry,
     }
 }
 
