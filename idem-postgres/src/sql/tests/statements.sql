@@ -854,6 +854,41 @@ SELECT * FROM (
 WHERE before < $4::bigint ORDER BY scope, key
 ;
 
+-- fast_checkpoint
+UPDATE "public"."idempotency_key" k
+SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
+      WHEN $9 = 'until' THEN LEAST(k.repeat_until, statement_timestamp() + $10 * interval '1 microsecond') ELSE k.repeat_until END
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+  AND set_config('lock_timeout', $5, true) IS NOT NULL AND k.checkpoint < $6 AND $9 <> 'again'
+  AND CASE WHEN $9 = 'until' THEN k.xmax = 0 OR k.xmax = k.xmin ELSE true END
+RETURNING 'written' AS verdict, CASE WHEN NOT $11 THEN set_config('synchronous_commit', 'off', true) END
+;
+
+-- fast_complete
+UPDATE "public"."idempotency_key" k
+SET status = 'completed', response_code = $6, response_headers = $7, response_body = $8,
+      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
+      ended_at = statement_timestamp(), expires_at = GREATEST(k.expires_at, statement_timestamp() + $9 * interval '1 microsecond'),
+      checkpoint = coalesce($10, k.checkpoint), recovery_point = coalesce($11, k.recovery_point), recovery_data = coalesce($12, k.recovery_data),
+      repeat_until = CASE WHEN $10 IS NULL THEN k.repeat_until ELSE 'infinity' END
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+  AND set_config('lock_timeout', $5, true) IS NOT NULL
+RETURNING 'written' AS verdict
+;
+
+-- fast_fence
+SELECT true AS read_committed, true AS held, pg_current_xact_id_if_assigned() IS NOT NULL AS has_written,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
+  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
+  set_config('idle_in_transaction_session_timeout', LEAST(
+    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
+    GREATEST(1000, ceil(extract(epoch FROM k.lease_until - clock_timestamp()) * 1000)))::bigint::text, true) AS idle_timeout
+FROM "public"."idempotency_key" k
+WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
+  AND current_setting('transaction_isolation') = 'read committed'
+FOR NO KEY UPDATE OF k SKIP LOCKED
+;
+
 -- fence
 WITH t AS MATERIALIZED (
   SELECT current_setting('transaction_isolation') AS isolation, current_setting('lock_timeout') AS before,
@@ -1463,41 +1498,6 @@ SELECT pg_xact_status($1::xid8) AS status, current_database()::text AS database,
 
 -- place
 SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now
-;
-
--- fast_checkpoint
-UPDATE "public"."idempotency_key" k
-SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'
-      WHEN $9 = 'until' THEN LEAST(k.repeat_until, statement_timestamp() + $10 * interval '1 microsecond') ELSE k.repeat_until END
-WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
-  AND set_config('lock_timeout', $5, true) IS NOT NULL AND k.checkpoint < $6 AND $9 <> 'again'
-  AND CASE WHEN $9 = 'until' THEN k.xmax = 0 OR k.xmax = k.xmin ELSE true END
-RETURNING 'written' AS verdict, CASE WHEN NOT $11 THEN set_config('synchronous_commit', 'off', true) END
-;
-
--- fast_complete
-UPDATE "public"."idempotency_key" k
-SET status = 'completed', response_code = $6, response_headers = $7, response_body = $8,
-      version = k.version + 1, request_route = NULL, request_data = NULL, is_late = false,
-      ended_at = statement_timestamp(), expires_at = GREATEST(k.expires_at, statement_timestamp() + $9 * interval '1 microsecond'),
-      checkpoint = coalesce($10, k.checkpoint), recovery_point = coalesce($11, k.recovery_point), recovery_data = coalesce($12, k.recovery_data),
-      repeat_until = CASE WHEN $10 IS NULL THEN k.repeat_until ELSE 'infinity' END
-WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
-  AND set_config('lock_timeout', $5, true) IS NOT NULL
-RETURNING 'written' AS verdict
-;
-
--- fast_fence
-SELECT true AS read_committed, true AS held, pg_current_xact_id_if_assigned() IS NOT NULL AS has_written,
-  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started, current_setting('synchronous_standby_names') AS standbys,
-  CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable,
-  set_config('idle_in_transaction_session_timeout', LEAST(
-    NULLIF(extract(epoch FROM current_setting('idle_in_transaction_session_timeout')::interval) * 1000, 0),
-    GREATEST(1000, ceil(extract(epoch FROM k.lease_until - clock_timestamp()) * 1000)))::bigint::text, true) AS idle_timeout
-FROM "public"."idempotency_key" k
-WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND k.status = 'in_progress'
-  AND current_setting('transaction_isolation') = 'read committed'
-FOR NO KEY UPDATE OF k SKIP LOCKED
 ;
 
 -- privileges
