@@ -201,6 +201,9 @@ impl Case {
     /// Explains what the next request with this key gets.
     pub fn next_request(&self) -> String {
         match (&self.record.state, self.condition()) {
+            (State::Failed { .. }, _) if self.record.is_expired(self.now) => {
+                "begins a new operation, even if it is a different request".to_owned()
+            }
             _ if self.record.is_expired(self.now) => {
                 "runs the work anew, because the retention is over".to_owned()
             }

@@ -17,7 +17,7 @@ async fn only_a_key_that_any_request_may_use_is_called_free() {
     let mut case =
         desk.find_one(charge(&desk).await.0.trim_start_matches("/operation/")).await.expect("there");
     for (key, called, retention, words, next) in [
-        ("freed-1", false, Duration::ZERO, "free", "runs the work anew"),
+        ("freed-1", false, Duration::ZERO, "free", "begins a new operation"),
         ("refused-1", false, Policy::RETENTION, "not done", "gets 422"),
         ("timed-out-1", true, Policy::RETENTION, "in need of a retry", "cannot be cancelled"),
     ] {
