@@ -12,6 +12,7 @@ groups:
           summary: "{{ $labels.job }}: {{ $value }} operations are in doubt, and their retries get 409"
           runbook_url: docs/guides/alerts.md#idemindoubt
       # An operation is not counted while a retry runs, so short gaps must not restart the wait.
+      # The gauge includes the stopped operations, which `idem_stopped` counts alone.
       - alert: IdemBlocked
         expr: max by (job) (max_over_time(idem_blocked[3m])) > 0
         for: 5m
@@ -52,6 +53,18 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: a client retries an operation of which the store has no record"
           runbook_url: docs/guides/alerts.md#idemrecordlost
+      - alert: IdemMiswired
+        expr: |
+          sum by (job) (
+            (idem_miswired_total unless idem_miswired_total offset 15m
+              unless (last_over_time(idem_miswired_total[1d] offset 15m) unless on (job, instance) up offset 15m == 1))
+            or increase(idem_miswired_total[15m])
+          ) > 0
+        for: 0m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the worker could not finish the requests of a route"
+          runbook_url: docs/guides/alerts.md#idemmiswired
       - alert: IdemOutboxLate
         expr: max by (job) (idem_outbox_oldest_seconds) > 300
         for: 5m

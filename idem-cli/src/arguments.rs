@@ -14,7 +14,7 @@ use idem_postgres::Distribution;
 ///
 /// Without a command, it says what waits and which command comes next.
 ///
-/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, erase, reconcile).
+/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, erase, reconcile, stop, retry).
 #[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
@@ -25,7 +25,7 @@ pub(crate) struct Arguments {
     /// Print JSON with stable names and UTC times
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// Exit with 5 if an operation is in doubt or blocked, or a message is a dead letter
+    /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     #[arg(long)]
     pub(crate) check: bool,
 }
@@ -60,7 +60,7 @@ pub(crate) struct Database {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
-    /// List the operations that are in doubt or blocked
+    /// List the operations that are in doubt, blocked or stopped
     Doubts {
         /// Also list operations that wait only for their client
         #[arg(long)]
@@ -121,6 +121,10 @@ pub(crate) enum Command {
         #[command(flatten)]
         decided: Decision,
     },
+    /// Keep the worker from running an operation, or all open ones of an account; nothing is undone
+    Stop(Order),
+    /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
+    Retry(Order),
     /// Group the dead letters of the outbox, send them again, or discard them
     Outbox {
         #[arg(value_enum)]
@@ -255,6 +259,18 @@ pub(crate) struct Reconcile {
     /// Read the results as JSON of any type, as `idem settle` does
     #[arg(long)]
     pub(crate) any_shape: bool,
+    #[command(flatten)]
+    pub(crate) decided: Decision,
+}
+
+#[derive(Args)]
+pub(crate) struct Order {
+    /// The name in the logs, the operation or the client's key. With a version, it must not have changed since
+    #[arg(value_name = "NAME[@VERSION]", required_unless_present = "scope", conflicts_with = "scope")]
+    pub(crate) operation: Option<String>,
+    /// All open operations of this account, as `idem show --reveal` prints it
+    #[arg(long, allow_hyphen_values = true)]
+    pub(crate) scope: Option<String>,
     #[command(flatten)]
     pub(crate) decided: Decision,
 }

@@ -14,12 +14,16 @@ use crate::{
 const ORPHANS: &str =
     "A message is found only through its record. If that has expired, the message stays for Relay::keep.";
 
-pub(crate) async fn run(database: &Database, scope: &str, ask: &Ask, json: bool) -> Output {
-    // A line end from a file would name another scope, and the customer's data would stay.
-    if scope.contains(['\r', '\n', '\u{feff}']) {
-        return Err(Invalid::new("--scope", "one line, without a line end or a byte order mark").into());
+/// Reads `--scope`. A line end from a file would name another scope, and the customer's would stay as it is.
+pub(crate) fn scope(text: &str) -> Result<Scope, Invalid> {
+    if text.contains(['\r', '\n', '\u{feff}']) {
+        return Err(Invalid::new("--scope", "one line, without a line end or a byte order mark"));
     }
-    let (scope, store) = (Scope::new(scope)?, open(database).await?);
+    Scope::new(text)
+}
+
+pub(crate) async fn run(database: &Database, account: &str, ask: &Ask, json: bool) -> Output {
+    let (scope, store) = (scope(account)?, open(database).await?);
     let (place, _) = store.place().await?;
     // It also shows a missing right before anything is written.
     let mut erased = store.erase_scope(&scope, true).await?;

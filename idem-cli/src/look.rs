@@ -30,11 +30,12 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
 pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool) -> Output {
     let Backlog { place, in_doubt, blocked, abandoned, outbox, .. } = desk.backlog().await?;
     let code = if check && (!in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0) { 5 } else { 0 };
+    let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
     if json {
         let (text, _) = json_lines(&json!({
             "database": place, "in_doubt": in_doubt.len(), "abandoned": abandoned.len() + blocked.len(),
             "blocked": blocked.len(), "dead_letters": outbox.dead, "waiting_messages": outbox.waiting,
-            "oldest_message_seconds": outbox.oldest.as_secs(),
+            "oldest_message_seconds": outbox.oldest.as_secs(), "stopped": stopped.len(),
         }))?;
         return Ok((text, code));
     }
@@ -56,13 +57,16 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool) -
     };
     let clients = counted(abandoned.len() as u64, "waits for its client", "wait for their client");
     let dead = counted(outbox.dead, "dead letter", "dead letters");
-    let rows = [
+    let mut rows = vec![
         urgent(&in_doubt, "in doubt"),
-        urgent(&blocked, "blocked"),
+        urgent(&failing, "blocked"),
         [format!("  {clients}{}", since(&abandoned)), format!("{idem} doubts --all")],
         [format!("{} {dead}", mark(outbox.dead > 0)), format!("{idem} outbox")],
         [format!("  {}{oldest}", counted(outbox.waiting, "message waits", "messages wait")), String::new()],
     ];
+    if !stopped.is_empty() {
+        rows.insert(2, urgent(&stopped, "stopped"));
+    }
     Ok((table([&place, ""], rows), code))
 }
 
@@ -78,25 +82,23 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
     if listed.is_empty() {
         return Ok(("No operation waits for a decision.\n".to_owned(), 0));
     }
-    let rows =
-        listed.into_iter().map(|Listed { waiting, blocked, failure, first_open, reference, .. }| {
-            let since = waiting.since();
-            let decide = match (waiting.state, waiting.decide_in_seconds) {
-                (Condition::InDoubt, 0) => "now".to_owned(),
-                (Condition::InDoubt, _) => format!("in {}", waiting.decide_in()),
-                _ if blocked => "blocked".to_owned(),
-                _ => "resumes with the next request".to_owned(),
-            };
-            [
-                waiting.name,
-                none(waiting.route),
-                none(first_open),
-                since,
-                decide,
-                none(reference),
-                none(failure),
-            ]
-        });
+    let rows = listed.into_iter().map(|listed| {
+        let Listed { waiting, blocked, stopped, order, failure, first_open, reference, .. } = listed;
+        let also = if stopped { ", and stopped" } else { "" };
+        let failure = match (failure, order.filter(|_| stopped)) {
+            (Some(failure), Some(order)) => Some(format!("{failure} ({order})")),
+            (failure, order) => failure.or(order),
+        };
+        let since = waiting.since();
+        let decide = match (waiting.state, waiting.decide_in_seconds) {
+            (Condition::InDoubt, 0) => format!("now{also}"),
+            (Condition::InDoubt, _) => format!("in {}{also}", waiting.decide_in()),
+            _ if stopped => "stopped: idem retry or idem answer".to_owned(),
+            _ if blocked => "blocked".to_owned(),
+            _ => "resumes with the next request".to_owned(),
+        };
+        [waiting.name, none(waiting.route), none(first_open), since, decide, none(reference), none(failure)]
+    });
     Ok((
         table(["NAME", "ROUTE", "FIRST OPEN EFFECT", "SINCE", "DECIDE", "REFERENCE", "LAST FAILURE"], rows),
         0,

@@ -1,6 +1,6 @@
 //! The command `idem`, for people on call. `idem --help` describes it.
 //!
-//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem erase`, `idem reconcile`).
+//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem erase`, `idem reconcile`, `idem stop`, `idem retry`).
 
 mod arguments;
 mod copy;
@@ -10,6 +10,7 @@ mod input;
 mod keyring;
 mod list;
 mod look;
+mod orders;
 mod outbox;
 mod reconcile;
 mod serve;
@@ -136,9 +137,12 @@ async fn run(arguments: Arguments) -> Output {
         }
         keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await
     };
-    let desk_for = async |(name, mut version): (String, String)| {
+    let deciding = async || {
         may_decide().await?;
-        let desk = desk().await?;
+        desk().await
+    };
+    let desk_for = async |(name, mut version): (String, String)| {
+        let desk = deciding().await?;
         if database.demo {
             // Each process makes up new operations, so no version that was shown before can match.
             version = desk.find_one(&name).await?.version();
@@ -153,10 +157,9 @@ async fn run(arguments: Arguments) -> Output {
         }
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
         Some(Command::List(list)) => list::run(&desk().await?, list, json).await,
-        Some(Command::Reconcile(arguments)) => {
-            may_decide().await?;
-            reconcile::run(&desk().await?, arguments, json).await
-        }
+        Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
+        Some(Command::Stop(order)) => orders::run(&deciding().await?, order, true, json).await,
+        Some(Command::Retry(order)) => orders::run(&deciding().await?, order, false, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
         Some(Command::Settle { seen, happened, not_done, any_shape, decided }) => {
             let (desk, seen) = desk_for(seen).await?;
@@ -194,10 +197,8 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Copy { from, to }) => copy::run(&database, &from, &to, json).await,
         Some(Command::Conformance { distribute }) => trial::conformance(&database, distribute).await,
         Some(Command::Bench(bench)) => trial::bench(&database, bench, json).await,
-        Some(Command::Alerts { dashboard }) => {
-            let file = if dashboard { include_str!("dashboard.json") } else { include_str!("alerts.yml") };
-            Ok((file.to_owned(), 0))
-        }
+        Some(Command::Alerts { dashboard: true }) => Ok((include_str!("dashboard.json").to_owned(), 0)),
+        Some(Command::Alerts { dashboard: false }) => Ok((include_str!("alerts.yml").to_owned(), 0)),
         Some(Command::Completions { shell }) => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "idem", &mut script);

@@ -34,6 +34,9 @@ pub(crate) async fn show(
     if let Some(failure) = &report.failure {
         writeln!(text, "Last failure: {}\n", line(failure))?;
     }
+    if let Some(order) = &report.order {
+        writeln!(text, "Last order: {}\n", line(order))?;
+    }
     if !report.sealed.is_empty() {
         writeln!(text, "Encrypted: {}.\n{}\n", report.sealed.join(", and "), keyring::NEEDED)?;
     }
@@ -118,12 +121,21 @@ fn history(text: &mut String, details: Details) -> fmt::Result {
     Ok(())
 }
 
-/// Tells a person how to go on with an operation that is in doubt or blocked.
+/// Tells a person how to go on with an operation that is in doubt, blocked or stopped.
 fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: &str) -> fmt::Result {
     let why = format!("--why {}", blank("REASON"));
     let answer = format!("  {idem} answer {seen} {} --body {} {why}", blank("STATUS"), blank("BODY"));
     writeln!(text)?;
-    if report.blocked {
+    if report.stopped {
+        writeln!(
+            text,
+            "No worker runs it. Let the worker retry, which may make a first call even for an old request:"
+        )?;
+        writeln!(text, "  {idem} retry {seen} {why}")?;
+        if report.blocked && case.choice() != Choice::Answer {
+            writeln!(text, "Or finish or undo the work by hand, and give the response:\n{answer}")?;
+        }
+    } else if report.blocked {
         writeln!(
             text,
             "Correct the handler or roll back its deploy. A retry with the same key then resumes it."
@@ -146,6 +158,7 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
             writeln!(text, "Show it with its keyring before you decide. Only if that key is lost for good:")?;
             if let Some(point) = &case.record.point {
                 let effect = point.name().strip_prefix("idem:blocked ").unwrap_or(point.name());
+                let effect = effect.strip_prefix("idem:stopped ").unwrap_or(effect);
                 let key = case.record.provider_key(effect);
                 writeln!(
                     text,

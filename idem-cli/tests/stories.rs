@@ -18,6 +18,8 @@ mod input;
 mod lifecycle;
 #[path = "stories/mistakes.rs"]
 mod mistakes;
+#[path = "stories/orders.rs"]
+mod orders;
 #[path = "stories/pasted.rs"]
 mod pasted;
 #[path = "stories/replication.rs"]

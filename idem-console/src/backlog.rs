@@ -11,7 +11,7 @@ use idem_core::{
 use serde::Serialize;
 use tracing::warn;
 
-use crate::{Case, Condition, Desk, Refused, desk::STUCK, rough};
+use crate::{Case, Condition, Desk, Refused, case::failure, desk::STUCK, rough};
 
 /// For how many operations of each list the record is read.
 const READ: usize = 100;
@@ -24,7 +24,8 @@ pub struct Backlog {
     pub place: String,
     /// The operations that wait for a decision.
     pub in_doubt: Vec<Listed>,
-    /// The operations that no retry can finish until their cause is removed.
+    /// The operations that no retry can finish until their cause is removed, and the stopped ones that are not in
+    /// doubt.
     pub blocked: Vec<Listed>,
     /// The operations that wait only for their client.
     pub abandoned: Vec<Listed>,
@@ -39,8 +40,12 @@ pub struct Listed {
     /// The operation. If it is blocked, its state is `abandoned`.
     #[serde(flatten)]
     pub waiting: Waiting,
-    /// Whether no retry can finish it until its cause is removed.
+    /// Whether no retry can finish it until its cause is removed, or it is stopped and not in doubt.
     pub blocked: bool,
+    /// Whether no worker runs it, because of a limit or an order.
+    pub stopped: bool,
+    /// Who has last stopped or retried it, and why.
+    pub order: Option<String>,
     /// The last failure that was recorded.
     pub failure: Option<String>,
     /// The first effect that may have happened.
@@ -160,12 +165,14 @@ impl Desk {
         let effects = record.and_then(|record| Recorded::of(record).ok()).unwrap_or_default();
         let open = effects.iter().find(|effect| effect.result.is_none());
         let reference = |effect: &Recorded| notes.as_ref()?.reference(&effect.name).map(ToOwned::to_owned);
-        let point =
-            stuck.point.as_deref().map(|it| it.strip_prefix("idem:blocked ").unwrap_or(it).to_owned());
+        let point = stuck.point.as_deref().map(|it| it.strip_prefix("idem:blocked ").unwrap_or(it));
+        let point = point.map(|it| it.strip_prefix("idem:stopped ").unwrap_or(it).to_owned());
         let route = stuck.route.as_deref().map(|it| it.strip_prefix("idem:sealed ").unwrap_or(it).to_owned());
         Listed {
             blocked: stuck.is_blocked(),
-            failure: notes.as_ref().and_then(Notes::failure).map(ToOwned::to_owned),
+            stopped: stuck.is_stopped(),
+            order: notes.as_ref().and_then(Notes::order).map(ToOwned::to_owned),
+            failure: notes.as_ref().and_then(failure),
             first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),
             reference: open.map_or_else(|| effects.iter().rev().find_map(reference), reference),
             waiting: Waiting {

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use idem_core::{
     KeyStatus,
-    admin::{Doubt, Recorded, Stuck},
+    admin::{Doubt, Notes, Recorded, Stuck},
     engine::ProviderKey,
     store::{Record, State, state::status},
 };
@@ -137,15 +137,26 @@ impl Case {
         self.condition() == Condition::Abandoned && Stuck::of(&self.record, self.now).is_blocked()
     }
 
+    /// Whether it waits and no worker runs it, by a limit or an order. It may also be in doubt.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.record.is_stuck(self.now) && Stuck::of(&self.record, self.now).is_stopped()
+    }
+
+    /// Whether the last order is a stop, which outlasts runs and decisions.
+    pub(crate) fn is_held(&self) -> bool {
+        Notes::of(&self.record).order().is_some_and(|order| order.starts_with("stopped "))
+    }
+
     /// Whether its client is told that only a retry continues it.
     fn needs_retry(&self) -> bool {
         status(Some(&self.record), self.now) == KeyStatus::NeedsRetry
     }
 
-    /// The state for people: the words of the [`condition`](Self::condition), or more exactly `blocked`, `free`,
-    /// `not done` or `in need of a retry`.
+    /// The state for people: the words of the [`condition`](Self::condition), or more exactly `stopped`, `blocked`,
+    /// `free`, `not done` or `in need of a retry`.
     pub fn words(&self) -> &'static str {
         match self.condition() {
+            Condition::Abandoned if self.is_stopped() => "stopped",
             Condition::Abandoned if self.is_blocked() => "blocked",
             Condition::Free if self.record.is_expired(self.now) => "free",
             Condition::Free if self.needs_retry() => "in need of a retry",
@@ -229,10 +240,16 @@ impl Case {
                 let expires = utc(&self.record.expires_at);
                 format!("gets the stored response {}, until {expires}", response.status())
             }
+            (_, Condition::InDoubt) if self.is_stopped() => {
+                "gets 409, because the work may have happened and must not run again. It is also stopped. \
+                 Decide, and its client can resume it"
+                    .to_owned()
+            }
             (_, Condition::InDoubt) => {
                 "gets 409, because the work may have happened and must not run again. Decide, and it resumes"
                     .to_owned()
             }
+            _ if self.is_stopped() => "runs the handler again, because only the worker is stopped".to_owned(),
             _ if self.is_blocked() => {
                 "runs the handler again, which cannot finish until the cause of its last failure is removed"
                     .to_owned()
@@ -292,6 +309,11 @@ impl Case {
             next_request: self.next_request(),
         }
     }
+}
+
+/// The last failure. The notes give the order in its place if a stopped operation has none.
+pub(crate) fn failure(notes: &Notes) -> Option<String> {
+    notes.failure().filter(|failure| Some(*failure) != notes.order()).map(ToOwned::to_owned)
 }
 
 /// Whether a name looks like code. The name of a field can be data, such as the mail address of a customer.

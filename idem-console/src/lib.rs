@@ -28,6 +28,7 @@ mod details;
 mod label;
 mod letters;
 mod list;
+mod orders;
 mod pasted;
 mod reconcile;
 mod refused;
@@ -59,6 +60,7 @@ pub mod __command {
         batch::Proposal,
         label::escape_directions,
         list::{Line, Query},
+        orders::{Given, Orders},
         reconcile::{Meaning, Plan, Reading},
         sheet::{Sheet, utf16},
     };

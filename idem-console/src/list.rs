@@ -40,6 +40,8 @@ pub struct Line {
     pub reference: Option<String>,
     #[serde(skip)]
     pub words: &'static str,
+    #[serde(skip)]
+    pub(crate) stopped: bool,
 }
 
 impl Query {
@@ -131,7 +133,13 @@ pub(crate) fn reference(case: &Case) -> Option<String> {
 impl Line {
     pub(crate) fn of(case: &Case) -> Self {
         let (summary, reference) = (case.summary(), reference(case));
-        Self { summary, blocked: case.is_blocked(), reference, words: case.words() }
+        Self {
+            summary,
+            blocked: case.is_blocked(),
+            reference,
+            words: case.words(),
+            stopped: case.is_stopped(),
+        }
     }
 }
 
@@ -167,7 +175,9 @@ impl Desk {
                 page => page?,
             };
             for case in self.cases_at(now, page.records) {
-                if words.is_some_and(|words| words != case.words()) {
+                // A stopped operation counts as blocked.
+                let state = if case.is_blocked() { "blocked" } else { case.words() };
+                if words.is_some_and(|words| words != state) {
                     continue;
                 }
                 if lines.len() == limit {

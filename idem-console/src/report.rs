@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::{
     Case, Desk, Details, Effect, Refused,
+    case::failure,
     label::label,
     shape::{Known, describe},
 };
@@ -23,8 +24,12 @@ pub struct Report {
     /// The details.
     #[serde(flatten)]
     pub details: Details,
-    /// Whether no retry can finish the operation until its cause is removed.
+    /// Whether no retry can finish the operation until its cause is removed, or it is stopped and not in doubt.
     pub blocked: bool,
+    /// Whether no worker runs the operation, because of a limit or an order.
+    pub stopped: bool,
+    /// Who has last stopped or retried it, and why.
+    pub order: Option<String>,
     /// The last failure that was recorded, unless the operation has ended.
     pub failure: Option<String>,
     /// One note for each of the effects, in the same order.
@@ -85,7 +90,9 @@ impl Desk {
         Report {
             details,
             blocked: case.is_blocked(),
-            failure: recorded.failure().filter(|_| !case.is_sealed("journal")).map(ToOwned::to_owned),
+            stopped: case.is_stopped(),
+            order: recorded.order().map(ToOwned::to_owned),
+            failure: failure(&recorded).filter(|_| !case.is_sealed("journal")),
             notes,
             sealed: case.sealed(),
         }

@@ -21,13 +21,17 @@ impl Desk {
         let messages = optional(self.store.messages_of(record.operation).await)?.unwrap_or_default();
         // A line break would look like another event.
         let event = |at, text: &str| Event { at, text: text.replace(char::is_control, " "), letter: None };
+        // An order takes the key like a run, and a sealed journal may have one.
+        let has_order =
+            Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
+        let by = if has_order { "a retry, the worker or an order" } else { "a retry or the worker" };
         let mut events = vec![event(case.began_at(), "began")];
         if record.claimed_at > case.began_at() {
             // The token grows with each owner and each decision.
             let decided = decisions.iter().filter(|it| it.operation == record.operation).count();
             let text = match record.token.saturating_sub(1 + decided as u64) {
-                ..=1 => "taken over by a retry or the worker".to_owned(),
-                times => format!("taken over by a retry or the worker, the last of {times} times"),
+                ..=1 => format!("taken over by {by}"),
+                times => format!("taken over by {by}, the last of {times} times"),
             };
             events.push(event(record.claimed_at, &text));
         }
@@ -36,7 +40,7 @@ impl Desk {
             None if record.lease_until <= case.now => {
                 let has_failed = Notes::of(record).failure().is_some();
                 let why = if has_failed { " after a run had failed" } else { ": the owner has gone" };
-                let why = if case.is_sealed("journal") { "" } else { why };
+                let why = if case.is_sealed("journal") || case.is_stopped() || has_order { "" } else { why };
                 events.push(event(record.lease_until, &format!("the lease was over{why}")));
             }
             None => {}

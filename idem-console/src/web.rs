@@ -21,6 +21,7 @@ mod letters;
 mod lists;
 mod operation;
 mod operations;
+mod orders;
 mod overview;
 mod page;
 

@@ -8,6 +8,8 @@ mod failed;
 mod lists;
 #[path = "pages/many.rs"]
 mod many;
+#[path = "pages/orders.rs"]
+mod orders;
 
 use axum::{
     Router,

@@ -8,7 +8,7 @@ use axum::{
 };
 
 use super::{
-    Console, Frame,
+    Console, Frame, orders,
     page::{Confirm, Failure, Fields, OrPage as _, Page, field, page},
 };
 use crate::{Case, Choice, Details, Refused, Report, Ruling, label::label, timeline::Event};
@@ -26,6 +26,8 @@ struct OperationPage<'a> {
     failed: Option<(&'a str, &'a str)>,
     /// Whether all records that could be the same request were read.
     has_all_twins: bool,
+    /// Whether it is open, and has the stored request that a worker needs.
+    takes_orders: bool,
 }
 
 impl OperationPage<'_> {
@@ -57,6 +59,7 @@ async fn show(console: &Console, frame: Frame, case: &Case, reveal: bool) -> Pag
         events: &events,
         failed,
         has_all_twins,
+        takes_orders: case.record.state.ended_at().is_none() && case.record.request.is_some(),
         it: &report.details,
         report: &report,
         state: case.words(),
@@ -81,6 +84,10 @@ pub(super) async fn decide(
         return show(&console, frame, &case, true).await;
     }
     frame.may_decide()?;
+    if let Some(kind @ ("stop" | "retry")) = field(&fields, "kind") {
+        let stop = kind == "stop";
+        return orders::give(&console.desk, frame, &id, stop, fields).await;
+    }
     let version = field(&fields, "version").unwrap_or_default();
     let case = console.desk.as_seen(&id, version).await.or_page(&frame)?;
     let ruling = ruling(&console, &case, &fields).await.or_page(&frame)?;

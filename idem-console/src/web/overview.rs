@@ -13,7 +13,7 @@ use super::{
     Console, Frame,
     page::{Fields, OrPage as _, Page, field, number, page, query, when},
 };
-use crate::{Backlog, Refused, activity::Quarter, store::optional, utc};
+use crate::{Backlog, Listed, Refused, activity::Quarter, store::optional, utc};
 
 /// Among how many of the newest records the ended ones are counted. More would read too much for each refresh.
 const NEWEST: u32 = 10_000;
@@ -23,6 +23,9 @@ const NEWEST: u32 = 10_000;
 struct OverviewPage {
     frame: Frame,
     backlog: Backlog,
+    /// The two parts of the backlog's blocked operations.
+    stopped: Vec<Listed>,
+    blocked: Vec<Listed>,
     counts: Option<Counts>,
     chart: Option<Chart>,
     now: String,
@@ -61,7 +64,17 @@ pub(super) async fn overview(
     let (backlog, (now, counts, quarters)) = tokio::try_join!(desk.backlog(), figures).or_page(&frame)?;
     let chart = quarters.map(|quarters| Chart::of(&quarters, &backlog, now));
     let is_live = field(&fields, "paused").is_none();
-    Ok(page(&OverviewPage { frame, backlog, counts, chart, now: when(&utc(&now)), is_live }))
+    let (stopped, blocked) = backlog.blocked.iter().cloned().partition(|it| it.stopped);
+    Ok(page(&OverviewPage {
+        frame,
+        backlog,
+        stopped,
+        blocked,
+        counts,
+        chart,
+        now: when(&utc(&now)),
+        is_live,
+    }))
 }
 
 fn time_of_day(time: SystemTime) -> String {

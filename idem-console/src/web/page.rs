@@ -102,7 +102,7 @@ pub(super) fn when(utc: &str) -> String {
 /// The class of a state's badge.
 pub(super) fn tone(words: &str) -> &'static str {
     match words {
-        "in doubt" | "blocked" => "bad",
+        "in doubt" | "blocked" | "stopped" => "bad",
         "completed" => "good",
         "running" => "busy",
         "free" | "not done" => "plain",

@@ -1,0 +1,40 @@
+//! `idem stop` and `idem retry`: hold the worker back, or let it go on.
+
+use idem_console::{__command::Orders, Desk};
+use idem_core::admin::Decided;
+
+use crate::{Output, arguments::Order, confirm, erase, look::json_lines};
+
+pub(crate) async fn run(desk: &Desk, order: Order, stop: bool, json: bool) -> Output {
+    let Order { operation, scope, decided: decision } = order;
+    let decided = Decided::new(decision.by.trim(), decision.why.trim())?;
+    let operation = operation.unwrap_or_default();
+    let orders = match (&scope, operation.rsplit_once('@').filter(|(_, it)| is_version(it))) {
+        (Some(scope), _) => Orders::for_account(desk, erase::scope(scope)?, stop).await?,
+        (None, Some((name, version))) => Orders::for_one(desk.as_seen(name, version).await?, stop)?,
+        (None, None) => Orders::for_one(desk.find_one(&operation).await?, stop)?,
+    };
+    let words = format!("{}: {}.", desk.place().await?, orders.words());
+    if let Some(question) = orders.question().filter(|_| !decision.ask.dry_run)
+        && !confirm(&format!("{words}\nReason: {}\n{question}", decision.why), decision.ask.yes)?
+    {
+        return Ok(("Nothing was written.\n".to_owned(), 3));
+    }
+    let given = orders.give(desk, &decided, decision.ask.dry_run).await;
+    let code = match given.problems.first() {
+        Some(problem) if scope.is_none() => return Err(problem.clone().into()),
+        _ if given.is_partial() => 5,
+        _ => 0,
+    };
+    if json {
+        return Ok((json_lines(&given)?.0, code));
+    }
+    let end = if given.dry_run { "Nothing was written.\n" } else { "" };
+    Ok((format!("{words}\n{}\n{end}", orders.report(&given).join("\n")), code))
+}
+
+/// A client's key may have an `@` too.
+fn is_version(text: &str) -> bool {
+    text.split_once('-')
+        .is_some_and(|(number, operation)| number.parse::<u64>().is_ok() && operation.len() == 8)
+}

@@ -1,0 +1,169 @@
+//! Stops the worker for one operation or for those of an account, or lets it try again.
+
+use idem_core::{
+    Scope,
+    admin::{self, Decided, Filter},
+    error::ErrorKind,
+};
+use serde::Serialize;
+
+use crate::{Case, Condition, Desk, Refused};
+
+/// Orders that have passed their checks, and are not written yet.
+#[derive(Debug, Default)]
+pub struct Orders {
+    stop: bool,
+    pub(crate) cases: Vec<Case>,
+    skipped: usize,
+    without_request: usize,
+    /// Stopped after a person had seen the list.
+    unseen: usize,
+}
+
+/// What has become of the orders. Operations are given by their names.
+#[derive(Debug, Default, Serialize)]
+#[non_exhaustive]
+#[expect(missing_docs, reason = "the fields of `idem stop --json`")]
+pub struct Given {
+    pub dry_run: bool,
+    pub changed: Vec<String>,
+    pub skipped: usize,
+    pub without_request: usize,
+    pub running: Vec<String>,
+    pub problems: Vec<String>,
+}
+
+impl Orders {
+    /// Checks the order for one operation.
+    ///
+    /// # Errors
+    /// `Decision` if it has ended, runs, has no stored request, or is sealed.
+    pub fn for_one(case: Case, stop: bool) -> Result<Self, Refused> {
+        let why = match case.condition() {
+            Condition::Completed | Condition::Free => "has ended, so no worker runs it".to_owned(),
+            _ if case.record.request.is_none() => "has no stored request, so no worker runs it".to_owned(),
+            _ if case.is_sealed("journal") => format!("needs its keyring: {}", case.sealed().join(", and ")),
+            Condition::Running => "is running: try again when this run is over".to_owned(),
+            Condition::InDoubt | Condition::Abandoned => {
+                return Ok(Self { stop, cases: vec![case], ..Self::default() });
+            }
+        };
+        Err(Refused::Decision(format!("{} {why}", case.name())))
+    }
+
+    /// Finds the open operations of an account that are not in the wanted state.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn for_account(desk: &Desk, scope: Scope, stop: bool) -> Result<Self, Refused> {
+        let mut orders = Self { stop, ..Self::default() };
+        let mut filter = Filter::default();
+        (filter.state, filter.scope, filter.limit) = (Some("in_progress"), Some(scope), 500);
+        loop {
+            let page = desk.store.list_records(&filter).await?;
+            for case in desk.cases(page.records).await? {
+                // A later run can lift a stop that came from a limit, so that one still gets the order.
+                let is_done = if stop { case.is_held() } else { !case.is_held() && !case.is_stopped() };
+                match (&case.record.request, is_done) {
+                    (None, _) => orders.without_request += 1,
+                    (Some(_), true) => orders.skipped += 1,
+                    (Some(_), false) => orders.cases.push(case),
+                }
+            }
+            let Some(next) = page.next else { return Ok(orders) };
+            filter.before = next;
+        }
+    }
+
+    /// Leaves out the operations that have other names.
+    pub(crate) fn keep(&mut self, names: &[&str]) {
+        self.unseen = self.cases.extract_if(.., |case| !names.contains(&&*case.name())).count();
+    }
+
+    /// Asks whether to write them. `None` if there is nothing to write.
+    pub fn question(&self) -> Option<String> {
+        let which = match &*self.cases {
+            [] => return None,
+            [case] => case.name(),
+            cases => format!("{} operations", cases.len()),
+        };
+        Some(if self.stop { format!("Stop {which}?") } else { format!("Give {which} back to the worker?") })
+    }
+
+    /// Says what the orders mean.
+    pub const fn words(&self) -> &'static str {
+        if self.stop {
+            "A stop only holds back the worker. The client's own retry still runs, a reconciliation still \
+             settles a doubt, and nothing is undone"
+        } else {
+            "The worker may then make a first call, even for an old request. An operation in doubt still needs \
+             its decision"
+        }
+    }
+
+    /// Writes the orders one by one, and goes on after a failure.
+    pub async fn give(&self, desk: &Desk, decided: &Decided, dry_run: bool) -> Given {
+        let Self { skipped, without_request, .. } = *self;
+        let mut given = Given { dry_run, skipped, without_request, ..Given::default() };
+        for case in &self.cases {
+            if case.is_sealed("journal") {
+                given.problems.push(format!("{}: {}", case.name(), case.sealed().join(", and ")));
+                continue;
+            }
+            let written = match (dry_run, self.stop) {
+                (true, _) if case.condition() == Condition::Running => {
+                    given.running.push(case.name());
+                    continue;
+                }
+                (true, _) => Ok(()),
+                (false, true) => admin::stop(desk.store.records(), &case.record, decided).await,
+                (false, false) => admin::retry(desk.store.records(), &case.record, decided).await,
+            };
+            match written {
+                Ok(()) => given.changed.push(case.name()),
+                Err(error) if error.kind() == ErrorKind::ClaimLost => given.running.push(case.name()),
+                Err(error) => given.problems.push(format!("{}: {error}", case.name())),
+            }
+        }
+        given
+    }
+
+    /// Tells a person what has become of them, one sentence in a line.
+    pub fn report(&self, given: &Given) -> Vec<String> {
+        let Given { dry_run, changed, skipped, without_request, running, problems } = given;
+        let done = match (self.stop, *dry_run) {
+            (true, false) => "Stopped",
+            (true, true) => "Would stop",
+            (false, false) => "Given back to the worker",
+            (false, true) => "Would give back to the worker",
+        };
+        let state = if self.stop { "stopped already" } else { "not stopped" };
+        let named = |what, names: &[String]| {
+            (!names.is_empty()).then(|| format!("{what} ({}): {}.", names.len(), names.join(" ")))
+        };
+        let counted = |why, count: usize| (count > 0).then(|| format!("Skipped ({count}): {why}."));
+        let lines = [
+            named(done, changed),
+            counted(state, *skipped),
+            counted("without a stored request, which a worker needs", *without_request),
+            counted("stopped since you saw the list", self.unseen),
+            named("Running, and not changed", running),
+        ];
+        let mut lines: Vec<_> = lines.into_iter().flatten().collect();
+        lines.extend(problems.iter().map(|problem| format!("Failed: {problem}.")));
+        if lines.is_empty() {
+            lines.push("No operation of exactly this account is open.".to_owned());
+        }
+        if given.is_partial() {
+            lines.push("Not all of it is done: run it again in half a minute.".to_owned());
+        }
+        lines
+    }
+}
+
+impl Given {
+    /// Whether an order that was to be written is missing.
+    pub fn is_partial(&self) -> bool {
+        !self.dry_run && self.running.len() + self.problems.len() > 0
+    }
+}

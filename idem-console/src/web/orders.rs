@@ -1,0 +1,56 @@
+//! Stops the worker from the page of an operation, or lets it try again.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use idem_core::admin::Decided;
+
+use super::{
+    Frame,
+    page::{Confirm, Fields, OrPage as _, Page, field, page},
+};
+use crate::{Desk, orders::Orders};
+
+#[derive(Template)]
+#[template(path = "ordered.html")]
+struct Ordered<'a> {
+    frame: Frame,
+    id: &'a str,
+    is_partial: bool,
+    lines: Vec<String>,
+}
+
+pub(super) async fn give(desk: &Desk, frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
+    let why = field(&fields, "why").unwrap_or_default();
+    let decided = Decided::new(frame.person.trim(), why.trim()).or_page(&frame)?;
+    let is_account = field(&fields, "account").is_some();
+    let mut orders = if is_account {
+        let case = desk.find_one(id).await.or_page(&frame)?;
+        Orders::for_account(desk, case.record.id.scope().clone(), stop).await
+    } else {
+        let version = field(&fields, "version").unwrap_or_default();
+        desk.as_seen(id, version).await.and_then(|case| Orders::for_one(case, stop))
+    }
+    .or_page(&frame)?;
+    if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
+        let names: Vec<_> = orders.cases.iter().map(crate::Case::name).collect();
+        let facts = vec![("Operations", names.join(" ")), ("Reason", decided.reason().to_owned())];
+        fields.push(("shown".to_owned(), names.join(" ")));
+        let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
+        return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
+    }
+    if is_account && !stop {
+        // What somebody has stopped since the question stays stopped.
+        let shown: Vec<_> = field(&fields, "shown").unwrap_or_default().split(' ').collect();
+        orders.keep(&shown);
+    }
+    let given = orders.give(desk, &decided, false).await;
+    if is_account || given.is_partial() {
+        return Ok(page(&Ordered {
+            frame,
+            id,
+            is_partial: given.is_partial(),
+            lines: orders.report(&given),
+        }));
+    }
+    Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
+}
