@@ -13,6 +13,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).parents[1] / "failover"))  # for `client` and `system`
 
+from abort import Abort
 from move import Move
 from rotation import Rotation
 from soak import Soak
@@ -22,8 +23,10 @@ from stores import Postgres, Sqlite
 TURNS: list[dict[str, tuple[type[Soak], type[Sqlite | Postgres]]]] = [
     {"sqlite": (Soak, Sqlite), "postgres": (Soak, Postgres), "move": (Move, Sqlite)},
     {"encrypted-sqlite": (Rotation, Sqlite), "encrypted-postgres": (Rotation, Postgres)},
+    {"abort": (Abort, Sqlite)},
 ]
 STORES = {name: kinds for turn in TURNS for name, kinds in turn.items()}
+USUAL = STORES.keys() - {"abort"}  # which waits for a quarter of an hour
 
 
 async def soak(name: str, given: argparse.Namespace) -> bool:
@@ -49,14 +52,16 @@ async def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("server", type=Path, help="the built example `soak`")
     parser.add_argument("idem", type=Path, help="the built command")
-    parser.add_argument("--store", choices=STORES, action="append", help="default: all")
+    parser.add_argument("--store", choices=STORES, action="append", help="default: all but abort")
     parser.add_argument("--seed", type=int, action="append", help="default: 1, or 1 to 5 with --wide")
     parser.add_argument("--operations", type=int, help="new keys for each seed: 2,000, or 40,000 with --wide")
     parser.add_argument("--wide", action="store_true", help="the long form")
     given = parser.parse_args()
     passed: list[bool] = []
     for turn in TURNS:
-        passed += await asyncio.gather(*(soak(name, given) for name in turn if name in (given.store or turn)))
+        passed += await asyncio.gather(
+            *(soak(name, given) for name in turn if name in (given.store or USUAL))
+        )
     return 0 if all(passed) else 1
 
 

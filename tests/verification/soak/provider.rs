@@ -1,6 +1,6 @@
 //! A payment provider with a ledger, and its client. A line of text is a call, and a line is its answer.
 
-use std::{collections::HashMap, io, sync::Arc};
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use idem::BoxError;
 use tokio::{
@@ -70,5 +70,8 @@ async fn answer(mut stream: TcpStream, ledger: Ledger) -> io::Result<()> {
         _ => return Err(io::ErrorKind::InvalidData.into()),
     };
     drop(ledger);
+    if line.contains("-late") {
+        tokio::time::sleep_until(tokio::time::Instant::now() + Duration::from_secs(3)).await;
+    }
     stream.write_all(format!("{answer}\n").as_bytes()).await
 }

@@ -16,6 +16,10 @@ use idem::{
     worker::{Finding, Worker},
 };
 use sqlx::{AssertSqlSafe, Row as _};
+use tower_http::{
+    catch_panic::CatchPanicLayer, compression::CompressionLayer, decompression::RequestDecompressionLayer,
+    limit::RequestBodyLimitLayer, timeout::TimeoutLayer, trace::TraceLayer,
+};
 
 use super::Store;
 use crate::{
@@ -25,6 +29,8 @@ use crate::{
 
 const LEASE: Duration = Duration::from_secs(5);
 const GRACE: Duration = Duration::from_secs(2);
+/// Shorter than the lock of the second burst, so that the layer drops requests that have charged.
+const TIMEOUT: Duration = Duration::from_secs(25);
 const CHARGE: EffectName<String> = EffectName::new("charge");
 
 #[derive(Clone)]
@@ -44,6 +50,8 @@ async fn charge(
     let charge = op.effect(CHARGE, Effect::keyed(retention), call).await?;
     if item.ends_with("slow") {
         tokio::time::sleep_until(tokio::time::Instant::now() + GRACE).await;
+    } else if item == "fatal" {
+        std::process::abort();
     }
     let mut tx = store.begin(op).await?;
     sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)")
@@ -114,8 +122,6 @@ impl Publisher for Broker {
 fn worker(store: &Store, provider: Provider, retention: Duration) -> Worker {
     let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(200)).lease(LEASE).keep(GRACE);
     Worker::new(store)
-        .every(Duration::from_secs(1))
-        .grace(GRACE)
         .keep_answers(retention)
         .keep_decisions(retention)
         .with(relay)
@@ -138,25 +144,34 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     }
     store.migrate().await?;
     store.check().await?;
-    let policy = Policy::default()
-        .lease(LEASE)
-        .retention(retention + GRACE)
-        .call_within(LEASE)
-        .provider_max_delay(GRACE);
+    let (mut policy, mut worker) = (Policy::default(), worker(&store, provider, retention));
+    if std::env::var_os("SOAK_DEFAULT_TIMES").is_none() {
+        policy =
+            policy.lease(LEASE).retention(retention + GRACE).call_within(LEASE).provider_max_delay(GRACE);
+        worker = worker.every(Duration::from_secs(1)).grace(GRACE);
+    }
     policy.check()?;
     let engine = Engine::new(store.clone());
     let account = |request: &Parts| {
         Scope::new(request.headers.get("account").map_or(Ok("42"), |it| it.to_str()).ok()?).ok()
     };
     let idem = Idempotency::new(engine.clone(), account).policy(policy).store_requests();
+    // The plain handler charges on each call, so the ledger shows if a worker has reached it.
+    let is_rolled_back = std::env::var_os("SOAK_ROLLED_BACK").is_some();
     let app = Router::new()
-        .route("/charges", post(idem.resumable(charge)))
+        .route("/charges", if is_rolled_back { post(pay_out) } else { post(idem.resumable(charge)) })
         .route("/payouts", post(idem.clone().completable("payouts").at_most_once(pay_out)))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
+        .layer(RequestBodyLimitLayer::new(4096))
+        .layer(RequestDecompressionLayer::new())
+        .layer(TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, TIMEOUT))
+        .layer(CatchPanicLayer::new())
+        .layer(CompressionLayer::new())
+        .layer(TraceLayer::new_for_http().on_failure(()))
         .route("/consume", post(consume))
         .route("/sql", post(sql))
         .with_state(Shop { store: store.clone(), provider, retention });
     let listener = crate::listen().await?;
-    let worker = worker(&store, provider, retention).finish_all(idem.finisher_of(&app)).spawn();
+    let worker = worker.finish_all(idem.finisher_of(&app)).spawn();
     Ok(stop::run(axum::serve(listener, app).with_graceful_shutdown(terminated), engine, worker).await?)
 }

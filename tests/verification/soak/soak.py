@@ -7,6 +7,7 @@ import signal
 import statistics
 from collections import Counter, defaultdict, deque
 from collections.abc import Coroutine
+from contextlib import closing
 from pathlib import Path
 from random import Random
 
@@ -19,6 +20,7 @@ CLIENTS, KEPT, CONSUMERS, SAMPLES = 16, 4, 2, 40
 KINDS = ["plain", "busy", "priced", "payout", "lost", "regretted"]
 RETENTION = 30  # seconds
 BURST, LOCK = 1000, 30  # requests at once, and seconds for which the account's row is locked
+STRANDED = 20  # requests that are abandoned just before the rollback
 # What a resource may gain, beside a quarter, and still count as level: pools fill, and buffers have steps.
 SLACK = {"MB of memory": 8, "open files": 24, "connections": 16, "MB of log": 64}
 
@@ -89,8 +91,29 @@ class Soak:
             faults: dict[str, Chore] = {"kill -9": lambda: restarted.restart(signal.SIGKILL)}
             group.create_task(self.repeat(faults | {"SIGTERM": lambda: self.deploy(restarted)}))
         # The audit reads what is left when no process had the chance to finish anything.
-        self.note("kill -9 of both servers")
-        await asyncio.gather(*(server.restart(signal.SIGKILL) for server in self.servers))
+        await self.roll_back(steady.command)
+
+    async def roll_back(self, command: list[object]) -> None:
+        """A release that does not wrap `/charges` gets no clients. It runs alone, or other workers would win."""
+        old = Server(self.store.folder / "rolled-back.log", command, self.published)
+        old.environment = {"SOAK_ROLLED_BACK": "1"}
+
+        async def has_met_all() -> bool:
+            report = await self.store.report()
+            self.counts["met by the rolled-back release"] = report["blocked"]
+            return 0 < report["blocked"] == report["abandoned"]
+
+        self.extra += STRANDED
+        await asyncio.gather(*(self.abandon(f"stranded{number}-lost", number) for number in range(STRANDED)))
+        self.note("kill -9 of both servers, and the rollback")
+        await asyncio.gather(*(server.stop(signal.SIGKILL) for server in self.servers))
+        try:
+            await old.start()
+            await until("the rolled-back release to list the requests as blocked", has_met_all, every=0.5)
+            await asyncio.gather(*(server.start() for server in self.servers))
+            await old.stop(signal.SIGTERM)
+        finally:
+            await old.stop(signal.SIGKILL)
 
     async def deploy(self, server: Server) -> None:
         """Restarts a server that has a slow order, beside clients that stay on it for as long as it answers."""
@@ -170,6 +193,8 @@ class Soak:
             self.answers[item].add(json.loads(answer.text))
         elif answer.text in ("store-unavailable", "effect-not-done"):
             self.refused.add(item)
+        elif answer.status == 408:
+            self.counts["cut off by the timeout layer"] += 1
 
     async def reach(self, number: float) -> None:
         while self.begun < number:
@@ -303,6 +328,13 @@ class Soak:
             await self.ask("/consume", message, "", turn)
             self.messages.task_done()
 
+    @staticmethod
+    async def ledger(provider: int) -> dict[str, list[str]]:
+        reader, writer = await asyncio.open_connection(HOST, provider)
+        writer.write(b"ledger\n")
+        with closing(writer):
+            return json.loads(await reader.read())
+
     async def audit(self, provider: int) -> None:
         self.note("the audit begins")
         server = self.servers[0]
@@ -313,10 +345,7 @@ class Soak:
         for table in "idempotency_key_outbox", "idempotency_key":
             await until(f"the sweep of {table}", lambda table=table: is_empty(table), every=0.5)
         await self.messages.join()
-        reader, writer = await asyncio.open_connection(HOST, provider)
-        writer.write(b"ledger\n")
-        ledger: dict[str, list[str]] = json.loads(await reader.read())
-        writer.close()
+        ledger = await self.ledger(provider)
         orders = Counter(await server.sql("SELECT item || ' ' || charge FROM orders"))
         parcels = Counter(await server.sql("SELECT item FROM parcels"))
         for item in self.answers.keys() - self.outlived:

@@ -1,6 +1,7 @@
 """What an application and its operators do beside the service, on each store."""
 
 import asyncio
+import json
 import os
 import re
 import shutil
@@ -10,6 +11,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import closing
 from pathlib import Path
+from typing import Any
 from urllib.parse import urljoin
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
@@ -49,6 +51,9 @@ class Store:
 
     async def command(self, *words: object) -> None:
         await run(self.idem, "--database", self.url, *words)
+
+    async def report(self, *words: object) -> dict[str, Any]:
+        return json.loads(await run(self.idem, "--database", self.url, "--json", *words))
 
     async def erase(self, scope: str) -> None:
         """A long read of the application can make the command fail on SQLite. It then asks to be repeated."""
