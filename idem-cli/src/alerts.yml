@@ -18,7 +18,7 @@ groups:
         for: 5m
         labels: { severity: page }
         annotations:
-          summary: "{{ $labels.job }}: {{ $value }} operations are blocked, and their retries keep failing"
+          summary: "{{ $labels.job }}: {{ $value }} operations are blocked or stopped"
           runbook_url: docs/guides/alerts.md#idemblocked
       - alert: IdemStoreDown
         expr: sum by (job) (rate(idem_claims_total{outcome=~"unavailable|unknown"}[5m])) / sum by (job) (rate(idem_claims_total[5m])) > 0.05

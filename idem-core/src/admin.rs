@@ -5,6 +5,7 @@ mod doubt;
 mod erased;
 mod list;
 mod notes;
+mod orders;
 mod search;
 
 use std::{
@@ -20,7 +21,7 @@ pub use crate::store::state::decision::{Decided, Decision, LoggedDecision};
 use crate::{
     KeyId, KeyStore, Scope,
     error::StoreError,
-    journal::BLOCKED,
+    journal::{BLOCKED, STOPPED},
     store::{OperationId, Record},
 };
 use copy::{Row, Table};
@@ -28,6 +29,7 @@ pub use doubt::{Doubt, Recorded};
 pub use erased::Erased;
 pub use list::{Counts, Filter, Listing};
 pub use notes::Notes;
+pub use orders::{retry, stop};
 pub use search::{Search, Wanted};
 
 /// The methods of a store for operators and maintenance.
@@ -163,7 +165,8 @@ pub struct Stuck {
     /// The time since the end of the lease.
     pub stuck_for: Duration,
     /// The name of the recovery point: the first effect whose outcome is unknown, `handler` for work that runs at most once, or the
-    /// last effect or step. `idem:blocked ` precedes it once the operation was [blocked](Self::is_blocked).
+    /// last effect or step. `idem:blocked ` precedes it once the operation was [blocked](Self::is_blocked), and
+    /// `idem:blocked idem:stopped ` once it was [stopped](Self::is_stopped).
     pub point: Option<String>,
     /// The route of the stored request.
     pub route: Option<String>,
@@ -186,8 +189,16 @@ impl Stuck {
     /// Returns whether retries cannot finish the operation, although it is not in doubt: its handler made a
     /// mistake that it would make again, or the third or a later run has failed without a new
     /// result. [`Notes::failure`] says why. The next request still runs the handler, so a deploy can help.
+    /// A [stopped](Self::is_stopped) operation is blocked too.
     pub fn is_blocked(&self) -> bool {
         !self.in_doubt && self.point.as_ref().is_some_and(|point| point.starts_with(BLOCKED))
+    }
+
+    /// Returns whether no worker runs the operation until [`retry`] is called: a worker has reached one of
+    /// [its limits](crate::worker::Worker#limits), or an operator has called [`stop`]. Its client can still finish it.
+    pub fn is_stopped(&self) -> bool {
+        let name = self.point.as_ref().and_then(|point| point.strip_prefix(BLOCKED));
+        name.is_some_and(|name| name.starts_with(STOPPED))
     }
 
     /// Sorts a list, and keeps at most `limit` operations of each kind. For stores: a kind is `in_doubt`, `point` and `route`.

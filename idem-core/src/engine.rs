@@ -26,7 +26,8 @@
 //! | `idem_run_seconds` | histogram | | time from a claim to its end |
 //! | `idem_run_lease_ratio` | histogram | | this time divided by the lease |
 //! | `idem_stuck` `idem_in_doubt` | gauge | | records in progress whose lease is over, at most 1000 of each kind; those of them that are in doubt |
-//! | `idem_blocked` | gauge | | those of them that no retry can finish |
+//! | `idem_blocked` | gauge | | those of them that no retry can finish, or that are stopped |
+//! | `idem_stopped` | gauge | | those of the blocked ones that no worker runs any more |
 //! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
 
 mod begin;
@@ -91,6 +92,8 @@ pub struct Engine {
     admission: Admission,
     shares: Option<Arc<Shares>>,
     waiting: Waiting,
+    /// Random and never zero. A restored backup has only the notes of other engines.
+    number: u32,
 }
 
 impl Engine {
@@ -107,6 +110,7 @@ impl Engine {
             admission: Admission::new(Self::MAX_RUNNING),
             shares: None,
             waiting: Waiting::new(),
+            number: uuid::Uuid::new_v4().as_fields().0 | 1 << 31,
         }
     }
 

@@ -219,9 +219,15 @@ pub(crate) fn tended(job: &'static str, id: &KeyId, settled: &Result<bool, BoxEr
     match settled {
         Ok(_) => debug!(key = ?id, job, outcome, "took up a stuck operation"),
         Err(why) => {
-            warn!(key = ?id, job, error = why.to_string(), "a stuck operation could not be settled; trying again later");
+            warn!(key = ?id, job, error = why.to_string(), "a stuck operation could not be settled; trying again later, unless it is stopped");
         }
     }
+}
+
+pub(crate) fn left_to_person(claim: &Claim, cause: &str) {
+    // A sealed record keeps the text of its errors out of the log.
+    let cause = cause.split("; last error").next();
+    error!(key = ?claim.id(), cause, "an operation waits for a person: see `idem doubts`");
 }
 
 /// `route` is that of the stored request.
@@ -257,5 +263,6 @@ pub(crate) fn stuck(stuck: &[Stuck]) {
     gauge!("idem_stuck").set(stuck.len() as f64);
     gauge!("idem_in_doubt").set(in_doubt as f64);
     gauge!("idem_blocked").set(stuck.iter().filter(|stuck| stuck.is_blocked()).count() as f64);
+    gauge!("idem_stopped").set(stuck.iter().filter(|it| it.is_blocked() && it.is_stopped()).count() as f64);
     gauge!("idem_stuck_oldest_seconds").set(oldest.as_secs_f64());
 }

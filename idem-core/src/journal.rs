@@ -5,6 +5,7 @@ pub(crate) mod effect;
 pub(crate) mod encrypted;
 mod entry;
 mod format;
+mod tries;
 pub(crate) mod value;
 
 use std::{collections::HashMap, fmt, sync::Arc};
@@ -19,7 +20,8 @@ use crate::{
 pub(crate) use begin::{EntryState, Limits, name_used};
 pub(crate) use entry::{Entry, Label, Note, Open};
 use format::Frozen;
-pub(crate) use format::{BLOCKED, other_version};
+pub(crate) use format::{BLOCKED, STOPPED, other_version};
+pub(crate) use tries::{Order, Tries};
 
 /// The name of the single effect of work that runs at most once.
 pub(crate) const HANDLER: &str = "handler";
@@ -43,6 +45,9 @@ pub(crate) struct Journal {
     pub(crate) is_given_up: bool,
     /// A call without a mark may have happened, so the key cannot be cancelled.
     pub(crate) may_have_called: bool,
+    pub(crate) tries: Tries,
+    /// The engine that has last seen an at-most-once call end as not done.
+    pub(crate) witness: u32,
     /// How many of the results are recorded values, if all of them are.
     values: usize,
     /// The operation needs version 2 of the stored form.
@@ -59,7 +64,7 @@ impl Journal {
     pub(crate) fn resume(&mut self, route: Option<String>) {
         self.route = self.route.take().or(route);
         self.error = self.failure.take().or(self.error.take());
-        self.is_given_up = false;
+        (self.is_given_up, self.tries.left) = (false, false);
         self.freeze();
     }
 
@@ -126,6 +131,13 @@ impl Journal {
         self.recorded().all(|(name, result)| result.is_none() || later.get(name) == Some(&result))
     }
 
+    /// Returns whether the effect has an entry that a restored backup cannot explain: it is open or has a result,
+    /// or it was not done by a decision, or by a call of this engine.
+    pub(crate) fn vouches_for(&self, name: &str, engine: u32) -> bool {
+        self.entry(name)
+            .is_some_and(|it| !it.is_blank() || it.own || it.was_refused || self.witness == engine)
+    }
+
     /// Returns whether this run has added a result.
     pub(crate) fn has_advanced(&self) -> bool {
         self.entries().any(|entry| entry.own && entry.result.is_some())
@@ -186,6 +198,7 @@ impl Journal {
         let entry = self.own(name);
         (entry.open, entry.result, entry.note, entry.unsettled) = (None, Some(result), None, true);
         self.error = None;
+        self.tries.progress();
     }
 
     /// Adds a recorded value.
@@ -235,8 +248,12 @@ impl Journal {
 
     /// Records that an effect happened, with its result, or that it did not happen.
     pub(crate) fn settle(&mut self, name: &str, result: Option<Box<RawValue>>) {
-        (self.failure, self.error) = (None, None);
+        (self.failure, self.error, self.tries.left) = (None, None, false);
+        if result.is_some() {
+            self.tries.progress();
+        }
         let entry = self.own(name);
+        entry.was_refused = result.is_none();
         entry.note = result.is_some().then(|| entry.note.take().unwrap_or_default());
         (entry.open, entry.result) = (None, result);
     }

@@ -51,8 +51,12 @@ pub(crate) struct Run {
     pub(crate) request: ClaimRequest,
     pub(crate) policy: Policy,
     pub(crate) lease: Lease,
-    /// The operation that a worker has listed and wants to finish. `None` for a client.
-    listed: Option<OperationId>,
+    /// `None` for a client.
+    listed: Option<Listed>,
+    /// The random number of the engine.
+    engine: u32,
+    /// The deaths that the claim has found.
+    deaths: u32,
     /// An earlier run has left a mark or a result.
     pub(crate) has_effects: bool,
     /// The `Operation` holds a clone.
@@ -82,6 +86,13 @@ pub(crate) struct Run {
     progress: Arc<Mutex<Progress>>,
 }
 
+/// The operation that a worker has listed and wants to finish.
+pub(crate) struct Listed {
+    pub(crate) operation: OperationId,
+    pub(crate) route: String,
+    pub(crate) is_old: bool,
+}
+
 /// The owner's view of the record.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
@@ -99,6 +110,9 @@ pub(crate) struct Progress {
     pub(crate) is_blocked: bool,
     /// The work has asked for an effect or a step.
     pub(crate) has_asked: bool,
+    /// Both as in [`Facts`](crate::verdict::Facts).
+    has_met_call: bool,
+    was_denied_call: bool,
     /// The calls without a mark that have begun, and are not known to have failed.
     pub(crate) unmarked_calls: usize,
     /// The work has returned.
@@ -133,7 +147,7 @@ impl Run {
         policy: Policy,
         (journal, early): (Journal, Option<EarlyMark>),
         permit: Permit,
-        listed: Option<OperationId>,
+        (engine, listed): (u32, Option<Listed>),
     ) -> Arc<Self> {
         let has_effects = journal.recorded().next().is_some();
         Arc::new(Self {
@@ -143,6 +157,8 @@ impl Run {
             lease: Lease::granted(policy.lease_span(), sent),
             policy,
             listed,
+            engine,
+            deaths: journal.tries.deaths,
             has_effects,
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
@@ -166,6 +182,8 @@ impl Run {
                 dropped_transaction: false,
                 is_blocked: false,
                 has_asked: false,
+                has_met_call: false,
+                was_denied_call: false,
                 unmarked_calls: 0,
                 is_ending: false,
                 reopen: Vec::new(),

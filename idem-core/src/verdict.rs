@@ -1,6 +1,6 @@
 //! How a run ends: its last write, what its caller gets, and what the journal notes.
 //!
-//! The engine gathers the [`Facts`] and asks [`may_start`]. Then it runs the work, passes its result through
+//! The engine gathers the [`Facts`] and asks [`may_start`] and [`bound`]. Then it runs the work, passes its result through
 //! [`meaning`], and writes what [`decide`] says. docs/concepts.md explains the terms.
 //!
 //! Nothing here waits, locks or reads a clock. The model in tests/verification includes this file, so it imports
@@ -157,6 +157,21 @@ pub(crate) struct Facts {
     pub(crate) is_unseen: bool,
     /// The claim was confirmed only after its caller had got an error. The journal is readable.
     pub(crate) is_claim_late: bool,
+    /// The journal is sealed with another key, or does not decode. `reached` is what its outside shows.
+    pub(crate) is_unreadable: bool,
+
+    /// An operator has stopped the operation.
+    pub(crate) is_stopped: bool,
+    /// The runs of workers before this one that have neither returned nor added a result.
+    pub(crate) deaths: u32,
+    /// How often a reconciliation has found "did not happen" since the last result.
+    pub(crate) rounds: u32,
+    /// The request is above the worker's age limit.
+    pub(crate) is_old: bool,
+    /// The work has come to a keyed or at-most-once effect that has a result or is open.
+    pub(crate) has_met_call: bool,
+    /// [`may_call`] has said no.
+    pub(crate) was_denied_call: bool,
 
     /// The work has asked for an effect of any kind or a step, even one that was recorded or not done.
     pub(crate) has_asked: bool,
@@ -222,6 +237,19 @@ pub(crate) enum Note {
     Blocked,
     /// `called` makes the operation [`Reached::PerhapsCalled`]. `given_up` stops a worker that has listed it.
     Failed { called: bool, given_up: bool },
+    /// Only that the run has not died. Every other note says so too, with [`deaths_after`].
+    Returned,
+    /// Blocked, and no worker runs it until an operator or a retry has changed the record.
+    Left(Bound),
+}
+
+/// Why a worker leaves an operation to a person.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Bound {
+    Stopped,
+    Deaths,
+    Rounds,
+    Age,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -234,6 +262,43 @@ pub(crate) struct Verdict {
 
 /// After so many earlier owners, work that fails without a new result counts as blocked.
 const BLOCKED_AFTER: u64 = 2;
+pub(crate) const MAX_DEATHS: u32 = 3;
+/// From this round on, the operation counts as blocked between its calls.
+pub(crate) const BLOCKED_FROM_ROUND: u32 = 3;
+pub(crate) const MAX_ROUNDS: u32 = 5;
+
+/// Returns why a worker that [may start](may_start) must not run the work.
+pub(crate) fn bound(facts: &Facts) -> Option<Bound> {
+    match facts.caller {
+        Caller::Client | Caller::ClientWithStoredRequest => None,
+        Caller::Worker if facts.is_stopped => Some(Bound::Stopped),
+        Caller::Worker if facts.deaths >= MAX_DEATHS => Some(Bound::Deaths),
+        Caller::Worker if facts.rounds >= MAX_ROUNDS => Some(Bound::Rounds),
+        Caller::Worker => (facts.is_old && !facts.reached.must_finish()).then_some(Bound::Age),
+    }
+}
+
+/// Returns whether the work may make a call that is not open. Only the work shows whether a recorded result is
+/// that of a charge, or that of a step or a quote.
+pub(crate) fn may_call(facts: &Facts) -> bool {
+    !facts.is_old || facts.has_met_call
+}
+
+/// Returns the minutes from the end of a call to the next one. A provider whose calls fail while its look-up works
+/// may be back in an hour.
+pub(crate) fn pause_in_minutes(rounds: u32) -> u64 {
+    match rounds {
+        3 => 10,
+        4 => 60,
+        _ => 0,
+    }
+}
+
+/// Returns the deaths that count after a run has returned. Work that has asked for nothing may not have reached
+/// the code that kills.
+pub(crate) fn deaths_after(facts: &Facts) -> u32 {
+    if facts.has_asked { 0 } else { facts.deaths }
+}
 
 /// Decides how a run ends whose work has returned. `said` is what [`meaning`] has made of its result.
 ///
@@ -267,7 +332,11 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
         _ => End::Fail,
     };
     let note = match end {
-        End::ReleaseLease => note_of_cause(facts, said),
+        End::ReleaseLease if facts.was_denied_call => Some(Note::Left(Bound::Age)),
+        // A worker has counted its run as a death in advance.
+        End::ReleaseLease => {
+            note_of_cause(facts, said).or((facts.caller == Caller::Worker).then_some(Note::Returned))
+        }
         End::Fail if called || facts.may_be_listed => {
             Some(Note::Failed { called, given_up: facts.may_be_listed })
         }
@@ -293,7 +362,7 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
 /// write has failed.
 pub(crate) fn meaning(facts: &Facts, said: Said) -> (Said, bool) {
     let is_too_late = facts.has_asked || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
-    let frees_key = facts.leaves_key_free && facts.caller != Caller::Worker && !is_too_late;
+    let frees_key = facts.leaves_key_free && !is_too_late;
     match if frees_key { Said::NotDone } else { said } {
         // No earlier run has started the handler either, or the operation would be in doubt.
         Said::NotDone if facts.reached == Reached::HandlerStarted => (Said::NotStarted, true),
@@ -330,7 +399,8 @@ fn reply(said: Said, objection: Option<Objection>) -> Reply {
 
 fn note_of_cause(facts: &Facts, said: Said) -> Option<Note> {
     // "Not done" is a failure only here, where the operation has to go on.
-    match facts.cause.or((said == Said::NotDone).then_some(Cause::Work))? {
+    let is_not_done = said == Said::NotDone || (said == Said::NotStarted && facts.caller == Caller::Worker);
+    match facts.cause.or(is_not_done.then_some(Cause::Work))? {
         Cause::Permanent => Some(Note::Blocked),
         Cause::Work if facts.earlier_owners >= BLOCKED_AFTER && !facts.has_advanced => Some(Note::Blocked),
         Cause::Work => Some(Note::Error),
@@ -348,13 +418,16 @@ fn is_given_up(facts: &Facts) -> bool {
     facts.found == Found::FailedRecord || (facts.was_given_up && !facts.reached.must_finish())
 }
 
-/// Decides how a run ends whose work has not started: [`may_start`] has said no, the journal cannot be used, the
-/// lease is over already, the request `is_unseen`, or `is_claim_late`.
+/// Decides how a run ends whose work has not started: [`may_start`] or [`bound`] has said no, the journal cannot be
+/// used, the lease is over already, the request `is_unseen`, or `is_claim_late`.
 pub(crate) fn end_without_work(facts: &Facts) -> End {
     match facts.found {
         _ if facts.reached.must_finish() => End::ReleaseLease,
         _ if facts.is_claim_late && facts.earlier_owners == 0 => End::Free,
         Found::FailedRecord | Found::OwnClaim if facts.is_claim_late => End::Fail,
+        // Otherwise a worker with the key would carry out a request whose client has read "not done".
+        Found::FailedRecord if facts.is_unreadable => End::Fail,
+        Found::OwnClaim if facts.is_unreadable && facts.reached.is_nothing_done() => End::Fail,
         Found::FreeKey if !may_start(facts) => End::Free,
         _ if !may_start(facts) && is_given_up(facts) => End::Fail,
         // No start record was written, and the next retry must not take this record for that of the first attempt.

@@ -65,6 +65,16 @@ enum Job {
 /// Each effect and each route has a lane of its own. So a provider that is down or hangs holds up only its own operations. After a
 /// failure, an operation is tried again after one minute. Its pauses double up to five minutes. Several processes share the work.
 ///
+/// # Limits
+///
+/// The worker leaves an operation to a person, and lists it as [stopped](Stuck::is_stopped), when:
+///
+/// * three of its runs have died without a new result;
+/// * a reconciliation has found five times that its call did not happen;
+/// * it would make the first call for a request above [`max_age`](Self::max_age).
+///
+/// The counts are in the record. [`admin::retry`](crate::admin::retry) resets them.
+///
 /// ```
 /// use idem_core::{engine::EffectName, worker::{Finding, Worker}};
 /// # #[derive(Clone)] struct Gateway;
@@ -88,6 +98,9 @@ pub struct Worker {
     every: Duration,
     grace: Duration,
     at_once: usize,
+    max_age: Duration,
+    /// Held by the run of an operation whose last run has died.
+    suspect: Arc<tokio::sync::Mutex<()>>,
     keep_answers: Option<Duration>,
     keep_decisions: Option<Duration>,
     lanes: HashMap<WaitsFor, Arc<Lane>>,
@@ -119,6 +132,8 @@ impl Worker {
     pub const GRACE: Duration = Duration::from_mins(1);
     /// The default limit for the operations of one lane that are looked up or run at the same time.
     pub const AT_ONCE: usize = 8;
+    /// The default age of a request above which the worker begins no first call.
+    pub const MAX_AGE: Duration = Duration::from_hours(24);
 
     /// Creates a worker that deletes expired records and updates the gauges.
     pub fn new(store: &(impl Admin + Clone)) -> Self {
@@ -127,6 +142,8 @@ impl Worker {
             every: Self::EVERY,
             grace: Self::GRACE,
             at_once: Self::AT_ONCE,
+            max_age: Self::MAX_AGE,
+            suspect: Arc::default(),
             keep_answers: None,
             keep_decisions: None,
             lanes: HashMap::new(),
@@ -160,6 +177,16 @@ impl Worker {
     #[must_use]
     pub fn at_once(mut self, operations: usize) -> Self {
         self.at_once = operations.max(1);
+        self
+    }
+
+    /// Sets the age of a request above which the worker begins no first call, and leaves the operation to a person;
+    /// default [`Self::MAX_AGE`]. The age counts from the first claim, by the store's clock.
+    ///
+    /// Once a keyed or at-most-once call has a result or may have happened, the operation is finished at any age.
+    #[must_use]
+    pub fn max_age(mut self, age: Duration) -> Self {
+        self.max_age = age;
         self
     }
 
@@ -350,7 +377,8 @@ impl Worker {
         event::stuck(&stuck);
         self.findings.keep_listed(&stuck);
         let mut by_lane: HashMap<WaitsFor, (Arc<Lane>, Vec<Stuck>)> = HashMap::new();
-        for stuck in stuck.into_iter().filter(|stuck| stuck.stuck_for >= self.grace) {
+        let is_due = |stuck: &Stuck| stuck.stuck_for >= self.grace && (stuck.in_doubt || !stuck.is_stopped());
+        for stuck in stuck.into_iter().filter(is_due) {
             match WaitsFor::of(&stuck).and_then(|wanted| self.lane_for(&wanted)) {
                 Some((name, lane)) => by_lane.entry(name).or_insert((lane, Vec::new())).1.push(stuck),
                 None if stuck.in_doubt => {}

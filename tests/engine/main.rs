@@ -9,6 +9,7 @@
 mod at_most_once;
 mod batches;
 mod blocked;
+mod bounds;
 mod doubts;
 mod draining;
 mod dropped;
@@ -23,6 +24,7 @@ mod late;
 mod looking_up;
 mod meaning;
 mod naming;
+mod orders;
 mod overload;
 mod paths;
 mod patience;

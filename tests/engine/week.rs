@@ -79,7 +79,8 @@ async fn leave(rig: &Rig, provider: Provider, now: Duration) {
 
 fn worker(rig: &Rig, week: &Week) -> Worker {
     let engine = rig.other();
-    PROVIDERS.into_iter().fold(Worker::new(&rig.store).every(Duration::from_secs(30)), |worker, provider| {
+    let worker = Worker::new(&rig.store).every(Duration::from_secs(30)).max_age(HOUR * 72);
+    PROVIDERS.into_iter().fold(worker, |worker, provider| {
         let (looking, running) = (week.clone(), week.clone());
         let read = |data: bytes::Bytes| Ok(Duration::from_secs(str::from_utf8(&data)?.parse()?));
         let finish = move |mut op: Operation, due| {

@@ -77,7 +77,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: page, job: shop }
             exp_annotations:
-              summary: "shop: 1 operations are blocked, and their retries keep failing"
+              summary: "shop: 1 operations are blocked or stopped"
               runbook_url: docs/guides/alerts.md#idemblocked
       - { alertname: IdemBlocked, eval_time: 25m }
   - name: missed scrapes do not page again for an old count, and a new count after a restart does

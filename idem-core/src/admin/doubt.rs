@@ -135,6 +135,14 @@ impl<'a> Doubt<'a> {
         Ok(self)
     }
 
+    /// Counts a reconciliation's findings as a round of the worker if nothing has happened.
+    pub(crate) fn counted(mut self) -> Self {
+        if !self.journal.has_advanced() {
+            self.journal.count_round(self.seen.journal().ok().and_then(|it| it.failure.or(it.error)));
+        }
+        self
+    }
+
     /// Returns the decision that lets the next request continue the operation.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ use crate::{
 #[derive(Clone, Default)]
 pub struct Notes {
     failure: Option<String>,
+    order: Option<String>,
     effects: HashMap<String, Entry>,
 }
 
@@ -20,15 +21,24 @@ impl Notes {
         match record.journal() {
             Ok(journal) => Self {
                 effects: journal.entries().map(|entry| (entry.name.clone(), entry.clone())).collect(),
-                failure: journal.failure.or(journal.error).filter(|_| record.state == State::InProgress),
+                order: journal.tries.order.clone().map(|order| order.text),
+                failure: (journal.failure.or(journal.error))
+                    .or(journal.tries.order.filter(|order| order.stop).map(|order| order.text))
+                    .filter(|_| record.state == State::InProgress),
             },
-            Err(error) => Self { failure: Some(error.to_string()), effects: HashMap::new() },
+            Err(error) => Self { failure: Some(error.to_string()), ..Self::default() },
         }
     }
 
     /// Returns why the last run of an open operation failed: the error of a call, a commit or the handler.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
+    }
+
+    /// Says who has last called [`stop`](super::stop) or [`retry`](super::retry), and why. The text of a stop
+    /// begins with `stopped`.
+    pub fn order(&self) -> Option<&str> {
+        self.order.as_deref()
     }
 
     /// Returns the [reference](crate::engine::EffectName::reference) of an effect.

@@ -10,6 +10,7 @@ use crate::{
     error::{StoreError, StoreErrorKind},
     journal::encrypted::{self, Sealer},
     store::{Claim, ClaimOutcome, ClaimRequest, RecoveryPoint, Repeat},
+    verdict::{End, Facts, end_without_work},
 };
 
 impl<S: KeyStore> Encrypted<S> {
@@ -91,8 +92,15 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         let point = match self.open_point(&claim) {
             Ok(point) => point,
             Err(error) => {
+                let (found, reached) = (claim.found(), encrypted::reached(claim.point()));
+                let end =
+                    end_without_work(&Facts { found, reached, is_unreadable: true, ..Facts::default() });
                 // Another process may have the key. If this write fails, it waits for the end of the lease.
-                let _ = self.store.renew(&claim, Duration::ZERO).await;
+                let _ = if end == End::Fail {
+                    self.store.release(&claim, request.retention).await
+                } else {
+                    self.store.renew(&claim, Duration::ZERO).await
+                };
                 return Err(error);
             }
         };

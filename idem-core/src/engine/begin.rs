@@ -14,6 +14,7 @@ use tracing::Instrument as _;
 
 use super::{
     Answer, IN_PROGRESS, RunError,
+    failed::write_note,
     finish::finish,
     unconfirmed::{not_started, withdraw},
     waiting::{Group, Member},
@@ -25,17 +26,17 @@ use crate::{
     admission::{Admission, Permit},
     error::{ErrorKind, StoreErrorKind},
     event,
-    journal::{Journal, Open},
+    journal::{Journal, Open, encrypted},
     run::{
-        Run,
+        Listed, Run,
         early::EarlyMark,
         ending::{Reported, Returned},
         patience::Stall,
         settle::{catch_panic, settle_claim},
         shield::shield,
     },
-    store::{ClaimOutcome, ClaimRequest, OperationId},
-    verdict::{Facts, end_without_work, may_start},
+    store::{ClaimOutcome, ClaimRequest},
+    verdict::{Caller, Facts, Note, bound, end_without_work, may_start},
 };
 
 /// Boxed, because the engine would otherwise be compiled again for every handler.
@@ -49,7 +50,8 @@ pub(super) struct Begin<E> {
     pub(super) request: ClaimRequest,
     pub(super) route: Option<String>,
     /// The only operation that may run, for a worker that finishes it without its client.
-    pub(super) only: Option<OperationId>,
+    pub(super) only: Option<Listed>,
+    pub(super) engine: u32,
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
     pub(super) work: Work<E>,
@@ -136,12 +138,12 @@ impl<E: Send + 'static> Begin<E> {
             }
             Err(error) => return Err(Error::from(error).reported()),
         };
-        let Self { store, admission, policy, mut request, route, only, resent, work } = self;
+        let Self { store, admission, policy, mut request, route, engine, only, resent, work } = self;
         let (early, blank) = EarlyMark::of(&claim, request.mark.take(), asked).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
-        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit, only);
+        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit, (engine, only));
         let watched = Arc::clone(&run);
         let running = async move {
             run.renew_late_claim().await;
@@ -150,10 +152,22 @@ impl<E: Send + 'static> Begin<E> {
             if resent && !is_unseen {
                 run.doubt_unseen();
             }
-            let (reached, was_given_up) =
-                read.as_ref().map(|it| (it.reached(), it.is_given_up)).unwrap_or_default();
-            let facts = Facts { reached, was_given_up, is_unseen, ..run.facts_of_claim() };
-            let answer = match refusal(&run, read, &facts) {
+            let (reached, was_given_up) = read.as_ref().map_or_else(
+                |_| (encrypted::reached(run.claim.point()), false),
+                |it| (it.reached(), it.is_given_up),
+            );
+            let facts = Facts {
+                reached,
+                was_given_up,
+                is_unseen,
+                is_unreadable: read.is_err(),
+                ..run.facts_of_claim()
+            };
+            let refusal = match refusal(&run, read, &facts) {
+                None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await.err(),
+                refusal => refusal,
+            };
+            let answer = match refusal {
                 Some(error) => abort(&run, facts, Err(error)).await,
                 None if is_unseen => {
                     // The first attempt may have done anything, so the whole operation is in doubt.
@@ -227,10 +241,24 @@ fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Err
     Some(error)
 }
 
+/// Counts a worker's run as a death until it returns, or leaves the operation to a person.
+async fn count_try(run: &Run) -> Result<(), Error> {
+    let mut progress = run.lock().await;
+    let facts = run.facts(&progress);
+    if let Some(bound) = bound(&facts) {
+        write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
+        return Err(Error::new(ErrorKind::Invalid, "it is left to a person; nothing ran").reported());
+    }
+    progress.journal.tries.deaths += 1;
+    let name = progress.journal.last_name();
+    run.settle_journal(&mut progress, &name).await
+}
+
 /// Ends a run whose work has not started, and returns `answer`.
 async fn abort<E>(run: &Run, facts: Facts, answer: Result<Answer, Error>) -> Result<Answer, RunError<E>> {
     let mut progress = run.lock().await;
-    let end = end_without_work(&Facts { reached: progress.journal.reached(), ..facts });
+    let reached = if facts.is_unreadable { facts.reached } else { progress.journal.reached() };
+    let end = end_without_work(&Facts { reached, ..facts });
     // If this write fails too, the lease ends by itself.
     let _ = run.end(&mut progress, end, None).await;
     Ok(answer?)

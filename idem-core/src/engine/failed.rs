@@ -8,7 +8,7 @@ use crate::{
     event::{self, Failure},
     journal::Entry,
     run::{Progress, Run},
-    verdict::{Facts, Note, Said},
+    verdict::{Facts, Note, Said, deaths_after},
 };
 
 pub(super) const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a \
@@ -63,6 +63,7 @@ pub(super) fn explain(
 pub(super) async fn write_note(
     run: &Run,
     progress: &mut Progress,
+    facts: &Facts,
     note: Option<Note>,
     failure: Option<Failure>,
 ) -> bool {
@@ -81,8 +82,11 @@ pub(super) async fn write_note(
             journal.doubt(&effect, expected, false);
         }
     }
+    journal.tries.deaths = journal.tries.deaths.min(deaths_after(facts));
     match note {
         None => return true,
+        Some(Note::Returned) => {}
+        Some(Note::Left(bound)) => event::left_to_person(&run.claim, &journal.leave(bound)),
         Some(Note::Error) => journal.error = cause,
         Some(Note::Blocked) => journal.failure = cause,
         Some(Note::Failed { called, given_up }) => {

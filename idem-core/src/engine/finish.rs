@@ -54,7 +54,7 @@ pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) ->
         let verdict = decide(&facts, said);
         if verdict.end != Some(End::Complete) {
             cause = failure.as_ref().map(Failure::text);
-            facts.is_note_lost = !write_note(run, &mut progress, verdict.note, failure).await;
+            facts.is_note_lost = !write_note(run, &mut progress, &facts, verdict.note, failure).await;
         } else if let Some(kept) = &kept
             && (facts.has_dropped_transaction || facts.leaves_key_free)
             && facts.reached.must_finish()

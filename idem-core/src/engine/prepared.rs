@@ -22,8 +22,8 @@ use crate::{
     error::ErrorKind,
     event::{self, Failure},
     fingerprint::Fingerprints,
-    run::early::first_mark,
-    store::{ClaimRequest, MAX_SPAN, OperationId, StoredRequest},
+    run::{Listed, early::first_mark},
+    store::{ClaimRequest, MAX_SPAN, StoredRequest},
 };
 
 /// A run with more options than [`Engine::run`] has, created by [`Engine::prepare`].
@@ -48,7 +48,7 @@ pub struct Prepared<'e> {
     policy: Policy,
     request: Option<StoredRequest>,
     route: Option<String>,
-    only: Option<OperationId>,
+    only: Option<Listed>,
     first: Option<(&'static str, Effect)>,
     resent: bool,
     wait: Duration,
@@ -102,7 +102,7 @@ impl<'e> Prepared<'e> {
     /// [`Answer::InDoubt`] until a decision.
     ///
     /// A record may also have lost only its last writes. So the work does not start anything that runs at most
-    /// once, unless a decision or the effect's own call has said that it was not done. The work gets
+    /// once, unless a decision or a call of this engine has said that it was not done. The work gets
     /// `EffectUnknown` there, and the operation is in doubt. Keyed and repeatable effects are called as usual.
     pub fn resent(mut self, resent: bool) -> Self {
         self.resent = resent;
@@ -122,7 +122,7 @@ impl<'e> Prepared<'e> {
     }
 
     /// Runs only this operation. If its record is gone, the claim would begin a new operation, which must not run.
-    pub(crate) fn only(mut self, operation: OperationId) -> Self {
+    pub(crate) fn only(mut self, operation: Listed) -> Self {
         self.only = Some(operation);
         self
     }
@@ -166,7 +166,17 @@ impl<'e> Prepared<'e> {
         }
         let share = engine.shares.as_ref().map(|shares| shares.of(id.scope()));
         let (store, admission) = (Arc::clone(&engine.store), engine.admission.within(share));
-        let mut begin = Begin { store, admission, policy, request: claim, route, only, resent, work };
+        let mut begin = Begin {
+            store,
+            admission,
+            policy,
+            request: claim,
+            route,
+            engine: engine.number,
+            only,
+            resent,
+            work,
+        };
         let span = event::span(&id);
         let in_progress = |answer| {
             event::still_in_progress(&span);

@@ -20,6 +20,7 @@ use crate::{
         checkpoint::{Prefix, RecoveryPoint},
         keyring::{Keyring, OVERHEAD, SealedValue, Unopened},
     },
+    verdict::Reached,
 };
 
 const START: &str = r#"{"v":3,"sealed":true"#;
@@ -132,6 +133,15 @@ pub(crate) fn sealed(data: &[u8]) -> Option<SealedValue> {
 pub(crate) fn did_nothing(data: &[u8]) -> bool {
     let Some((_, mut parts)) = split(data) else { return false };
     from_fn(|| take(&mut parts)).last().is_some_and(|(kind, _)| kind == LAST_NOTHING_DONE)
+}
+
+/// Returns the least that a journal may have reached, by what can be seen without its key.
+pub(crate) fn reached(point: Option<&RecoveryPoint>) -> Reached {
+    if point.is_some_and(|point| did_nothing(point.data())) {
+        Reached::Nothing
+    } else {
+        Reached::PerhapsCalled
+    }
 }
 
 /// Reads the route from the start of a journal, plain or sealed.

@@ -22,9 +22,9 @@ pub(crate) struct Entry {
     /// Stored apart from the entry, since version 1 has no field for it.
     #[serde(skip)]
     pub(crate) note: Option<Note>,
-    /// The last call had no mark, and was not done. Stored like the note.
+    /// The last call was not done, as a decision says, or the call itself if it had no mark. Stored like the note.
     #[serde(skip)]
-    pub(super) was_refused: bool,
+    pub(crate) was_refused: bool,
     /// This run has read or produced the result.
     #[serde(skip)]
     pub(super) passed: bool,

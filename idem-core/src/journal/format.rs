@@ -11,7 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open, encrypted};
+use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open, Tries, encrypted};
 use crate::{
     Error,
     error::ErrorKind,
@@ -23,6 +23,8 @@ use crate::{
 
 /// Precedes the name of the recovery point of a blocked operation, so that a list of names shows it.
 pub(crate) const BLOCKED: &str = "idem:blocked ";
+/// Follows it if no worker runs the operation.
+pub(crate) const STOPPED: &str = "idem:stopped ";
 /// Precedes the notes, which are stored as the name of a blank entry: readers of version 1 refuse unknown
 /// fields, but pass over such an entry and keep it.
 const NOTES: &str = "idem:notes ";
@@ -53,9 +55,13 @@ struct Notes {
     refused: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     called: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    worker: Tries,
+    #[serde(skip_serializing_if = "is_default")]
+    witness: u32,
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -126,6 +132,8 @@ impl Journal {
             error: notes.error,
             is_given_up: notes.given_up,
             may_have_called: notes.called,
+            tries: notes.worker,
+            witness: notes.witness,
             values: if notes.values == results { results } else { 0 },
             frozen: None,
         })
@@ -135,7 +143,9 @@ impl Journal {
     pub(crate) fn point(&mut self, name: &str) -> Result<RecoveryPoint, Error> {
         self.checkpoint += 1;
         let mut name = self.open_names().next().unwrap_or(name).to_owned();
-        if self.failure.is_some() && self.open() != Some(Open::Never) {
+        let is_left = self.tries.left || self.tries.is_stopped();
+        if is_left || (self.failure.is_some() && self.open() != Some(Open::Never)) {
+            name.insert_str(0, if is_left { STOPPED } else { "" });
             name.insert_str(0, BLOCKED);
             name.truncate(name.floor_char_boundary(RecoveryPoint::MAX_NAME));
         }
@@ -161,6 +171,8 @@ impl Journal {
             values: if self.values == self.results() { self.values } else { 0 },
             given_up: self.is_given_up,
             called: self.may_have_called,
+            worker: self.tries.clone(),
+            witness: self.witness,
             refused: refused.map(|entry| entry.name.clone()).collect(),
         };
         if notes == Notes::default() {

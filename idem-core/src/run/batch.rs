@@ -107,6 +107,11 @@ impl Run {
         let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
         progress.has_asked = true;
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
+        let is_unseen = |label: &&Label<'a>| {
+            self.doubts(effect) && !progress.journal.vouches_for(label.name, self.engine)
+        };
+        // Together, since each doubt costs a decision and a retry.
+        let unseen: Vec<_> = labels.iter().filter(is_unseen).take(MAX_CONCURRENCY).copied().collect();
         for &label in labels {
             let failed = |error: Error| error.in_effect(label.name);
             if !names.insert(label.name) {
@@ -118,6 +123,7 @@ impl Run {
                 new.push(label);
                 EntryState::Nothing
             };
+            progress.has_met_call |= effect.is_marked() && !matches!(state, EntryState::Nothing);
             results.push(match state {
                 EntryState::Result(json) => {
                     replay(&mut progress, label.name, &json).map(Some).map_err(failed)
@@ -136,14 +142,12 @@ impl Run {
             progress.journal.admit(&new, self.limits())?;
         }
         progress.journal.is_extended = true;
-        if self.doubts(effect) && !new.is_empty() {
-            // Together, since each doubt costs a decision and a retry.
+        if !unseen.is_empty() {
             progress.check_blocked()?;
-            new.truncate(MAX_CONCURRENCY);
-            for &label in &new {
+            for &label in &unseen {
                 progress.journal.begin(label, self.limits())?;
             }
-            return Err(self.put_in_doubt(&mut progress, &new).await);
+            return Err(self.put_in_doubt(&mut progress, &unseen).await);
         }
         Ok((results, open))
     }

@@ -15,7 +15,7 @@ use crate::{
     run::shield::shield,
     store::{RecoveryPoint, Repeat},
     values::provider_key::ProviderKey,
-    verdict::Reached,
+    verdict::{Facts, Reached, may_call},
 };
 
 impl Run {
@@ -39,16 +39,22 @@ impl Run {
         let open = {
             let mut progress = self.lock_running().await?;
             progress.has_asked = true;
-            let is_unseen = self.doubts(effect) && progress.journal.entry(name).is_none();
-            let open = match self.begin_entry(&mut progress, label).await? {
+            let is_unseen = self.doubts(effect) && !progress.journal.vouches_for(name, self.engine);
+            let state = self.begin_entry(&mut progress, label).await?;
+            progress.has_met_call |= effect.is_marked() && !matches!(state, EntryState::Nothing);
+            let open = match state {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
                 EntryState::Open(open) => Some(open),
-                EntryState::Nothing if is_unseen => {
-                    return Err(self.put_in_doubt(&mut progress, &[label]).await);
-                }
                 EntryState::Nothing => None,
             };
             progress.journal.check_not_passed_over(&[label], effect.is_marked())?;
+            if is_unseen {
+                return Err(self.put_in_doubt(&mut progress, &[label]).await);
+            }
+            if !may_call(&Facts { has_met_call: progress.has_met_call, ..self.facts_of_claim() }) {
+                (progress.was_denied_call, progress.is_blocked) = (true, true);
+                return Err(Error::new(ErrorKind::Invalid, "the request is too old; nothing was called"));
+            }
             progress.journal.set_refused(name, false);
             effect.check(&self.policy)?;
             self.mark(&mut progress, name, effect, open).await?;
@@ -86,12 +92,16 @@ impl Run {
             let message = "an effect or a step has begun, so the work cannot run at most once; nothing ran";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
-        if self.doubts(Effect::at_most_once()) {
+        let is_decided = progress.journal.entry(HANDLER).is_some_and(|entry| entry.was_refused);
+        if self.doubts(Effect::at_most_once()) && !is_decided {
             return Err(self.put_in_doubt(&mut progress, &[Label::of(HANDLER)]).await);
         }
         // A draining engine must not drop the work after its mark.
         if !self.permit(|permit| permit.as_mut().is_some_and(Permit::pin)) {
             return Err(Error::new(ErrorKind::Unavailable, "the engine is draining; nothing ran"));
+        }
+        if is_decided {
+            progress.journal.set_refused(HANDLER, false);
         }
         self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await
     }
@@ -206,6 +216,9 @@ impl Run {
             let mut progress = run.lock_running().await?;
             progress.journal.not_called(&name);
             progress.journal.set_refused(&name, !effect.is_marked());
+            if effect == Effect::at_most_once() {
+                progress.journal.witness = run.engine;
+            }
             progress.unmarked_calls -= usize::from(!effect.is_marked());
             run.settle_earlier(&mut progress).await
         };

@@ -57,8 +57,8 @@ pub fn is_try_again(status: u16) -> bool {
 pub struct Reported {
     /// The meaning of the response.
     pub ending: Ending,
-    /// The response refuses the request, and counts as [`Ending::NotDone`] unless an effect or a step has begun
-    /// or a worker runs the work. The default is `false`.
+    /// The response refuses the request, and counts as [`Ending::NotDone`] unless an effect or a step has begun.
+    /// The default is `false`.
     pub leaves_key_free: bool,
     /// The error that the response reports, if it is not final. While the operation stays in progress, the caller
     /// gets `Unknown` in place of `Unavailable`, and for a stored request also in place of `EffectNotDone`.

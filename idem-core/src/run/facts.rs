@@ -3,10 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::{Progress, Run};
-use crate::{
-    store::Origin,
-    verdict::{Caller, Facts, Found, Objection},
-};
+use crate::verdict::{Caller, Facts, Objection};
 
 impl Run {
     /// Returns the facts that are known with the claim.
@@ -18,16 +15,16 @@ impl Run {
                 None if is_stored => Caller::ClientWithStoredRequest,
                 None => Caller::Client,
             },
-            found: match self.claim.origin() {
-                Origin::New | Origin::Expired => Found::FreeKey,
-                Origin::Retried => Found::FailedRecord,
-                Origin::TakenOver => Found::Abandoned,
-                Origin::Reissued => Found::OwnClaim,
-            },
+            found: self.claim.found(),
             earlier_owners: fence.token.saturating_sub(1),
             may_be_listed: is_stored
                 && (fence.token > 1 || self.started.elapsed() >= self.policy.lease_span()),
-            is_other_operation: self.listed.is_some_and(|listed| listed != fence.operation),
+            is_other_operation: self
+                .listed
+                .as_ref()
+                .is_some_and(|listed| listed.operation != fence.operation),
+            is_old: self.listed.as_ref().is_some_and(|listed| listed.is_old),
+            deaths: self.deaths,
             ..Facts::default()
         }
     }
@@ -37,6 +34,10 @@ impl Run {
         Facts {
             reached: progress.journal.reached(),
             stage: progress.stage,
+            is_stopped: progress.journal.tries.is_stopped(),
+            rounds: progress.journal.tries.rounds,
+            has_met_call: progress.has_met_call,
+            was_denied_call: progress.was_denied_call,
             has_asked: progress.has_asked,
             has_unmarked_call: progress.unmarked_calls > 0,
             has_advanced: progress.journal.has_advanced(),

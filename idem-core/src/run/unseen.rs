@@ -15,8 +15,7 @@ impl Run {
         self.doubts_unseen.store(!is_decided, Ordering::Relaxed);
     }
 
-    /// Returns whether such an effect is in doubt if the record has no entry for it. An entry without mark and
-    /// result says that the effect was not done.
+    /// Returns whether such an effect is in doubt unless the journal vouches for it.
     pub(super) fn doubts(&self, effect: Effect) -> bool {
         effect == Effect::at_most_once() && self.doubts_unseen.load(Ordering::Relaxed)
     }

@@ -15,6 +15,7 @@ use crate::{
     journal::encrypted::Sealer,
     store::{RecoveryPoint, Repeat, StoredRequest},
     values::{keyring::Unopened, policy::MAX_SPAN},
+    verdict::Found,
 };
 
 /// The shortest lease that a store accepts: one millisecond.
@@ -238,6 +239,15 @@ impl Claim {
     /// Returns the recovery point of an earlier owner.
     pub fn point(&self) -> Option<&RecoveryPoint> {
         self.point.as_ref()
+    }
+
+    pub(crate) fn found(&self) -> Found {
+        match self.origin {
+            Origin::New | Origin::Expired => Found::FreeKey,
+            Origin::Retried => Found::FailedRecord,
+            Origin::TakenOver => Found::Abandoned,
+            Origin::Reissued => Found::OwnClaim,
+        }
     }
 
     /// Returns a checkpoint of this claim as it is stored.

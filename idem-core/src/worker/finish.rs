@@ -7,16 +7,20 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
 use tokio::time::timeout;
 
+use super::Worker;
 use crate::{
     BoxError, Engine, Operation, Policy,
     engine::{Answer, Reported, RunError},
     fingerprint::Fingerprints,
+    run::Listed,
     store::Record,
+    verdict::pause_in_minutes,
 };
 
 /// The handler that finishes the abandoned operations of one route.
@@ -89,8 +93,25 @@ impl Handler {
     ///
     /// # Cancel safety
     /// A run that has started goes on, and counts as [`running`](Self::running).
-    pub(super) async fn finish(&self, seen: Record) -> Result<bool, BoxError> {
+    pub(super) async fn finish(
+        &self,
+        worker: &Worker,
+        seen: Record,
+        stuck_for: Duration,
+    ) -> Result<bool, BoxError> {
         let Some(request) = &seen.request else { return Ok(false) };
+        let tries = seen.journal().map(|journal| journal.tries).unwrap_or_default();
+        if stuck_for < Duration::from_mins(pause_in_minutes(tries.rounds)) {
+            return Err("its call fails after each finding, so the next one has to wait".into());
+        }
+        let ordered =
+            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(tries.order.map_or(0, |it| it.at)));
+        let wanted = seen.created_at.max(ordered.unwrap_or(seen.created_at));
+        let is_old =
+            (seen.lease_until + stuck_for).duration_since(wanted).is_ok_and(|age| age > worker.max_age);
+        // One of the runs that have died together may have killed the others, so these now run one at a time.
+        let alone =
+            if tries.deaths > 0 { Some(Arc::clone(&worker.suspect).lock_owned().await) } else { None };
         // The error may quote the request.
         let work = (self.work)(request.data().clone()).map_err(|_| "the stored request does not decode")?;
         let (running, limit) = (Arc::clone(&self.runs), self.policy.max_execution_span());
@@ -102,7 +123,7 @@ impl Handler {
             async move {
                 let ended = timeout(limit, &mut working).await;
                 // A handler that hangs for longer does not keep its place.
-                drop(running);
+                drop((running, alone));
                 match ended {
                     Ok(ended) => ended,
                     Err(_) => working.await,
@@ -115,7 +136,8 @@ impl Handler {
             let least = policy.lease_span().saturating_add(policy.settle_span());
             policy = policy.retention(seen.retention().max(least));
         }
-        match self.engine.prepare(seen.id, same, &policy).only(seen.operation).run(work).await {
+        let listed = Listed { operation: seen.operation, route: request.route().to_owned(), is_old };
+        match self.engine.prepare(seen.id, same, &policy).only(listed).run(work).await {
             Ok(Answer::Executed(_) | Answer::NotKept | Answer::Replayed(_)) => Ok(true),
             Ok(Answer::InProgress { .. } | Answer::InDoubt { .. } | Answer::Mismatch) => Ok(false),
             Ok(Answer::Unfinished) => Err("the handler gave no final response".into()),

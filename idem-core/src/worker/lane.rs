@@ -84,7 +84,7 @@ impl Lane {
             return Err(format!("{value}, and this process lacks that key, or the value was changed").into());
         }
         match &self.job {
-            Job::Finish(handler) => in_time(handler.finish(seen)).await,
+            Job::Finish(handler) => in_time(handler.finish(worker, seen, stuck.stuck_for)).await,
             Job::LookUp(_) => worker.look_up_effects(&seen).await,
             Job::LookUpAnswer(look) => worker.look_up_handler(&seen, look).await,
         }

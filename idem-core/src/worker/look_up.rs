@@ -159,7 +159,7 @@ impl Worker {
             };
             self.findings.all().entry(version).or_default().insert(effect, finding);
         }
-        self.decide(seen, &doubt.resume()?).await
+        self.decide(seen, &doubt.counted().resume()?).await
     }
 
     /// Looks up a whole handler. If it did nothing, this worker runs it if it can, and the next request otherwise.
@@ -169,7 +169,9 @@ impl Worker {
             Some(answer) => Decision::Complete(answer),
             None if route.is_some_and(|route| self.lane_for(&route).is_some()) => {
                 let mut journal = seen.journal()?;
+                let error = journal.failure.take().or(journal.error.take());
                 journal.settle(HANDLER, None);
+                journal.count_round(error);
                 Decision::Resume(journal.point("settled")?)
             }
             None => Decision::NotDone,

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 use super::{Job, Lane, Worker};
 use crate::{
     admin::Stuck,
-    journal::{BLOCKED, HANDLER},
+    journal::{BLOCKED, HANDLER, STOPPED},
 };
 
 /// The effect or the route whose lane has an operation.
@@ -23,10 +23,10 @@ pub(super) enum WaitsFor {
 
 impl WaitsFor {
     pub(super) fn of(stuck: &Stuck) -> Option<Self> {
-        match stuck.point.as_deref().filter(|_| stuck.in_doubt) {
-            Some(effect) if effect != HANDLER => {
-                Some(Self::Effect(effect.strip_prefix(BLOCKED).unwrap_or(effect).to_owned()))
-            }
+        let point = stuck.point.as_deref().filter(|_| stuck.in_doubt);
+        let point = point.map(|name| name.strip_prefix(BLOCKED).unwrap_or(name));
+        match point.map(|name| name.strip_prefix(STOPPED).unwrap_or(name)) {
+            Some(effect) if effect != HANDLER => Some(Self::Effect(effect.to_owned())),
             Some(_) => stuck.route.clone().map(Self::Answer),
             None => stuck.route.clone().map(Self::Client),
         }

@@ -67,6 +67,9 @@ pub(crate) fn base() -> Vec<Model> {
         model("a recorded value and a worker: failures", &two, &[Repeatable, Keyed])
             .handler(Handler::Priced)
             .failures(1),
+        model("an old request and a worker: failures", &two, &[Repeatable, Keyed])
+            .handler(Handler::OldRequest)
+            .failures(1),
         model("fewer commits, keyed: heartbeat", &two, &[Keyed]).handler(Handler::FewerCommits).heartbeat(),
         model("fewer commits, handler at most once: reconciler, failures", &two, &[WholeHandler])
             .handler(Handler::FewerCommits)

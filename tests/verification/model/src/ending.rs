@@ -6,7 +6,9 @@ use crate::{
     owner::Number,
     rule::Rule,
     sometimes::Sometimes,
-    verdict::{Caller, End, Facts, Found, Reached, Said, decide, end_without_work, may_start},
+    verdict::{
+        Caller, End, Facts, Found, Reached, Said, bound, decide, end_without_work, may_call, may_start,
+    },
     world::{At, Attempt},
 };
 
@@ -21,7 +23,7 @@ fn last_write(end: End) -> At {
 
 impl Model {
     pub(crate) fn is_worker(&self, number: Number) -> bool {
-        self.bounds.handler == Handler::Priced && number == 1
+        matches!(self.bounds.handler, Handler::Priced | Handler::OldRequest) && number == 1
     }
 
     /// Whether the journal has a result of an effect. A recorded value is none.
@@ -50,8 +52,20 @@ impl Model {
                 u64::from(attempt.fence.token) - 1
             },
             has_asked: attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled),
+            is_old: self.is_worker(number)
+                && self.bounds.handler == Handler::OldRequest
+                && !self.breaks(Rule::OldNotCalled),
+            has_met_call: self
+                .effects
+                .iter()
+                .zip(attempt.journal.0)
+                .any(|(kind, mark)| !kind.is_repeatable() && mark != Mark::Blank),
             ..Facts::default()
         }
+    }
+
+    pub(crate) fn may_call(&self, number: Number, attempt: &Attempt) -> bool {
+        may_call(&self.facts(number, attempt))
     }
 
     /// The last write after the handler has returned.
@@ -81,6 +95,6 @@ impl Model {
         };
         let is_other_operation = attempt.fence.token == 1;
         let facts = Facts { found, is_other_operation, was_given_up, ..self.facts(number, attempt) };
-        (!may_start(&facts)).then(|| last_write(end_without_work(&facts)))
+        (!may_start(&facts) || bound(&facts).is_some()).then(|| last_write(end_without_work(&facts)))
     }
 }

@@ -71,6 +71,8 @@ pub(crate) enum Handler {
     Fallback,
     /// The first effect is a recorded value, and the second attempt is a worker without a client.
     Priced,
+    /// The second attempt is a worker, and the request is above its age limit.
+    OldRequest,
 }
 
 /// A client's request: its content, and the fingerprint versions that its server knows.

@@ -107,6 +107,9 @@ impl Model {
     pub(crate) fn judge_call(&self, world: &mut World, number: Number, effect: u8) {
         let attempt = &world.attempts[number];
         let (life, ran) = (attempt.fence.life, attempt.ran);
+        if self.bounds.handler == Handler::OldRequest && self.is_worker(number) && !attempt.again {
+            world.broken.note(Promise::Age);
+        }
         let at = usize::from(effect);
         if ran != 0 && ran != life {
             world.broken.note(Promise::OneOperation);
@@ -122,7 +125,7 @@ impl Model {
         }
         // A copy of the first claim that arrives after the sweep begins a second life, which nobody was told about.
         let was_told = world.attempts[0].at == At::Answered(Said::Failed) && life == 1;
-        if self.is_worker(number) && effect == 1 && was_told {
+        if self.bounds.handler == Handler::Priced && self.is_worker(number) && effect == 1 && was_told {
             world.broken.note(Promise::Told);
         }
         if known.results[at] != 0 {
@@ -278,6 +281,7 @@ impl Model {
                     }
                     attempt.again = kind.is_keyed();
                 }
+                Mark::Blank if !self.may_call(number, attempt) => return self.fail(number, attempt),
                 Mark::Blank => {}
             }
             let unmarked = self.effects[at].is_repeatable() || self.breaks(Rule::MarkFirst);

@@ -142,6 +142,7 @@ rules! {
     UnstoredIsDoubt,
     FindingReopens,
     EarlyMarkIsOwn,
+    OldNotCalled,
     PathKept,
     ValuesAreNotDone,
 }

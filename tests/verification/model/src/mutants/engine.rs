@@ -85,6 +85,11 @@ pub(super) const ALL: &[Mutant] = &[
         .ticks(3)
         .failures(1)
         .only("told"),
+    mutant("a worker makes the first call for a request of any age", &[Rule::OldNotCalled])
+        .on(&[Repeatable, Keyed])
+        .handler(Handler::OldRequest)
+        .ticks(3)
+        .only("age"),
     mutant("a resumed run goes on with another input", &[Rule::InputCompared])
         .on(&[AtMostOnce, AtMostOnce])
         .handler(Handler::OtherInput),

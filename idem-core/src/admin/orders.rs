@@ -1,0 +1,88 @@
+//! An operator stops the worker for one operation, or lets it try again.
+//!
+//! The order is a note in the journal, written under a claim. A decision would end the window of an open call.
+
+use std::time::{Duration, SystemTime};
+
+use super::{Admin, Decided, Decision};
+use crate::{
+    Error,
+    error::ErrorKind,
+    fingerprint::Fingerprints,
+    journal::{Journal, Open, Order, Tries},
+    store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, State},
+};
+
+/// After a failure, a retry waits for so long.
+const LEASE: Duration = Duration::from_secs(30);
+
+/// Keeps every worker from running an open operation, until [`retry`] is called. The operation is listed as
+/// [stopped](super::Stuck::is_stopped).
+///
+/// It undoes nothing. A reconciliation still settles what is in doubt, and the client's own retry still runs. If
+/// the operation is in doubt, it stays so, and the log of decisions gets an entry.
+///
+/// # Errors
+/// `ClaimLost` if the operation runs at this moment, or has ended. `Corrupt` if its journal cannot be read.
+/// `Unavailable` or `Unknown`: call it again, after 30 seconds if it then runs.
+///
+/// # Cancel safety
+/// A dropped call is like one that has returned `Unknown`.
+pub async fn stop(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
+    give(store, seen, true, format!("stopped by {}: {}", decided.by(), decided.reason())).await
+}
+
+/// Lets the worker run an operation again, after [`stop`] or after [a limit](crate::worker::Worker#limits). Its
+/// deaths, rounds and age count from zero, so the worker may make the first call for an old request.
+///
+/// # Errors
+/// As for [`stop`].
+///
+/// # Cancel safety
+/// As for [`stop`].
+pub async fn retry(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
+    give(store, seen, false, format!("given back to the worker by {}: {}", decided.by(), decided.reason()))
+        .await
+}
+
+async fn give(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Result<(), Error> {
+    let busy = || Error::new(ErrorKind::ClaimLost, "the operation is running, or has ended");
+    let open = async || {
+        let is_open =
+            |record: &Record| record.operation == seen.operation && record.state == State::InProgress;
+        store.find(&seen.id).await?.filter(is_open).ok_or_else(busy)
+    };
+    let record = open().await?;
+    let mut journal = record.journal()?;
+    let request =
+        ClaimRequest::new(seen.id.clone(), Fingerprints::new(seen.fingerprint), LEASE, seen.retention())?;
+    let mut outcome = store.claim(&request).await?;
+    if matches!(outcome, ClaimOutcome::InDoubt { .. }) {
+        // Only a decision makes it claimable. No release runs a journal with such effects, should we die now.
+        journal.forbid_repeats();
+        journal.tries.order = Some(Order { stop: true, text: text.clone(), at: 0 });
+        let decided = Decided::new("idem", "only to note an order for the worker; it stays in doubt")?;
+        store
+            .resolve(&record, &Decision::Resume(journal.point("settled")?), &decided, seen.retention())
+            .await?;
+        outcome = store.claim(&request).await?;
+    }
+    let ClaimOutcome::Claimed(claim) = outcome else { return Err(busy()) };
+    if claim.origin() != Origin::TakenOver {
+        // It has failed or expired since it was read, and no worker may find it in progress.
+        let is_same = claim.fence().operation == seen.operation;
+        store.release(&claim, if is_same { seen.retention() } else { Duration::ZERO }).await?;
+        return Err(busy());
+    }
+    let now = open().await?.claimed_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    write(store, &claim, Order { stop, text, at: now.as_secs() }).await
+}
+
+async fn write(store: &dyn Admin, claim: &Claim, order: Order) -> Result<(), Error> {
+    let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
+    journal.resume(None);
+    journal.tries = Tries { order: Some(order), ..Tries::default() };
+    let repeat = if journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
+    store.checkpoint(claim, &journal.point(&journal.last_name())?, repeat).await?;
+    Ok(store.renew(claim, Duration::ZERO).await?)
+}
