@@ -1,37 +1,72 @@
 //! Finishes stored requests without their client, by a call of the service.
 
-use std::{future::poll_fn, sync::Arc};
+#[cfg(feature = "axum")]
+mod router;
+
+use std::{
+    future::poll_fn,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
 
 use bytes::Bytes;
-use http::{Request, Response};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, maybe_done},
+};
+use http::{Request, Response, StatusCode};
 use http_body::Body;
+use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
 use idem_core::{
-    BoxError, Operation,
-    engine::{Ending, Reported},
+    BoxError, Operation, Scope,
+    engine::{Reported, is_try_again},
     worker::Handler,
 };
+use tokio::{sync::oneshot, time::timeout};
 use tower::Service;
 use tracing::Instrument as _;
 
 use crate::{
-    Idempotency, Rejection,
-    response::{
-        judge::Judge,
-        refusal::{block, overrule},
+    IDEMPOTENCY_KEY, Idempotency,
+    idempotency::wiring::Rehearse,
+    response::judge::Judge,
+    run::{
+        Turn,
+        slot::Slot,
+        visit::{Visit, without_client},
     },
-    run::slot::Slot,
-    stored::{captured::decode, rebuilt::Rebuilt},
+    stored::{
+        captured::{WRAPPER, decode},
+        rebuilt::Rebuilt,
+        trace,
+    },
 };
 
-const UNAUTHENTICATED: &str = "a layer refused the worker's request, which has no credentials; give the \
-    worker the application without its authentication, and add the account with `restore`";
+type App = Arc<dyn Fn(Request<Bytes>) -> BoxFuture<'static, Result<Answer, BoxError>> + Send + Sync>;
+type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
+
+/// How long the layers may work on the handler's response.
+const WAY_BACK: Duration = Duration::from_secs(1);
+
+const NOT_WRAPPED: &str = "the worker ran nothing, because it sees no wrapped handler for this request: the route \
+    was renamed, is not wrapped in this release, belongs to another service, was nested after `finisher_of`, or is \
+    hidden by a buffer, a nested service or an async middleware of actix-web";
+const MAY_HAVE_RUN: &str = "the service answered with a success and did not take the operation, so code that is \
+    not wrapped may have run";
 
 impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
     /// all routes of `app` that [store their requests](Self::store_requests).
     ///
+    /// The request passes the router's layers only to get their extensions. The wrapped handler gets the stored method,
+    /// path, query, headers and body, and only its own response counts. A route that is not wrapped is never called.
+    ///
     /// A stored request has no credentials. So pass the router before you add the layer that authenticates, and
-    /// add what that layer would with [`restore`](Self::restore). The rules of [`finisher`](Self::finisher) apply.
+    /// add what that layer would with [`restore`](Self::restore). After the first response of each route, a copy of its
+    /// request goes as far as the handler's extractors. If it is refused, an error is logged, and the counter
+    /// `idem_miswired_total` grows.
     ///
     /// ```
     /// use axum::{Router, routing::post};
@@ -51,7 +86,8 @@ impl Idempotency {
     /// ```
     #[cfg(feature = "axum")]
     pub fn finisher_of(&self, app: &axum::Router) -> Handler {
-        self.finisher::<axum::body::Body, _>(app.clone())
+        let app = router::guarded(app.clone(), Arc::clone(&self.settings.wiring));
+        self.finisher_in::<axum::body::Body, _>(app, true)
     }
 
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a
@@ -61,6 +97,9 @@ impl Idempotency {
     /// The service gets a new request with the stored method, path, query, headers and body, and the extensions of
     /// [`restore`](Self::restore). Its key is already claimed. The answer is judged and stored as for a client, so a later retry gets
     /// it. Only a 401 or 403 does not end the operation, because the request has no credentials any more.
+    ///
+    /// An axum router is treated as by [`finisher_of`](Self::finisher_of). Any other service is trusted to have the layer, or
+    /// to call [`take_operation`](crate::take_operation), so pass it only to [`Worker::finish`](idem_core::worker::Worker::finish).
     pub fn finisher<B, C>(
         &self,
         service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>
@@ -74,69 +113,161 @@ impl Idempotency {
         C: Body<Data = Bytes> + Send + Unpin + 'static,
         C::Error: Into<BoxError> + Send,
     {
+        #[cfg(feature = "axum")]
+        if let Some(app) = <dyn std::any::Any>::downcast_ref(&service) {
+            return self.finisher_of(app);
+        }
+        self.finisher_in(service, false)
+    }
+
+    /// `is_guarded`: the service passes a request on only if [`Visit::may_pass`].
+    pub(crate) fn finisher_in<B, C>(
+        &self,
+        service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+        is_guarded: bool,
+    ) -> Handler
+    where
+        B: From<Bytes> + Send + 'static,
+        C: Body<Data = Bytes> + Send + Unpin + 'static,
+        C::Error: Into<BoxError> + Send,
+    {
+        let service: App = Arc::new(move |request| {
+            let mut service = service.clone();
+            Box::pin(async move {
+                poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
+                service.call(request.map(B::from)).await.map(boxed).map_err(Into::into)
+            })
+        });
+        let (idem, app) = (self.clone(), Arc::clone(&service));
+        let rehearse: Arc<Rehearse> = Arc::new(move |scope, stored| {
+            let (idem, app) = (idem.clone(), Arc::clone(&app));
+            Box::pin(async move {
+                let mut request = decode(stored.data().clone())?;
+                drop(trace::resumed(request.headers_mut()));
+                idem.send(app, (scope, stored.route().to_owned()), None, request).await.map(drop)
+            })
+        });
+        if is_guarded {
+            let finishers = &mut self.settings.wiring.write().finishers;
+            finishers.retain(|(_, rehearse)| rehearse.strong_count() > 0);
+            finishers.push((self.settings.completable.clone(), Arc::downgrade(&rehearse)));
+        }
         let idem = self.clone();
         let work = move |operation: Operation, mut request: Request<Bytes>| {
-            let judge = Judge::of(&idem, request.method());
-            if let Some(restore) = &idem.settings.restore {
-                restore(operation.id().scope(), request.extensions_mut());
-            }
-            let span = crate::stored::trace::resumed(request.headers_mut());
-            work(service.clone(), judge, operation, request).instrument(span)
+            let _lives_with_the_handler = &rehearse;
+            let (idem, service, span) =
+                (idem.clone(), Arc::clone(&service), trace::resumed(request.headers_mut()));
+            add_key(&idem, &operation, &mut request);
+            let place =
+                (operation.id().scope().clone(), operation.stored_route().unwrap_or_default().to_owned());
+            async move { idem.send(service, place, Some(operation), request).await }.instrument(span)
         };
         Handler::new(&self.engine, self.settings.policy.clone(), decode, work)
     }
+
+    /// Sends a stored request to its wrapper, and calls the handler. Without an operation it is a rehearsal.
+    async fn send(
+        &self,
+        service: App,
+        (scope, route): (Scope, String),
+        operation: Option<Operation>,
+        mut request: Request<Bytes>,
+    ) -> Result<Reported, BoxError> {
+        if let Some(restore) = &self.settings.restore {
+            restore(&scope, request.extensions_mut());
+        }
+        let (hand_over, mut handed_over) = oneshot::channel();
+        let served_by = self.settings.wiring.read().served.get(&route).copied();
+        let visit = Arc::new(Visit {
+            rebuilt: Rebuilt::take_from(&mut request),
+            scope,
+            is_wrapped: OnceLock::new(),
+            served_by,
+            hand_over: Mutex::new(Some(hand_over)),
+        });
+        let is_rehearsal = operation.is_none();
+        let slot = Slot::of(Ok(operation), Some(Arc::clone(&visit)));
+        request.extensions_mut().insert(slot.clone());
+        let layers = AssertUnwindSafe(service(request)).catch_unwind();
+        let layers = async { layers.await.unwrap_or_else(|_| Err("a layer or the service panicked".into())) };
+        // It keeps the response, and with it the thread of a handler of actix-web.
+        let mut layers = pin!(maybe_done(layers));
+        let job = tokio::select! {
+            biased;
+            Ok(job) = &mut handed_over => Some(job),
+            () = &mut layers => handed_over.try_recv().ok(),
+        };
+        drop(handed_over);
+        let operation = slot.close();
+        if let Some(job) = job {
+            let turn = if is_rehearsal {
+                Turn::Rehearsal
+            } else {
+                Turn::Run(Some(operation.ok_or("a layer has taken the operation")?))
+            };
+            let mut handler = job(turn);
+            let reported = tokio::select! {
+                biased;
+                reported = &mut handler => reported,
+                () = &mut layers => handler.await,
+            };
+            let _ = timeout(WAY_BACK, &mut layers).await;
+            let error =
+                || layers.take_output().and_then(Result::err).unwrap_or_else(|| "the service failed".into());
+            return reported.unwrap_or_else(|| Err(error()));
+        }
+        let response = layers.take_output().ok_or("the service has not answered")??;
+        if operation.is_some() || is_rehearsal {
+            return Err(not_reached(&visit, operation, response.status()).await.into());
+        }
+        // The service has taken the operation itself, so it is the handler.
+        let (reported, unsent) = Judge::of(self, &visit.rebuilt.method).ending(response).await;
+        without_client(reported, &unsent)
+    }
 }
 
-async fn work<S, B, C>(
-    mut service: S,
-    judge: Judge,
-    operation: Operation,
-    mut request: Request<Bytes>,
-) -> Result<Reported, BoxError>
-where
-    S: Service<Request<B>, Response = Response<C>>,
-    S::Error: Into<BoxError>,
-    B: From<Bytes>,
-    C: Body<Data = Bytes> + Unpin,
-    C::Error: Into<BoxError>,
-{
-    poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
-    let rebuilt = Rebuilt::take_from(&mut request);
-    let route = Arc::clone(&rebuilt.route);
-    let slot = Slot::of(Ok(Some(operation)), Some(rebuilt));
-    request.extensions_mut().insert(slot.clone());
-    let response = service.call(request.map(B::from)).await;
-    let untaken = slot.close();
-    let response = response.map_err(Into::into)?;
-    if let Some(mut operation) = untaken {
-        if operation.has_effects() && matches!(response.status().as_u16(), 401 | 403) {
-            return Err(block(operation, UNAUTHENTICATED.to_owned()).await.into());
-        }
-        if operation.has_effects() {
-            overrule(operation, response.status()).await;
-        } else if !matches!(response.status().as_u16(), 401 | 403 | 404 | 405 | 429 | 503) {
-            // A router or a layer gives these answers. After any other answer, a handler that is not wrapped may have run.
-            operation.at_most_once().await?;
-        }
-        return Err(
-            "the service did not take the operation; check that its path exists and that its handler is wrapped"
-                .into(),
-        );
-    }
-    // The rest of a body that is not stored is not read, because no client waits for it.
-    let (mut reported, unsent) = judge.with(route.get()).ending(response).await;
-    if matches!(reported.ending, Ending::NotDone | Ending::NotStarted)
-        && unsent.extensions().get::<Rejection>().is_none()
+fn boxed(response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>) -> Answer {
+    response.map(|body| body.map_err(Into::into).boxed_unsync())
+}
+
+/// Earlier releases did not store the header with the key.
+fn add_key(idem: &Idempotency, operation: &Operation, request: &mut Request<Bytes>) {
+    let (key, headers) = (&idem.settings.key, request.headers_mut());
+    if key.member.is_none()
+        && !headers.contains_key(WRAPPER)
+        && let Ok(value) = operation.id().key().as_str().parse()
     {
-        let status = unsent.status().as_u16();
-        return Err(format!(
-            "an extractor answered {status} to the worker; if it reads an extension, add that with `restore`"
-        )
-        .into());
+        headers.entry(IDEMPOTENCY_KEY).or_insert(value);
     }
-    // The handler may have missed a credential, which is never stored.
-    if matches!(&reported.ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403)) {
-        reported.ending = Ending::Unfinished;
+}
+
+/// Returns why the request has not reached a wrapper. No status ends the operation.
+async fn not_reached(visit: &Visit, operation: Option<Operation>, status: StatusCode) -> String {
+    let is_wrapped = visit.is_wrapped.get().copied();
+    let may_have_run = is_wrapped.is_none() && status.is_success();
+    let cause = match is_wrapped {
+        Some(false) => NOT_WRAPPED.to_owned(),
+        None if may_have_run => MAY_HAVE_RUN.to_owned(),
+        Some(true) | None => format!(
+            "a layer{} answered {} to the worker's request, which has only the stored headers; give the worker the \
+             application without its authentication and this layer, and add their extensions with `restore`",
+            if is_wrapped.is_none() { " or a router" } else { "" },
+            status.as_u16()
+        ),
+    };
+    match operation {
+        Some(mut operation) if may_have_run => {
+            // The client's retry must not do it again. After an effect this is refused, and only the worker stops.
+            if operation.has_effects() || operation.at_most_once().await.is_err() {
+                operation.stop_worker(&cause).await;
+            }
+        }
+        Some(operation) if !is_try_again(status.as_u16()) => operation.block(&cause).await,
+        Some(_) | None => {}
     }
-    Ok(reported)
+    cause
 }

@@ -3,6 +3,7 @@
 mod fingerprints;
 pub(crate) mod first_mark;
 mod stored;
+pub(crate) mod wiring;
 
 use std::{
     fmt,
@@ -15,7 +16,7 @@ use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts}
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
 use crate::{
-    idempotency::first_mark::FirstMark,
+    idempotency::{first_mark::FirstMark, wiring::Wiring},
     problem::rejection::Style,
     request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };
@@ -78,6 +79,7 @@ type Covered = Arc<dyn Fn(&Parts) -> bool + Send + Sync>;
 type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct Settings {
     pub(crate) policy: Policy,
     pub(crate) wait: Duration,
@@ -101,6 +103,12 @@ pub(crate) struct Settings {
     pub(crate) restore: Option<Restore>,
     pub(crate) doubt_unseen: bool,
     pub(crate) first_mark: FirstMark,
+    /// The headers that are stored and not compared.
+    pub(crate) stored_headers: Vec<HeaderName>,
+    pub(crate) wiring: Arc<Wiring>,
+    /// The number of the wrapper that has these settings, or zero.
+    pub(crate) wrapper: u32,
+    pub(crate) is_layer: bool,
 }
 
 impl Idempotency {
@@ -166,6 +174,10 @@ impl Idempotency {
             restore: None,
             doubt_unseen: false,
             first_mark: FirstMark::Unknown,
+            stored_headers: Vec::new(),
+            wiring: Arc::default(),
+            wrapper: 0,
+            is_layer: false,
         };
         Self { engine, settings: Arc::new(settings) }
     }
@@ -351,7 +363,8 @@ impl Idempotency {
     /// `store-unavailable`.
     ///
     /// A record may also lack only its last writes. So a retry, or a worker, that reaches an at-most-once handler
-    /// or effect without a mark puts it in doubt too, unless it is known not to be done.
+    /// or effect without a mark puts it in doubt too, unless a decision or a call of this process has said that it
+    /// was not done.
     #[must_use]
     pub fn doubt_unseen(self) -> Self {
         self.set(|settings| settings.doubt_unseen = true)

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, header};
 use http_body::Body;
-use idem_core::{BoxError, Operation, engine::Ending};
+use idem_core::{BoxError, engine::Ending};
 use tower::{Layer, Service};
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
     meaning::ending_with,
     response::refusal::overrule,
     run::{
-        Failed,
+        Failed, Turn,
         slot::{NOT_LAYERED, Slot},
     },
 };
@@ -30,7 +30,7 @@ use crate::{
 ///
 /// Use [`resumable`](Self::resumable) for a service that takes its operation with [`take_operation`](crate::take_operation) and
 /// records what it does.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct IdempotencyLayer {
     idem: Idempotency,
     is_resumable: bool,
@@ -41,8 +41,16 @@ impl Idempotency {
     ///
     /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. PUT and DELETE are idempotent
     /// by definition. If you cover them, a retry gets the first answer again, but the requests do not become safer.
+    #[track_caller]
     pub fn layer(&self) -> IdempotencyLayer {
-        IdempotencyLayer { idem: self.clone(), is_resumable: false }
+        IdempotencyLayer { idem: self.clone().for_wrapper::<IdempotencyLayer>(true), is_resumable: false }
+    }
+}
+
+impl Clone for IdempotencyLayer {
+    fn clone(&self) -> Self {
+        self.idem.settings.report_clone();
+        Self { idem: self.idem.clone(), ..*self }
     }
 }
 
@@ -110,7 +118,9 @@ where
             let response = ready.call(request);
             return Box::pin(async move { Ok(response.await?.map(ResponseBody::untouched)) });
         }
-        let call = async move |operation: Option<Operation>, mut request: Request<B>| {
+        let call = async move |turn: Turn, mut request: Request<B>| {
+            // A layer cannot run the extractors alone.
+            let Turn::Run(operation) = turn else { return Err(Failed::Rehearsed) };
             let left = match operation {
                 Some(mut operation) if !is_resumable => {
                     operation.at_most_once().await.map_err(Failed::NotStarted)?;

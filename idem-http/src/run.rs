@@ -1,9 +1,11 @@
 //! Handles one request: checks it, and runs it or answers it from its record.
 
 pub(crate) mod admit;
+mod rehearsal;
 pub(crate) mod slot;
 #[cfg(any(feature = "actix", feature = "axum"))]
 pub(crate) mod status;
+pub(crate) mod visit;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -34,15 +36,24 @@ pub(crate) enum Failed<E> {
     NotStarted(idem_core::Error),
     /// An answer from in front of the handler must not be sent, and the operation is blocked.
     Blocked(Rejection),
+    /// The rehearsal has found nothing wrong.
+    Rehearsed,
+}
+
+/// What a wrapper is asked to do with a request.
+pub(crate) enum Turn {
+    /// Calls the handler. There is no operation if the request has no key.
+    Run(Option<Operation>),
+    /// Runs only the extractors.
+    Rehearsal,
 }
 
 /// Boxed, because this module would otherwise be compiled again for every handler.
-type Call<B, C, E> = Box<
-    dyn FnOnce(Option<Operation>, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send,
->;
+type Call<B, C, E> =
+    Box<dyn FnOnce(Turn, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send>;
 
 impl Idempotency {
-    /// Answers a request from its record, or with the response of `call`. `call` gets no operation if the request has no key.
+    /// Answers a request from its record, or with the response of `call`.
     ///
     /// # Errors
     /// The service's own error.
@@ -55,7 +66,7 @@ impl Idempotency {
         call: F,
     ) -> Result<Response<ResponseBody<C>>, E>
     where
-        F: FnOnce(Option<Operation>, Request<B>) -> Fut + Send + 'static,
+        F: FnOnce(Turn, Request<B>) -> Fut + Send + 'static,
         Fut: Future<Output = Result<Response<C>, Failed<E>>> + Send + 'static,
         E: Send + 'static,
         B: Body + From<Bytes> + Send + 'static,
@@ -64,7 +75,7 @@ impl Idempotency {
         C: Body<Data = Bytes> + Send + Unpin + 'static,
         C::Error: Into<BoxError> + Send,
     {
-        self.respond_by(request, Box::new(|operation, request| Box::pin(call(operation, request)))).await
+        self.respond_by(request, Box::new(|turn, request| Box::pin(call(turn, request)))).await
     }
 
     async fn respond_by<B, C, E>(
@@ -80,7 +91,7 @@ impl Idempotency {
         C: Body<Data = Bytes> + Send + Unpin + 'static,
         C::Error: Into<BoxError> + Send,
     {
-        // Whether a layer further out or a worker decides how the response ends the operation.
+        // Whether a layer further out decides how the response ends the operation.
         let mut is_inner = false;
         let answering = async {
             let style = &self.settings.style;
@@ -96,18 +107,19 @@ impl Idempotency {
             let mut searched = None;
             let id = match self.settings.admit(&parts, &mut body, &mut searched).await {
                 Ok(Admitted::Keyed(id)) => id,
-                Ok(Admitted::Blocked(rejection)) => return Ok(rejection.unlogged(style)),
+                Ok(Admitted::FromWorker(visit)) => return Box::pin(self.receive(visit, parts, call)).await,
                 Ok(Admitted::Unkeyed(operation)) => {
                     if operation.is_some() {
                         is_inner = true;
                         // The handler may send another request with these extensions.
                         parts.extensions.remove::<Slot>();
                     }
-                    return match call(operation, Request::from_parts(parts, body)).await {
+                    return match call(Turn::Run(operation), Request::from_parts(parts, body)).await {
                         Ok(response) => Ok(response.map(ResponseBody::untouched)),
                         Err(Failed::Service(error)) => Err(error),
                         Err(Failed::NotStarted(error)) => Ok(Rejection::of(&error).response(style)),
                         Err(Failed::Blocked(rejection)) => Ok(rejection.unlogged(style)),
+                        Err(Failed::Rehearsed) => Ok(Rejection::NotDone.unlogged(style)),
                     };
                 }
                 Err(rejection) => {
@@ -156,12 +168,23 @@ impl Idempotency {
                 captured::headers(&parts.headers, id.scope(), &settings.fingerprint, same.current());
             let own = route.as_deref().unwrap_or(parts.method.as_str());
             let own = own.split_at(own.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
-            capture(settings.completable.as_deref().unwrap_or(own), &parts, &body, &headers)
+            let name = settings.completable.as_deref().unwrap_or(own);
+            let mut headers = captured::with_uncompared(headers, &parts.headers, settings);
+            if let Some(request) = capture(name, &parts, &body, &headers)? {
+                return Ok(Some(request));
+            }
+            // The worker can do without these two.
+            drop((headers.remove(captured::WRAPPER), headers.remove(crate::IDEMPOTENCY_KEY)));
+            capture(name, &parts, &body, &headers)
         };
         let captured = match settings.stores_requests.then(capture).transpose() {
             Ok(captured) => captured.flatten(),
             Err(invalid) => return Ok(Err(Rejection::of(&invalid.into()))),
         };
+        if let Some(request) = &captured {
+            settings.wiring.serve(request.route(), settings.wrapper);
+        }
+        let example = captured.clone().map(|request| (id.scope().clone(), request));
         let (hand_over, mut handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
@@ -169,7 +192,8 @@ impl Idempotency {
         let work = move |operation: Operation| async move {
             // The run keeps the body after its client has hung up.
             let _reservation = reservation;
-            let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
+            let response =
+                call(Turn::Run(Some(operation)), Request::from_parts(parts, B::from(body))).await?;
             let (reported, response) = judge.ending(response).await;
             // If the client has disconnected, there is no receiver.
             let _ = hand_over.send(response);
@@ -182,6 +206,9 @@ impl Idempotency {
         let inner = handed_over.try_recv().ok();
         Ok(match answer {
             Ok(Answer::Executed(stored)) => {
+                if let Some((scope, request)) = example {
+                    rehearsal::rehearse(&settings.wiring, scope, request);
+                }
                 let inner = inner.map(|response| response.into_parts().0);
                 replay::executed(&stored, inner, settings)
             }
@@ -199,6 +226,7 @@ impl Idempotency {
                 Ok(Rejection::of(&error).unlogged(&settings.style))
             }
             Err(RunError::Work(Failed::Blocked(rejection))) => Ok(rejection.unlogged(&settings.style)),
+            Err(RunError::Work(Failed::Rehearsed)) => Err(Rejection::NotDone),
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         })
     }

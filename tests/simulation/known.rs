@@ -18,48 +18,6 @@ pub(crate) struct Known {
 
 pub(crate) const KNOWN: &[Known] = &[
     Known {
-        fault: "the worker runs a handler that is not wrapped",
-        symptoms: &[Twice, ImpossiblePath, EndlessCalls],
-        cause: |met| met.has(F::UnwrappedRoutes),
-        seed: 139,
-    },
-    Known {
-        fault: "a layer rewrites the worker's request again",
-        symptoms: &[OtherData],
-        cause: |met| met.has(F::RewrittenRequests),
-        seed: 47,
-    },
-    Known {
-        fault: "a layer's response ends the worker's operation",
-        symptoms: &[Unbooked, DoneAfterNotDone],
-        cause: |met| met.has(F::RewrittenResponses),
-        seed: 339,
-    },
-    Known {
-        fault: "the worker keeps running a request that kills its process",
-        symptoms: &[EndlessDeaths, Unbooked, EndlessCalls],
-        cause: |met| met.has(F::Aborts),
-        seed: 24,
-    },
-    Known {
-        fault: "the worker begins a charge for a request of any age",
-        symptoms: &[StaleFirstCall],
-        cause: |met| met.has(F::AbsentWorker),
-        seed: 200,
-    },
-    Known {
-        fault: "reconciliation and worker repeat a refused call for ever",
-        symptoms: &[EndlessCalls, Unbooked],
-        cause: |met| met.has(F::Reconciliation) && met.has_any(&[F::RefusalsForGood, F::Replayed500s]),
-        seed: 86,
-    },
-    Known {
-        fault: "a retry at a process without the key revives a request that was not done",
-        symptoms: &[DoneAfterNotDone],
-        cause: |met| met.has(F::MissingKeys),
-        seed: 740,
-    },
-    Known {
         fault: "a call is repeated after the handler has begun to void it",
         symptoms: &[ChargedAfterVoid],
         cause: |met| met.has(F::Voids),

@@ -17,7 +17,10 @@ use http_body_util::BodyExt as _;
 
 use super::pipe::Pipe;
 use crate::{
-    Problem, Rejection, Reply, ResponseBody, problem::Boxed, request::route::Pattern, run::slot::Slot,
+    Problem, Rejection, Reply, ResponseBody,
+    problem::Boxed,
+    request::route::Pattern,
+    run::{slot::Slot, visit::FixedHead},
 };
 
 /// Our extensions of an answer, inside those of actix-web.
@@ -42,6 +45,7 @@ pub(super) fn request(theirs: &HttpRequest, payload: Payload) -> Result<Request<
     *ours.headers_mut() = headers(theirs.headers());
     if let Some(slot) = theirs.extensions().get::<Slot>().cloned() {
         ours.extensions_mut().insert(slot);
+        ours.extensions_mut().insert(FixedHead);
     }
     if let Some(pattern) = theirs.match_pattern() {
         ours.extensions_mut().insert(Pattern(pattern));

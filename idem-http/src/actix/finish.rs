@@ -1,6 +1,11 @@
 //! Finishes stored requests without their client, by a call of the application.
 
 use std::{
+    cell::RefCell,
+    future::poll_fn,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    rc::Rc,
     sync::Arc,
     task::{Context, Poll},
 };
@@ -12,7 +17,7 @@ use actix_web::{
     test::{TestRequest, init_service},
 };
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use http::{Request, Response};
 use idem_core::{BoxError, Scope, engine::CurrentRun, worker::Handler};
 use tokio::{
@@ -23,7 +28,7 @@ use tokio::{
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, Restore, convert, pipe::Pipe};
-use crate::run::slot::Slot;
+use crate::{idempotency::wiring::watch, run::slot::Slot};
 
 type Answer = Result<Response<Pipe>, BoxError>;
 
@@ -38,9 +43,10 @@ impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
     /// all routes that [store their requests](crate::Idempotency::store_requests).
     ///
-    /// `app` is a closure like that of `HttpServer::new`. It is called for each such request, on a thread of
+    /// `app` is a closure like that of `HttpServer::new`. It is called for each such request and once for each route, on a thread of
     /// tokio's blocking pool. A stored request has no credentials, so leave out the middleware that
-    /// authenticates, and add what it would with [`restore`](Self::restore).
+    /// authenticates, and add what it would with [`restore`](Self::restore). The rules of
+    /// [the finisher for axum](crate::Idempotency::finisher_of) apply.
     pub fn finisher_of<T, B>(&self, app: impl Fn() -> App<T> + Send + Sync + 'static) -> Handler
     where
         T: ServiceFactory<
@@ -58,7 +64,7 @@ impl Idempotency {
             Box::pin(on_thread(async move || call(app(), request, restore).await))
         };
         let rules = self.rules.clone().restore(|scope, extensions| drop(extensions.insert(scope.clone())));
-        rules.finisher(InApp(Arc::new(call)))
+        rules.finisher_in(InApp(Arc::new(call)), true)
     }
 }
 
@@ -80,15 +86,34 @@ where
         theirs = theirs.append_header((name.as_str(), value.as_bytes()));
     }
     let theirs = theirs.set_payload(body).to_request();
-    if let Some(slot) = parts.extensions.remove::<Slot>() {
-        theirs.extensions_mut().insert(slot);
-    }
+    let slot = parts.extensions.remove::<Slot>().ok_or("the request is not a worker's")?;
+    let visit = slot.from_worker.clone().ok_or("the request is not a worker's")?;
+    theirs.extensions_mut().insert(slot);
     if let (Some(restore), Some(scope)) = (restore, parts.extensions.get()) {
         restore(scope, &mut theirs.extensions_mut());
     }
-    let response = match init_service(app).await.call(theirs).await {
-        Ok(response) => response.map_into_boxed_body().into_parts().1,
-        Err(error) => HttpResponse::from_error(error),
+    let wrappers = Rc::new(RefCell::new(Vec::new()));
+    let held = Rc::clone(&wrappers);
+    let app = app.wrap_fn(move |request, routes| {
+        let has_route = request.match_pattern().is_some();
+        // This finds the handler, unless a middleware awaits first. Only the future would run it.
+        let (response, seen) = watch(|| routes.call(request));
+        let may_pass =
+            visit.may_pass(!seen.is_empty(), |wrapper| has_route && held.borrow().contains(&wrapper));
+        async move { if may_pass { response.await } else { Err(actix_web::error::ErrorNotFound("")) } }
+    });
+    let mut starting = pin!(init_service(app));
+    let service = poll_fn(|context| {
+        let (polled, seen) = watch(|| starting.as_mut().poll(context));
+        wrappers.borrow_mut().extend(seen.iter().map(|it| it.wrapper));
+        polled
+    });
+    let service = service.await;
+    // The handler runs on this thread, which has to outlive a middleware that panics.
+    let response = match AssertUnwindSafe(async { service.call(theirs).await }).catch_unwind().await {
+        Ok(Ok(response)) => response.map_into_boxed_body().into_parts().1,
+        Ok(Err(error)) => HttpResponse::from_error(error),
+        Err(_) => HttpResponse::InternalServerError().finish(),
     };
     Ok(convert::from_actix(response).1)
 }

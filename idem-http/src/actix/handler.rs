@@ -10,7 +10,7 @@ use super::{
     Idempotency, convert,
     local::{Call, Called},
 };
-use crate::{Rejection, idempotency::first_mark::FirstMark, problem::rejection::Style};
+use crate::{Rejection, idempotency::first_mark::FirstMark, problem::rejection::Style, run::Turn};
 
 /// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
 #[diagnostic::on_unimplemented(
@@ -53,11 +53,12 @@ impl Idempotency {
     ///
     /// A request without a key runs without protection, unless a key is
     /// [`required`](crate::Idempotency::required).
+    #[track_caller]
     pub fn at_most_once<H: Handler<Args, Output: Responder>, Args: FromRequest>(
         &self,
         handler: H,
     ) -> AtMostOnce<H, Args> {
-        let idem = self.clone().first_mark(FirstMark::Handler(Arc::default()));
+        let idem = self.for_wrapper::<H>().first_mark(FirstMark::Handler(Arc::default()));
         AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
     }
 
@@ -65,8 +66,18 @@ impl Idempotency {
     ///
     /// After a crash, a panic or an answer 408, 425, 429 or 5xx, the next request with the key runs the handler
     /// again. Recorded effects and steps are not repeated. A request without a key gets 400.
+    #[track_caller]
     pub fn resumable<H: OperationHandler<Args>, Args: FromRequest>(&self, handler: H) -> Resumable<H, Args> {
-        Resumable { idem: self.clone().settings(crate::Idempotency::required), handler, of: PhantomData }
+        Resumable {
+            idem: self.for_wrapper::<H>().settings(crate::Idempotency::required),
+            handler,
+            of: PhantomData,
+        }
+    }
+
+    #[track_caller]
+    fn for_wrapper<H>(&self) -> Self {
+        Self { rules: self.rules.clone().for_wrapper::<H>(false), ..self.clone() }
     }
 
     fn first_mark(self, mark: FirstMark) -> Self {
@@ -117,8 +128,9 @@ where
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, errors_are_final, .. } = self.clone();
         let mark = idem.rules.settings.first_mark.clone();
-        let call: Call = Box::new(move |operation, request, mut payload| {
+        let call: Call = Box::new(move |turn, request, mut payload| {
             Box::pin(async move {
+                let Turn::Run(operation) = turn else { return rehearse::<Args>(&request, payload).await };
                 let mark = if operation.is_some() { mark } else { FirstMark::Unknown };
                 let arguments = match mark.watch(Args::from_request(&request, &mut payload)).await {
                     Ok(arguments) => arguments,
@@ -145,8 +157,9 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, .. } = self.clone();
-        let call: Call = Box::new(move |operation, request, mut payload| {
+        let call: Call = Box::new(move |turn, request, mut payload| {
             Box::pin(async move {
+                let Turn::Run(operation) = turn else { return rehearse::<Args>(&request, payload).await };
                 // Only a request that is not covered gets here without an operation.
                 let Some(operation) = operation else {
                     let response = convert::whole(Rejection::MissingKey.response(&Style::default()));
@@ -166,14 +179,21 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
     }
 }
 
+async fn rehearse<Args: FromRequest>(request: &HttpRequest, mut payload: actix_web::dev::Payload) -> Called {
+    let refusal = Args::from_request(request, &mut payload).await.err();
+    refusal.map_or(Called::Rehearsed, |error| Called::Refused(error.into(), None, Ending::NotDone))
+}
+
 impl<H: Clone, Args> Clone for AtMostOnce<H, Args> {
     fn clone(&self) -> Self {
+        self.idem.rules.settings.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
     }
 }
 
 impl<H: Clone, Args> Clone for Resumable<H, Args> {
     fn clone(&self) -> Self {
+        self.idem.rules.settings.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
     }
 }

@@ -13,8 +13,11 @@ use axum::{
 use idem_core::{Effect, Operation, engine::Ending, worker};
 
 use crate::{
-    Idempotency, Rejection, ResponseBody, idempotency::first_mark::FirstMark, meaning::Meaning,
-    response::refusal::refused, run::Failed,
+    Idempotency, Rejection, ResponseBody,
+    idempotency::first_mark::FirstMark,
+    meaning::{Meaning, ending_with},
+    response::refusal::refused,
+    run::{Failed, Turn},
 };
 
 /// The answer of a handler that has not started yet.
@@ -56,6 +59,12 @@ pub trait OperationHandler<T, S>: Clone + Send + Sync + Sized + 'static {
         request: Request,
         state: S,
     ) -> impl Future<Output = Result<Ready, Response>> + Send;
+
+    /// Runs only the extractors.
+    #[doc(hidden)]
+    fn rehearse(_request: Request, _state: S) -> impl Future<Output = Result<(), Response>> + Send {
+        std::future::ready(Ok(()))
+    }
 }
 
 macro_rules! handlers {
@@ -96,6 +105,12 @@ macro_rules! handlers {
                     Err(refusal) => return Err(refused(Some(operation), refusal, Ending::NotDone).await),
                 };
                 Ok(Box::pin(async move { self(operation, $($part,)* $last).await.into_response() }))
+            }
+
+            async fn rehearse(request: Request, state: S) -> Result<(), Response> {
+                extract!(request, state, [$($part)*] $last);
+                drop(($($part,)* $last,));
+                Ok(())
             }
         }
     )*};
@@ -161,11 +176,15 @@ impl Idempotency {
     /// [`Problem::not_done`](crate::Problem::not_done). If an extractor refuses the request, the key stays free.
     ///
     /// A request without a key runs without protection, unless a key is [`required`](Self::required).
+    #[track_caller]
     pub fn at_most_once<H, T, S>(&self, handler: H) -> AtMostOnce<H, T, S>
     where
         H: PlainHandler<T, S>,
     {
-        let idem = self.clone().set(|settings| settings.first_mark = FirstMark::Handler(Arc::default()));
+        let idem = self
+            .clone()
+            .for_wrapper::<H>(false)
+            .set(|settings| settings.first_mark = FirstMark::Handler(Arc::default()));
         AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
     }
 
@@ -198,11 +217,12 @@ impl Idempotency {
     /// Router::new().route("/refunds", post(idem.resumable(refund)))
     /// # }
     /// ```
+    #[track_caller]
     pub fn resumable<H, T, S>(&self, handler: H) -> Resumable<H, T, S>
     where
         H: OperationHandler<T, S>,
     {
-        Resumable { idem: self.clone().required(), handler, of: PhantomData }
+        Resumable { idem: self.clone().for_wrapper::<H>(false).required(), handler, of: PhantomData }
     }
 }
 
@@ -309,7 +329,7 @@ fn finisher<T: 'static, S: Clone + Send + Sync + 'static>(
     handler: impl Handler<T, S>,
     state: S,
 ) -> worker::Handler {
-    idem.finisher::<Body, _>(Router::new().route(path, any(handler)).with_state(state))
+    idem.finisher_of(&Router::new().route(path, any(handler)).with_state(state))
 }
 
 impl<H, T, S> Handler<T, S> for AtMostOnce<H, T, S>
@@ -323,7 +343,10 @@ where
     fn call(self, request: Request, state: S) -> Ready {
         let Self { idem, handler, errors_are_final, .. } = self;
         let first_mark = idem.settings.first_mark.clone();
-        let call = async move |operation: Option<Operation>, request: Request| {
+        let call = async move |turn: Turn, request: Request| {
+            let Turn::Run(operation) = turn else {
+                return rehearsed(handler.ready(request, state).await.err());
+            };
             let first_mark = if operation.is_some() { first_mark } else { FirstMark::Unknown };
             let ready = match first_mark.watch(handler.ready(request, state)).await {
                 Ok(ready) => ready,
@@ -352,7 +375,10 @@ where
 
     fn call(self, request: Request, state: S) -> Ready {
         let Self { idem, handler, .. } = self;
-        let call = async move |operation: Option<Operation>, request: Request| {
+        let call = async move |turn: Turn, request: Request| {
+            let Turn::Run(operation) = turn else {
+                return rehearsed(H::rehearse(request, state).await.err());
+            };
             // Only a request that is not covered gets here without an operation.
             let Some(operation) = operation else { return Ok(Rejection::MissingKey.into_response()) };
             match handler.ready(operation, request, state).await {
@@ -364,6 +390,10 @@ where
     }
 }
 
+fn rehearsed(refusal: Option<Response>) -> Result<Response, Failed<Infallible>> {
+    refusal.map(|refusal| ending_with(Ending::NotDone, refusal)).ok_or(Failed::Rehearsed)
+}
+
 fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> Response {
     let Ok(response) = response;
     response.map(Body::new)
@@ -371,12 +401,14 @@ fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> R
 
 impl<H: Clone, T, S> Clone for AtMostOnce<H, T, S> {
     fn clone(&self) -> Self {
+        self.idem.settings.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), of: PhantomData, ..*self }
     }
 }
 
 impl<H: Clone, T, S> Clone for Resumable<H, T, S> {
     fn clone(&self) -> Self {
+        self.idem.settings.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), of: PhantomData }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use http::Extensions;
+use http::{Extensions, HeaderName};
 use idem_core::Scope;
 
 use super::Idempotency;
@@ -12,20 +12,30 @@ impl Idempotency {
     /// abandon; default off. Give the worker the application with [`finisher_of`](Self::finisher_of).
     ///
     /// The stored parts are the method, the path and query that the client sent, the headers `Accept`, `Accept-Language`,
-    /// `Content-Encoding`, `Content-Language` and `Content-Type`, those of [`fingerprint_header`](Self::fingerprint_header), and
-    /// the body. `Authorization`, `Cookie` and headers with names like secrets, such as `X-Api-Key`, are never stored. The
-    /// header with the key is not stored either, because the operation has the key. The request is kept until its answer is
+    /// `Content-Encoding`, `Content-Language` and `Content-Type`, the header with the key, those of
+    /// [`fingerprint_header`](Self::fingerprint_header) and [`store_header`](Self::store_header), and the body. `Host`,
+    /// `Authorization`, `Cookie` and headers with names like secrets, such as `X-Api-Key`, are never stored. The request is kept until its answer is
     /// stored, or as long as the record of a released key.
     ///
     /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
     /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
-    /// every other header that the handler acts on with `fingerprint_header`.
+    /// every other header that the handler acts on with `store_header` or `fingerprint_header`.
     ///
     /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all runs, but is not
     /// stored. If its client abandons it, it is only reported.
     #[must_use]
     pub fn store_requests(self) -> Self {
         self.set(|settings| settings.stores_requests = true)
+    }
+
+    /// Stores one more header with the request, for the worker's run. Unlike with
+    /// [`fingerprint_header`](Self::fingerprint_header), a retry may have another value, as with the shopper's address.
+    ///
+    /// A retry's run gets the retry's value. If a keyed call has to be the same each time, keep the value with
+    /// [`Operation::record`](idem_core::Operation::record). `Host`, credentials and names like secrets are never stored.
+    #[must_use]
+    pub fn store_header(self, name: HeaderName) -> Self {
+        self.set(|settings| settings.stored_headers.push(name))
     }
 
     /// Like [`store_requests`](Self::store_requests), under the name `route` in place of the method and the

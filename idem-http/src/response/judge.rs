@@ -36,10 +36,6 @@ impl Judge {
         Self { settings: Arc::clone(&idem.settings), is_head: *method == Method::HEAD }
     }
 
-    pub(crate) fn with(self, settings: Option<&Arc<Settings>>) -> Self {
-        Self { settings: settings.map_or(self.settings, Arc::clone), ..self }
-    }
-
     /// Returns how the response ends the operation, and the response with its whole body.
     pub(crate) async fn ending<C>(&self, response: Response<C>) -> (Reported, Response<ResponseBody<C>>)
     where

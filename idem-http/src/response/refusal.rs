@@ -27,7 +27,7 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
 }
 
 /// Lists the operation for operators, and returns the answer for its caller. The engine logs the cause.
-pub(crate) async fn block(operation: Operation, cause: String) -> Rejection {
+async fn block(operation: Operation, cause: String) -> Rejection {
     operation.block(&cause).await;
     Rejection::Misconfigured(cause.into())
 }

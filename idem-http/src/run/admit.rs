@@ -11,34 +11,32 @@ use crate::{
     Rejection,
     idempotency::Settings,
     request::{budget::Reservation, header::media_type, upload},
-    response::refusal,
-    run::slot::Slot,
+    run::{slot::Slot, visit::Visit},
 };
 
-const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
+pub(super) const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
 pub(crate) const NO_SCOPE: &str = "the request has no scope; put authentication outside the idempotency layer, and see what `Scope::new` accepts";
 
 /// The decision about a request before anything is claimed.
 pub(crate) enum Admitted {
     Keyed(KeyId),
-    /// A worker's request may differ from its client's.
-    Blocked(Rejection),
-    /// The request has no key or is not covered, or a layer or a worker further out has claimed it.
+    FromWorker(Arc<Visit>),
+    /// The request has no key or is not covered, or a layer further out has claimed it.
     Unkeyed(Option<Operation>),
 }
 
 impl Settings {
-    /// Returns whether the request is covered. On a completable route, a worker's request always is, because it was covered
+    /// Returns whether the request is covered. For a handler, and for a layer that stores requests, a worker's request always is, because it was covered
     /// when its client sent it.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
-        (self.stores_requests
+        ((self.stores_requests || !self.is_layer)
             && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
             || self.covered.as_ref().is_none_or(|covered| covered(parts))
     }
 
     /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
     pub(crate) async fn admit<B>(
-        self: &Arc<Self>,
+        &self,
         parts: &request::Parts,
         body: &mut B,
         reservation: &mut Option<Reservation>,
@@ -51,20 +49,12 @@ impl Settings {
             return Ok(Admitted::Unkeyed(None));
         }
         if let Some(slot) = parts.extensions.get::<Slot>() {
+            if let Some(visit) = &slot.from_worker {
+                return Ok(Admitted::FromWorker(Arc::clone(visit)));
+            }
             let Ok(Some(operation)) = slot.take() else {
                 return Err(Rejection::Misconfigured(LAYERED_TWICE.into()));
             };
-            if let Some(rebuilt) = &slot.from_worker
-                && let Some(cause) = rebuilt.difference(self, parts, operation.id().scope())
-            {
-                return Ok(Admitted::Blocked(refusal::block(operation, cause.to_owned()).await));
-            }
-            if let Some(rebuilt) = &slot.from_worker {
-                rebuilt.route.get_or_init(|| Arc::clone(self));
-                if self.doubt_unseen {
-                    operation.doubt_unseen();
-                }
-            }
             return Ok(Admitted::Unkeyed(Some(operation)));
         }
         if !parts.method.is_safe() && parts.headers.contains_key("early-data") {

@@ -8,7 +8,8 @@ use std::{
 use http::Extensions;
 use idem_core::Operation;
 
-use crate::{Rejection, stored::rebuilt::Rebuilt};
+use super::visit::Visit;
+use crate::Rejection;
 
 /// Takes the operation of a request, for a service inside a [resumable layer](crate::IdempotencyLayer::resumable). Returns `None`
 /// if the request has no key.
@@ -57,14 +58,14 @@ const TAKEN_LATE: &str =
 pub(crate) struct Slot {
     left: Arc<Mutex<Left>>,
     /// Set if the request comes from a worker and not through a layer.
-    pub(crate) from_worker: Option<Rebuilt>,
+    pub(crate) from_worker: Option<Arc<Visit>>,
 }
 
 /// `None` if the request has no key. A rejection if the service must not have the operation.
 type Left = Result<Option<Operation>, Rejection>;
 
 impl Slot {
-    pub(crate) fn of(left: Left, from_worker: Option<Rebuilt>) -> Self {
+    pub(crate) fn of(left: Left, from_worker: Option<Arc<Visit>>) -> Self {
         Self { left: Arc::new(Mutex::new(left)), from_worker }
     }
 

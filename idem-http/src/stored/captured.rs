@@ -4,7 +4,10 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header::HeaderMap, request::Parts};
 use idem_core::{BoxError, Fingerprint, Scope, error::Invalid, store::StoredRequest};
 
-use crate::request::fingerprint_rule::{FingerprintRule, original_path};
+use crate::{
+    idempotency::{Settings, wiring::digest},
+    request::fingerprint_rule::{FingerprintRule, original_path},
+};
 
 /// Version 1: method, path with query, headers and body. Each of them except the body has its length before it.
 const V1: u8 = 1;
@@ -34,6 +37,29 @@ const SECRET: [&str; 8] = ["api-key", "apikey", "auth", "csrf", "password", "sec
 
 /// The client's fingerprint. It is stored as a header, so that every reader of version 1 can decode it.
 pub(crate) const FINGERPRINT: HeaderName = HeaderName::from_static("idem-stored-fingerprint");
+
+/// The number of the wrapper, and a [`mark`] of each header that is not stored.
+pub(crate) const WRAPPER: HeaderName = HeaderName::from_static("idem-stored-wrapper");
+
+/// Returns 16 bits of a header line: enough to tell two values apart, and too few to recover one.
+pub(crate) fn mark(name: &HeaderName, value: &HeaderValue) -> String {
+    format!(" {:04x}", digest(&[value.as_bytes(), name.as_str().as_bytes()].concat()) >> 16)
+}
+
+/// Adds the key and the other headers that a route stores without comparing them, and describes the rest.
+pub(crate) fn with_uncompared(mut stored: HeaderMap, sent: &HeaderMap, settings: &Settings) -> HeaderMap {
+    let (mut marks, mut more) = (format!("{:08x}", settings.wrapper), HeaderMap::new());
+    for (name, value) in sent.iter().filter(|(name, _)| !stored.contains_key(*name)) {
+        if settings.key.names.contains(name) || is_captured(name, &settings.stored_headers) {
+            more.append(name, value.clone());
+        } else if !is_secret(name) {
+            marks += &mark(name, value);
+        }
+    }
+    stored.extend(more);
+    stored.extend(marks.try_into().map(|marks: HeaderValue| (WRAPPER, marks)));
+    stored
+}
 
 pub(crate) fn hex(fingerprint: Fingerprint) -> String {
     fingerprint.to_bytes().map(|byte| format!("{byte:02x}")).concat()
@@ -117,7 +143,7 @@ fn is_captured(name: &HeaderName, more: &[HeaderName]) -> bool {
     !is_secret(name) && (ALLOWED.contains(&name.as_str()) || more.contains(name))
 }
 
-fn is_secret(name: &HeaderName) -> bool {
+pub(crate) fn is_secret(name: &HeaderName) -> bool {
     DENIED.contains(&name.as_str()) || SECRET.iter().any(|part| name.as_str().contains(part))
 }
 

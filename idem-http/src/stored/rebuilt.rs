@@ -1,17 +1,16 @@
-//! Compares the request that a worker has rebuilt with what is known of the client's.
+//! The request that a worker has rebuilt, and its comparison with what is known of the client's.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, OnceLock},
-};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use http::{HeaderValue, Request, request::Parts};
-use idem_core::Scope;
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header::CONTENT_LENGTH, request::Parts,
+};
+use idem_core::{Scope, StoredResponse};
 
 use crate::{
     idempotency::Settings,
-    stored::captured::{FINGERPRINT, hex},
+    stored::captured::{FINGERPRINT, WRAPPER, hex, is_secret, mark},
 };
 
 const OTHER_SCOPE: &str = "the worker ran nothing, because the stored request gives another scope than the \
@@ -20,23 +19,69 @@ const OTHER_FINGERPRINT: &str = "the worker ran nothing, because the stored requ
     fingerprint than the client's; the rule has changed, or reads something that is not stored; let the \
     client retry";
 
-/// What a worker's request carries to the wrapper, which has the rules and sees the router's extensions.
-#[derive(Clone)]
+/// The stored request, as it was before the application's layers got it.
 pub(crate) struct Rebuilt {
+    pub(crate) method: Method,
+    uri: Uri,
+    headers: HeaderMap,
+    pub(crate) body: Bytes,
     /// The client's fingerprint, if it may rest on more than was stored.
     fingerprint: Option<HeaderValue>,
-    body: Bytes,
-    /// The settings of the wrapper that took the operation, by which its answer is judged.
-    pub(crate) route: Arc<AssertUnwindSafe<OnceLock<Arc<Settings>>>>,
+    /// Earlier releases did not store it.
+    wrapper: Option<String>,
 }
 
 impl Rebuilt {
     pub(crate) fn take_from(request: &mut Request<Bytes>) -> Self {
+        let headers = request.headers_mut();
         Self {
-            fingerprint: request.headers_mut().remove(FINGERPRINT),
+            fingerprint: headers.remove(FINGERPRINT),
+            wrapper: headers.remove(WRAPPER).and_then(|value| value.to_str().ok().map(Into::into)),
+            headers: headers.clone(),
+            method: request.method().clone(),
+            uri: request.uri().clone(),
             body: request.body().clone(),
-            route: Arc::default(),
         }
+    }
+
+    /// Returns the number of the wrapper that has stored the request.
+    #[cfg(any(feature = "actix", feature = "axum"))]
+    pub(crate) fn wrapper(&self) -> Option<u32> {
+        u32::from_str_radix(self.wrapper.as_ref()?.get(..8)?, 16).ok()
+    }
+
+    /// Takes back what layers have changed in the head, and names one such change. Extensions stay.
+    pub(crate) fn undo_changes(&self, parts: &mut Parts) -> Option<String> {
+        let mut headers = self.headers.clone();
+        for (name, value) in &parts.headers {
+            if name == CONTENT_LENGTH {
+                headers.insert(name, self.body.len().into());
+            } else if !self.headers.contains_key(name) && self.may_be_added(name, value) {
+                headers.append(name, value.clone());
+            }
+        }
+        let differs = |name: &&HeaderName| {
+            *name != CONTENT_LENGTH && headers.get_all(*name) != parts.headers.get_all(*name)
+        };
+        let mut change =
+            headers.keys().chain(parts.headers.keys()).find(differs).map(|name| format!("`{name}`"));
+        // A nested router hides a prefix.
+        let (path, stored) = (parts.uri.path(), self.uri.path());
+        let path = if path == "/" || stored.ends_with(path) { path } else { stored };
+        if (&parts.method, parts.uri.path(), parts.uri.query()) != (&self.method, path, self.uri.query()) {
+            let query = self.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+            parts.uri = format!("{path}{query}").parse().unwrap_or_else(|_| self.uri.clone());
+            change = Some("the method, path or query".to_owned());
+        }
+        (parts.method, parts.headers) = (self.method.clone(), headers);
+        change
+    }
+
+    /// A credential and the id of a request are new each time. Any other line has to be one that the handler got.
+    fn may_be_added(&self, name: &HeaderName, value: &HeaderValue) -> bool {
+        is_secret(name)
+            || StoredResponse::never_stores(name.as_str())
+            || self.wrapper.as_ref().is_none_or(|marks| marks.contains(&mark(name, value)))
     }
 
     /// Returns why the request must not run for an operation in this scope.

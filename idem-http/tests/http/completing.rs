@@ -111,7 +111,7 @@ async fn an_abandoned_request_is_finished_as_it_came_and_its_client_gets_that_an
     let sights = sights.lock().expect("no panic inside").clone();
     let [client, again] = &*sights else { panic!("two runs: {sights:?}") };
     let mut expected = client.clone();
-    for gone in ["authorization", "cookie", "x-request-id", "idempotency-key"] {
+    for gone in ["authorization", "cookie", "x-request-id"] {
         assert!(expected.headers.remove(gone).is_some(), "{gone}");
     }
     assert_eq!(*again, expected);
@@ -256,14 +256,21 @@ async fn a_handler_can_send_requests_on_without_its_client_too() {
     assert_eq!(response.body(), "paid");
 }
 
-/// The handler runs, but it is not wrapped, so its answer cannot end the operation.
+/// Only a router can be searched. Any other service runs, but it is not wrapped, so its answer cannot end the operation.
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_is_not_wrapped_leaves_the_operation_in_doubt() {
     let bench = Bench::new();
     abandoned(&bench, STORED).await;
     let idem = bench.idem().completable("charges");
-    let plain = Router::new().route("/charges", post(async || "charged"));
-    assert_eq!(pass(&worker(&bench, &idem, plain)).await, UNSETTLED);
+    let plain = post(async || "charged");
+    let router = Router::new().route("/charges", plain.clone());
+    assert_eq!(pass(&worker(&bench, &idem, router)).await, UNSETTLED);
+    assert!(bench.blocked().await.is_some_and(|cause| cause.contains("ran nothing")));
+    bench.clock.advance(Worker::GRACE);
+    assert_eq!(
+        pass(&Worker::new(&bench.store).finish("charges", idem.finisher::<Body, _>(plain))).await,
+        UNSETTLED
+    );
     let stuck = bench.store.stuck(9).await.expect("listed").pop().expect("one");
     assert!(stuck.in_doubt, "no later request runs it again");
 }
