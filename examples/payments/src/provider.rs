@@ -31,6 +31,7 @@ impl Provider {
         match response.status().as_u16() {
             200..=299 => Ok(Outcome::Done { id: response.json::<Created>().await?.id }),
             400 | 402 => Ok(Outcome::Declined),
+            404 | 422 if what == "refunds" => Ok(Outcome::Declined), // such as a payment that is too old
             status @ (401 | 403 | 429) => Err(Fault::not_done(format!("the provider returned {status}"))),
             status => Err(Fault::unknown(format!("the provider returned {status}"))),
         }
