@@ -17,6 +17,8 @@ use crate::{
 
 /// After so many rounds without progress, the worker has to have given up.
 const TRIES: usize = 6;
+/// The runs of workers that one operation may kill: docs/guides/abandoned.md.
+const DEATHS: usize = 3;
 /// What waits then is watched for so many more.
 const WATCHED: usize = 4;
 
@@ -71,6 +73,8 @@ pub(crate) struct Rest {
     /// The rounds in a row in which each operation was left alone, or was listed before and afterwards.
     idle: usize,
     samples: Vec<Backlog>,
+    /// The aborts of each key after the first round.
+    aborts: BTreeMap<Key, usize>,
     /// The calls and aborts of each key when the watch began.
     counts: BTreeMap<Key, (usize, usize)>,
 }
@@ -80,7 +84,13 @@ impl Rest {
     pub(crate) fn watch(&mut self, facts: &Facts, rows: &[Row], lists: [Backlog; 2]) {
         let first_charges: BTreeSet<_> =
             facts.provider.ledger.iter().map(|it| (it.request.key, it.request.call.number)).collect();
-        let progress = first_charges.len() + rows.iter().collect::<BTreeSet<_>>().len();
+        // A death ends the pass for all operations, so each one that is allowed starts the rounds anew.
+        let deaths = facts
+            .keys
+            .iter()
+            .map(|(key, it)| (it.aborts - *self.aborts.entry(*key).or_insert(it.aborts)).min(DEATHS));
+        let progress =
+            deaths.sum::<usize>() + first_charges.len() + rows.iter().collect::<BTreeSet<_>>().len();
         self.rounds =
             if std::mem::replace(&mut self.progress, progress) == progress { self.rounds + 1 } else { 0 };
         let is_listed = |key: &Key| lists.iter().all(|list| list.for_a_person().any(|listed| listed == *key));

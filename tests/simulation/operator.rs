@@ -1,7 +1,7 @@
 //! What the people who run the service do. They follow the manual, and use the code of the command `idem`.
 
 use idem::{
-    admin::{Stuck, copy},
+    admin::{self, Decided, Stuck, copy},
     encryption::{Keyring, usage},
 };
 use idem_console::{Case, Choice, Condition, Desk, Refused};
@@ -111,10 +111,28 @@ impl World<'_> {
     pub(crate) fn decide(&self) {
         for key in self.backlog().for_a_person() {
             let (desk, case) = (self.desk(), self.show(key).unwrap());
+            if self.story.seed % 2 == 1 && Stuck::of(&case.record, case.now).is_stopped() {
+                self.order(key, false);
+                continue;
+            }
             if let Err(refused) = self.lab.runtime.block_on(self.decide_on(&desk, &case, key)) {
                 self.outside.facts().note(format!("{key}: the command refuses: {refused}"));
             }
         }
+    }
+
+    /// `idem stop` or `idem retry`.
+    fn order(&self, key: Key, stops: bool) {
+        let (store, seen) = (self.opened().admin(), self.show(key).unwrap().record);
+        let decided = Decided::new("on-call", "a reason").unwrap();
+        self.say(format!("The operator {} {key}.", if stops { "stops" } else { "lets the worker retry" }));
+        let ordered = if stops {
+            self.lab.runtime.block_on(admin::stop(&*store, &seen, &decided))
+        } else {
+            self.outside.facts().decided(key);
+            self.lab.runtime.block_on(admin::retry(&*store, &seen, &decided))
+        };
+        ordered.unwrap();
     }
 
     /// Settles the open effects by the provider's ledger. If none is open, books the order by hand.
@@ -154,6 +172,11 @@ impl World<'_> {
     }
 
     pub(crate) fn erase(&self, account: &str) {
+        for key in
+            self.backlog().0.into_keys().filter(|key| self.story.purchases[key.purchase].account == account)
+        {
+            self.order(key, true);
+        }
         self.say(format!("The operator erases the account {account}."));
         let erasing =
             async { self.opened().admin().erase_scope(&idem::Scope::new(account).unwrap(), false).await };

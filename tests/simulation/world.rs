@@ -178,10 +178,18 @@ impl World<'_> {
                 }
                 self.wait(span);
             }
-            What::Work => self.on_process(event, "The worker makes a pass", |process| {
-                let service = Arc::clone(&process.service);
-                process.spawn(async move { service.worker.pass().await.map(drop).unwrap() });
-            }),
+            What::Work => {
+                if self.releases[process].routes == Routes::Unwrapped {
+                    self.backlog()
+                        .0
+                        .into_keys()
+                        .for_each(|key| self.outside.facts().meet(key, F::UnwrappedRoutes));
+                }
+                self.on_process(event, "The worker makes a pass", |process| {
+                    let service = Arc::clone(&process.service);
+                    process.spawn(async move { service.worker.pass().await.map(drop).unwrap() });
+                });
+            }
             What::Relay => self.on_process(event, "The relay makes a pass", |process| {
                 let service = Arc::clone(&process.service);
                 process.spawn(async move {

@@ -435,7 +435,7 @@ async fn the_handler_gets_the_header_of_the_key_as_the_client_sent_it() {
         shop.abandon(Fails::LosesReply).await;
         assert!(shop.pass().await);
         let headers = shop.seen().headers.pop().expect("a run");
-        assert_eq!(headers.get("idempotency-key").map(|key| key.as_bytes()), Some(&b"\"k\""[..]));
+        assert_eq!(headers.get("idempotency-key").map(http::HeaderValue::as_bytes), Some(&b"\"k\""[..]));
         assert!(headers.keys().all(|name| !name.as_str().starts_with("idem-stored")), "{headers:?}");
     }
 }

@@ -80,7 +80,9 @@ async fn the_first_request_shows_wrong_wiring_once_and_runs_no_handler_again() {
                 post(idem.at_most_once(handler))
             };
             let server = Router::new().route("/charges", route.clone());
-            let restoring = idem.clone().restore(|_, extensions| drop(extensions.insert(Caller("acme"))));
+            let restoring = idem.clone().restore(|_, extensions| {
+                extensions.insert(Caller("acme"));
+            });
             let finisher = match mistake {
                 "restore" => idem.finisher_of(&server),
                 "layer" => idem.finisher_of(&server.clone().layer(authenticate.clone())),
