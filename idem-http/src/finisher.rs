@@ -21,7 +21,7 @@ use http_body::Body;
 use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
 use idem_core::{
     BoxError, Operation, Scope,
-    engine::{Reported, is_try_again},
+    engine::{Ending, Reported, is_try_again},
     worker::Handler,
 };
 use tokio::{sync::oneshot, time::timeout};
@@ -47,14 +47,14 @@ use crate::{
 type App = Arc<dyn Fn(Request<Bytes>) -> BoxFuture<'static, Result<Answer, BoxError>> + Send + Sync>;
 type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
 
+/// How long the layers may hold the request. Meanwhile, the client's retry cannot run.
+const WAY_THERE: Duration = Duration::from_secs(20);
 /// How long the layers may work on the handler's response.
 const WAY_BACK: Duration = Duration::from_secs(1);
 
 const NOT_WRAPPED: &str = "the worker ran nothing, because it sees no wrapped handler for this request: the route \
     was renamed, is not wrapped in this release, belongs to another service, was nested after `finisher_of`, or is \
     hidden by a buffer, a nested service or an async middleware of actix-web";
-const MAY_HAVE_RUN: &str = "the service answered with a success and did not take the operation, so code that is \
-    not wrapped may have run";
 
 impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
@@ -152,7 +152,9 @@ impl Idempotency {
             })
         });
         if is_guarded {
-            let finishers = &mut self.settings.wiring.write().finishers;
+            let mut known = self.settings.wiring.write();
+            known.home = tokio::runtime::Handle::try_current().ok();
+            let finishers = &mut known.finishers;
             finishers.retain(|(_, rehearse)| rehearse.strong_count() > 0);
             finishers.push((self.settings.completable.clone(), Arc::downgrade(&rehearse)));
         }
@@ -185,11 +187,13 @@ impl Idempotency {
         let visit = Arc::new(Visit {
             rebuilt: Rebuilt::take_from(&mut request),
             scope,
+            route,
+            is_rehearsal: operation.is_none(),
             is_wrapped: OnceLock::new(),
             served_by,
             hand_over: Mutex::new(Some(hand_over)),
         });
-        let is_rehearsal = operation.is_none();
+        let is_rehearsal = visit.is_rehearsal;
         let slot = Slot::of(Ok(operation), Some(Arc::clone(&visit)));
         request.extensions_mut().insert(slot.clone());
         let layers = AssertUnwindSafe(service(request)).catch_unwind();
@@ -199,7 +203,7 @@ impl Idempotency {
         let job = tokio::select! {
             biased;
             Ok(job) = &mut handed_over => Some(job),
-            () = &mut layers => handed_over.try_recv().ok(),
+            _ = timeout(WAY_THERE, &mut layers) => handed_over.try_recv().ok(),
         };
         drop(handed_over);
         let operation = slot.close();
@@ -220,10 +224,17 @@ impl Idempotency {
                 || layers.take_output().and_then(Result::err).unwrap_or_else(|| "the service failed".into());
             return reported.unwrap_or_else(|| Err(error()));
         }
-        let response = layers.take_output().ok_or("the service has not answered")??;
+        if is_rehearsal && visit.is_wrapped.get().is_none() {
+            // The handler is hidden, so there is no verdict.
+            return Ok(Ending::NotDone.into());
+        }
         if operation.is_some() || is_rehearsal {
+            let response =
+                layers.take_output().ok_or("a layer has held the worker's request for 20 seconds")??;
             return Err(not_reached(&visit, operation, response.status()).await.into());
         }
+        layers.as_mut().await;
+        let response = layers.take_output().ok_or("the service has not answered")??;
         // The service has taken the operation itself, so it is the handler.
         let (reported, unsent) = Judge::of(self, &visit.rebuilt.method).ending(response).await;
         without_client(reported, &unsent)
@@ -248,10 +259,15 @@ fn add_key(idem: &Idempotency, operation: &Operation, request: &mut Request<Byte
 /// Returns why the request has not reached a wrapper. No status ends the operation.
 async fn not_reached(visit: &Visit, operation: Option<Operation>, status: StatusCode) -> String {
     let is_wrapped = visit.is_wrapped.get().copied();
-    let may_have_run = is_wrapped.is_none() && status.is_success();
+    // Nothing shows who has answered. A handler that has done something does not refuse.
+    let may_have_run =
+        is_wrapped.is_none() && (status.is_success() || status == StatusCode::INTERNAL_SERVER_ERROR);
     let cause = match is_wrapped {
         Some(false) => NOT_WRAPPED.to_owned(),
-        None if may_have_run => MAY_HAVE_RUN.to_owned(),
+        None if may_have_run => format!(
+            "a layer, or a handler that is not wrapped and may have run, answered {}",
+            status.as_u16()
+        ),
         Some(true) | None => format!(
             "a layer{} answered {} to the worker's request, which has only the stored headers; give the worker the \
              application without its authentication and this layer, and add their extensions with `restore`",
@@ -262,7 +278,7 @@ async fn not_reached(visit: &Visit, operation: Option<Operation>, status: Status
     match operation {
         Some(mut operation) if may_have_run => {
             // The client's retry must not do it again. After an effect this is refused, and only the worker stops.
-            if operation.has_effects() || operation.at_most_once().await.is_err() {
+            if !status.is_success() || operation.has_effects() || operation.at_most_once().await.is_err() {
                 operation.stop_worker(&cause).await;
             }
         }

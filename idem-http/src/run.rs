@@ -107,7 +107,11 @@ impl Idempotency {
             let mut searched = None;
             let id = match self.settings.admit(&parts, &mut body, &mut searched).await {
                 Ok(Admitted::Keyed(id)) => id,
-                Ok(Admitted::FromWorker(visit)) => return Box::pin(self.receive(visit, parts, call)).await,
+                Ok(Admitted::FromWorker(visit)) => {
+                    // As below.
+                    parts.extensions.remove::<Slot>();
+                    return Box::pin(self.receive(visit, parts, call)).await;
+                }
                 Ok(Admitted::Unkeyed(operation)) => {
                     if operation.is_some() {
                         is_inner = true;

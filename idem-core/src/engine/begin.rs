@@ -163,12 +163,13 @@ impl<E: Send + 'static> Begin<E> {
                 is_unreadable: read.is_err(),
                 ..run.facts_of_claim()
             };
-            let refusal = match refusal(&run, read, &facts) {
-                None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await.err(),
-                refusal => refusal,
+            let may_run = match refusal(&run, read, &facts) {
+                Some(error) => Err(error),
+                None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
+                None => Ok(true),
             };
-            let answer = match refusal {
-                Some(error) => abort(&run, facts, Err(error)).await,
+            let answer = match may_run.map(|may_run| (!may_run).then_some(IN_PROGRESS)).transpose() {
+                Some(answer) => abort(&run, facts, answer).await,
                 None if is_unseen => {
                     // The first attempt may have done anything, so the whole operation is in doubt.
                     event::unseen(run.claim.id());
@@ -241,17 +242,17 @@ fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Err
     Some(error)
 }
 
-/// Counts a worker's run as a death until it returns, or leaves the operation to a person.
-async fn count_try(run: &Run) -> Result<(), Error> {
+/// Counts a worker's run as a death until it returns, or leaves the operation to a person and returns `false`.
+async fn count_try(run: &Run) -> Result<bool, Error> {
     let mut progress = run.lock().await;
     let facts = run.facts(&progress);
     if let Some(bound) = bound(&facts) {
         write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
-        return Err(Error::new(ErrorKind::Invalid, "it is left to a person; nothing ran").reported());
+        return Ok(false);
     }
     progress.journal.tries.deaths += 1;
     let name = progress.journal.last_name();
-    run.settle_journal(&mut progress, &name).await
+    run.settle_journal(&mut progress, &name).await.map(|()| true)
 }
 
 /// Ends a run whose work has not started, and returns `answer`.

@@ -11,7 +11,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open, Tries, encrypted};
+use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open, Tries, encrypted, tries::is_default};
 use crate::{
     Error,
     error::ErrorKind,
@@ -59,10 +59,6 @@ struct Notes {
     worker: Tries,
     #[serde(skip_serializing_if = "is_default")]
     witness: u32,
-}
-
-pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
 }
 
 /// The final entries of a long journal. They are encoded once, and no work of a run visits all of them.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Journal, Open, format::is_default};
+use super::{Journal, Open};
 use crate::verdict::{BLOCKED_FROM_ROUND, Bound, MAX_DEATHS, MAX_ROUNDS};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -29,6 +29,10 @@ pub(crate) struct Order {
     pub(crate) text: String,
     /// Seconds since 1970 by the store's clock, from which the age of the request counts anew.
     pub(crate) at: u64,
+}
+
+pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Tries {
@@ -59,7 +63,9 @@ impl Journal {
             Bound::Deaths => format!(
                 "{MAX_DEATHS} of its runs died without a new result; the request may kill its process"
             ),
-            Bound::Rounds => format!("a call has failed {MAX_ROUNDS} times, and each time it did not happen"),
+            Bound::Rounds => {
+                format!("a call has failed at least {MAX_ROUNDS} times, and each time it did not happen")
+            }
             Bound::Age => {
                 "the request is older than `Worker::max_age`, so it begins no first call".to_owned()
             }

@@ -1,8 +1,8 @@
 //! Finishes stored requests without their client, by a call of the application.
 
 use std::{
-    cell::RefCell,
-    future::poll_fn,
+    cell::{Cell, RefCell},
+    future::{poll_fn, ready},
     panic::AssertUnwindSafe,
     pin::pin,
     rc::Rc,
@@ -13,7 +13,7 @@ use std::{
 use actix_web::{
     App, HttpMessage as _, HttpResponse,
     body::MessageBody,
-    dev::{Extensions, Service as _, ServiceFactory, ServiceRequest, ServiceResponse},
+    dev::{Extensions, Service as _, ServiceFactory, ServiceRequest, ServiceResponse, fn_service},
     test::{TestRequest, init_service},
 };
 use bytes::Bytes;
@@ -43,7 +43,7 @@ impl Idempotency {
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
     /// all routes that [store their requests](crate::Idempotency::store_requests).
     ///
-    /// `app` is a closure like that of `HttpServer::new`. It is called for each such request and once for each route, on a thread of
+    /// `app` is a closure like that of `HttpServer::new`. It is called twice for each such request and for each route, on a thread of
     /// tokio's blocking pool. A stored request has no credentials, so leave out the middleware that
     /// authenticates, and add what it would with [`restore`](Self::restore). The rules of
     /// [the finisher for axum](crate::Idempotency::finisher_of) apply.
@@ -61,7 +61,7 @@ impl Idempotency {
         let (app, restore) = (Arc::new(app), self.restore.clone());
         let call = move |request| -> BoxFuture<'static, Answer> {
             let (app, restore) = (Arc::clone(&app), restore.clone());
-            Box::pin(on_thread(async move || call(app(), request, restore).await))
+            Box::pin(on_thread(async move || call(&*app, request, restore).await))
         };
         let rules = self.rules.clone().restore(|scope, extensions| drop(extensions.insert(scope.clone())));
         rules.finisher_in(InApp(Arc::new(call)), true)
@@ -69,7 +69,7 @@ impl Idempotency {
 }
 
 /// Only the module `test` of actix-web can make a request and a service without a server.
-async fn call<T, B>(app: App<T>, request: Request<Bytes>, restore: Option<Restore>) -> Answer
+async fn call<T, B>(app: &impl Fn() -> App<T>, request: Request<Bytes>, restore: Option<Restore>) -> Answer
 where
     T: ServiceFactory<
             ServiceRequest,
@@ -94,8 +94,20 @@ where
     }
     let wrappers = Rc::new(RefCell::new(Vec::new()));
     let held = Rc::clone(&wrappers);
-    let app = app.wrap_fn(move |request, routes| {
-        let has_route = request.match_pattern().is_some();
+    // If a request that matches nothing gets to the default at once, no middleware on its way awaits first.
+    let is_hidden = Rc::new(Cell::new(true));
+    let flag = Rc::clone(&is_hidden);
+    let default = fn_service(move |request: ServiceRequest| {
+        flag.set(false);
+        ready(Ok::<_, actix_web::Error>(request.into_response(HttpResponse::NotFound())))
+    });
+    let below = TestRequest::with_uri(&format!("{}/_", parts.uri.path())).to_request();
+    drop(init_service(app().default_service(default)).await.call(below));
+    let app = app().wrap_fn(move |request, routes| {
+        // A route that `completable` has named has no pattern.
+        let is_same =
+            |pattern| visit.route.find(" /").is_none_or(|at| visit.route.get(at + 1..) == Some(pattern));
+        let has_route = is_hidden.get() && request.match_pattern().as_deref().is_some_and(is_same);
         // This finds the handler, unless a middleware awaits first. Only the future would run it.
         let (response, seen) = watch(|| routes.call(request));
         let may_pass =

@@ -31,7 +31,7 @@ impl Idempotency {
     /// Stores one more header with the request, for the worker's run. Unlike with
     /// [`fingerprint_header`](Self::fingerprint_header), a retry may have another value, as with the shopper's address.
     ///
-    /// A retry's run gets the retry's value. If a keyed call has to be the same each time, keep the value with
+    /// The worker's run gets the first request's value, and a retry's run that of the retry. If a keyed call has to be the same each time, keep the value with
     /// [`Operation::record`](idem_core::Operation::record). `Host`, credentials and names like secrets are never stored.
     #[must_use]
     pub fn store_header(self, name: HeaderName) -> Self {

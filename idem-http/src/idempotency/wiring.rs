@@ -12,8 +12,10 @@ use std::{
     any::type_name,
     cell::RefCell,
     collections::{HashMap, HashSet},
+    env::current_exe,
+    fs::metadata,
     panic::Location,
-    sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak},
+    sync::{LazyLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, Weak},
 };
 
 use futures_util::future::BoxFuture;
@@ -70,6 +72,8 @@ pub(crate) struct Known {
     /// For each stored route, the wrapper that a client's request has reached.
     pub(crate) served: HashMap<String, u32>,
     pub(crate) rehearsed: HashSet<String>,
+    /// The runtime of the finishers. That of a thread of actix-web cannot serve the blocking pool.
+    pub(crate) home: Option<tokio::runtime::Handle>,
     /// Each with the only route that it finishes, if it has one.
     pub(crate) finishers: Vec<(Option<String>, Weak<Rehearse>)>,
 }
@@ -92,10 +96,14 @@ impl Wiring {
 }
 
 impl Idempotency {
-    /// Returns the settings of a new wrapper. Its number stands for the handler's type and the place in the code.
+    /// Returns the settings of a new wrapper. Its number stands for the handler's type, the place in the code and
+    /// the size of the program, so that another build almost never has it.
     #[track_caller]
     pub(crate) fn for_wrapper<H>(self, is_layer: bool) -> Self {
-        let wrapper = digest(format!("{} {}", type_name::<H>(), Location::caller()).as_bytes()) | 1;
+        static BUILD: LazyLock<u64> =
+            LazyLock::new(|| current_exe().and_then(metadata).map_or(0, |it| it.len()));
+        let wrapper =
+            digest(format!("{} {} {}", type_name::<H>(), Location::caller(), *BUILD).as_bytes()) | 1;
         self.settings.wiring.write().wrappers.insert(wrapper);
         self.set(|settings| (settings.wrapper, settings.is_layer) = (wrapper, is_layer))
     }

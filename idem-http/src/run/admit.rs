@@ -11,10 +11,12 @@ use crate::{
     Rejection,
     idempotency::Settings,
     request::{budget::Reservation, header::media_type, upload},
-    run::{slot::Slot, visit::Visit},
+    run::{
+        slot::Slot,
+        visit::{LAYERED_TWICE, Visit},
+    },
 };
 
-pub(super) const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
 pub(crate) const NO_SCOPE: &str = "the request has no scope; put authentication outside the idempotency layer, and see what `Scope::new` accepts";
 
 /// The decision about a request before anything is claimed.

@@ -5,7 +5,7 @@ use std::{panic::AssertUnwindSafe, time::Duration};
 use futures_util::FutureExt as _;
 use idem_core::{Scope, store::StoredRequest};
 use metrics::counter;
-use tokio::time::timeout;
+use tokio::{runtime::Handle, time::timeout};
 
 use crate::idempotency::wiring::{Known, Wiring};
 
@@ -13,7 +13,6 @@ use crate::idempotency::wiring::{Known, Wiring};
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Lets the finishers of this process take a request as far as its handler's extractors, once for each route.
-#[expect(clippy::disallowed_methods, reason = "one task for each route, with a time limit")]
 pub(super) fn rehearse(wiring: &Wiring, scope: Scope, request: StoredRequest) {
     let route = request.route();
     let is_due = |known: &Known| {
@@ -43,5 +42,6 @@ pub(super) fn rehearse(wiring: &Wiring, scope: Scope, request: StoredRequest) {
             );
         }
     };
-    drop(tokio::spawn(timeout(WITHIN, rehearsing)));
+    let home = wiring.read().home.clone().unwrap_or_else(Handle::current);
+    drop(home.spawn(async { timeout(WITHIN, rehearsing).await }));
 }

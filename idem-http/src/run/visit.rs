@@ -15,12 +15,14 @@ use idem_core::{
 };
 use tokio::sync::oneshot;
 
-use super::{Call, Failed, Turn, admit::LAYERED_TWICE, slot::Slot};
+use super::{Call, Failed, Turn};
 use crate::{
     Idempotency, Rejection,
     response::{body::ResponseBody, judge::Judge},
     stored::rebuilt::Rebuilt,
 };
+
+pub(super) const LAYERED_TWICE: &str = "two idempotency layers cover this request; remove one of them";
 
 /// Calls the handler, and judges its response. `None` if its service has returned an error.
 pub(crate) type Job = Box<dyn FnOnce(Turn) -> BoxFuture<'static, Option<Result<Reported, BoxError>>> + Send>;
@@ -33,6 +35,9 @@ pub(crate) struct FixedHead;
 pub(crate) struct Visit {
     pub(crate) rebuilt: Rebuilt,
     pub(crate) scope: Scope,
+    #[cfg_attr(not(feature = "actix"), allow(dead_code, reason = "only actix-web compares it"))]
+    pub(crate) route: String,
+    pub(crate) is_rehearsal: bool,
     /// Whether the route is wrapped. It is not set for a service that cannot be searched.
     pub(crate) is_wrapped: OnceLock<bool>,
     /// The wrapper that a client's request for this route has reached in this process.
@@ -47,7 +52,8 @@ impl Visit {
     /// has to hold the very wrapper that has stored the request, or that serves its route now.
     pub(crate) fn may_pass(&self, is_seen: bool, holds: impl Fn(u32) -> bool) -> bool {
         if !is_seen && self.rebuilt.wrapper().into_iter().chain(self.served_by).any(holds) {
-            return true;
+            // A guard may choose another handler, and a check is not worth that risk.
+            return !self.is_rehearsal;
         }
         *self.is_wrapped.get_or_init(|| is_seen)
     }
@@ -71,8 +77,6 @@ impl Idempotency {
         let Some(hand_over) = visit.hand_over.lock().unwrap_or_else(PoisonError::into_inner).take() else {
             return Ok(Rejection::Misconfigured(LAYERED_TWICE.into()).response(style));
         };
-        // The handler may send another request with these extensions.
-        parts.extensions.remove::<Slot>();
         let change =
             visit.rebuilt.undo_changes(&mut parts).filter(|_| parts.extensions.get::<FixedHead>().is_some());
         let change = change.map(|what| {

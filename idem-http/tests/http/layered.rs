@@ -142,7 +142,7 @@ impl Shop {
         Ok(format!("booked {cents}"))
     }
 
-    fn plain(&self) -> &'static str {
+    pub(crate) fn plain(&self) -> &'static str {
         self.seen().plain_runs += 1;
         "charged"
     }

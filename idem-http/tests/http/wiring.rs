@@ -6,17 +6,17 @@ use std::{
     time::Duration,
 };
 
-use actix_web::{App, test as app, web};
+use actix_web::{App, HttpMessage as _, dev::Service as _, test as app, web};
 use axum::{Extension, Router, extract::Request, middleware::from_fn, routing::post};
 use idem_core::{Operation, worker::Handler};
-use tokio::task::LocalSet;
+use tokio::{io::AsyncWriteExt as _, task::LocalSet};
 use tower::ServiceBuilder;
 use tracing::{Dispatch, subscriber::DefaultGuard};
 
 use crate::{
     bench::{Bench, Caller, charges, keyed, send, work_for},
     connection::in_time,
-    layered::{BOTH, Fails, Framework, Layer, Routes, Shop},
+    layered::{BOTH, Fails, Framework, Layer, Shop},
 };
 
 #[derive(Clone, Default)]
@@ -24,7 +24,7 @@ struct Log(Arc<Mutex<Vec<u8>>>);
 
 impl io::Write for Log {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().expect("no panic inside").write(bytes)
+        io::Write::write(&mut *self.0.lock().expect("no panic inside"), bytes)
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -117,32 +117,79 @@ async fn a_layer_of_idem_is_right_wiring_and_a_buffer_is_reported() {
     assert!(complaints(&server, idem.finisher_of(&server)).await[0].contains("buffer"));
 }
 
+/// The guard reads a header that is not stored, so the worker's request would get the plain handler.
+fn guarded(shop: &Shop, idem: &idem_http::actix::Idempotency, config: &mut web::ServiceConfig) {
+    let (own, other) = (shop.clone(), shop.clone());
+    let wrapped = idem.resumable(move |op, cents| own.clone().charge(op, http::HeaderMap::new(), cents));
+    config.route("/charges", web::post().guard(actix_web::guard::Header("api-version", "2")).to(wrapped));
+    config.route("/charges", web::post().to(move || std::future::ready(other.plain())));
+}
+
 #[tokio::test]
-async fn the_first_request_of_actix_web_shows_wrong_wiring_too() {
-    for (layer, routes, cause) in
-        [(Layer::Refuses(401), Routes::Wrapped, "401"), (Layer::Passes, Routes::Plain, "no wrapped handler")]
-    {
-        let (log, _guard) = Log::start();
-        let shop = Shop::new(Framework::Actix, layer);
-        let (idem, mut other) = (shop.for_actix(), shop.clone());
-        other.routes = routes;
-        let own = idem.clone();
-        let _finisher = idem.finisher_of(move || other.app(&own));
-        let serving = async {
-            let service = app::init_service(shop.app(&idem)).await;
-            assert_eq!(
-                app::call_service(&service, Shop::actix_request("a").to_request()).await.status(),
-                200
-            );
-            while log.complaints().is_empty() {
-                work_for(Duration::from_millis(5)).await;
-            }
-        };
-        in_time(LocalSet::new().run_until(serving)).await;
-        assert!(log.complaints()[0].contains(cause), "{:?}", log.complaints());
-        let seen = shop.seen();
-        assert_eq!((seen.headers.len(), seen.plain_runs), (1, 0));
-    }
+async fn a_guard_of_actix_web_leads_neither_the_check_nor_the_worker_to_a_plain_handler() {
+    let (log, _guard) = Log::start();
+    let shop = Shop::new(Framework::Actix, Layer::Passes);
+    let idem = shop.for_actix();
+    let (own, routes) = (shop.clone(), idem.clone());
+    let application = move || App::new().configure(|config| guarded(&own, &routes, config));
+    let finisher = idem.finisher_of(application.clone());
+    shop.seen().fails.push(Fails::LosesReply);
+    let serving = async {
+        let service = app::init_service(application()).await;
+        for (key, status) in [("k", 503), ("another", 200)] {
+            let request = Shop::actix_request("a").insert_header(("idempotency-key", key));
+            assert_eq!(app::call_service(&service, request.to_request()).await.status(), status);
+        }
+        while log.complaints().is_empty() {
+            work_for(Duration::from_millis(5)).await;
+        }
+    };
+    in_time(LocalSet::new().run_until(serving)).await;
+    assert!(log.complaints()[0].contains("no wrapped handler"), "{:?}", log.complaints());
+    assert!(!shop.pass_of(finisher).await);
+    assert_eq!(shop.seen().plain_runs, 0);
+}
+
+#[tokio::test]
+async fn a_server_of_actix_web_under_tokio_reports_a_missing_restore() {
+    let (log, _guard) = Log::start();
+    let idem = Bench::new().actix().settings(idem_http::Idempotency::store_requests);
+    let handler = idem.at_most_once(|_: web::ReqData<Caller>, text: String| async { text });
+    let application = move || App::new().route("/charges", web::post().to(handler.clone()));
+    let _finisher = idem.finisher_of(application.clone());
+    let server = actix_web::HttpServer::new(move || {
+        application().wrap_fn(|request, routes| {
+            request.extensions_mut().insert(Caller("acme"));
+            routes.call(request)
+        })
+    });
+    let server = server.workers(1).disable_signals().bind("127.0.0.1:0").expect("a port");
+    let (address, server) = (server.addrs()[0], server.run());
+    let asking = async {
+        let mut stream = tokio::net::TcpStream::connect(address).await.expect("it listens");
+        let request = "POST /charges HTTP/1.1\r\nhost: a\r\nidempotency-key: k\r\ncontent-length: 1\r\n\r\n5";
+        stream.write_all(request.as_bytes()).await.expect("sent");
+        while log.complaints().is_empty() {
+            work_for(Duration::from_millis(5)).await;
+        }
+    };
+    let handle = server.handle();
+    let asking = async {
+        in_time(asking).await;
+        handle.stop(false).await;
+    };
+    tokio::join!(server, asking).0.expect("it has served");
+    assert!(log.complaints()[0].contains("an extractor answered"), "{:?}", log.complaints());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_that_hangs_does_not_keep_the_key() {
+    let shop = Shop::new(Framework::Axum, Layer::Passes);
+    shop.abandon(Fails::LosesReply).await;
+    let idem = shop.for_axum();
+    let hangs = from_fn(async |_: Request, _: axum::middleware::Next| std::future::pending::<()>().await);
+    assert!(!shop.pass_of(idem.finisher_of(&shop.router(&idem).layer(hangs))).await);
+    assert_eq!(shop.send("second").await.0, 200);
 }
 
 #[tokio::test]
