@@ -37,11 +37,7 @@ use crate::{
         slot::Slot,
         visit::{Visit, without_client},
     },
-    stored::{
-        captured::{WRAPPER, decode},
-        rebuilt::Rebuilt,
-        trace,
-    },
+    stored::{captured::decode, rebuilt::Rebuilt, trace},
 };
 
 type App = Arc<dyn Fn(Request<Bytes>) -> BoxFuture<'static, Result<Answer, BoxError>> + Send + Sync>;
@@ -245,14 +241,14 @@ fn boxed(response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Sen
     response.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
-/// Earlier releases did not store the header with the key.
+/// The header with the key is stored only if it has another name or form.
 fn add_key(idem: &Idempotency, operation: &Operation, request: &mut Request<Bytes>) {
     let (key, headers) = (&idem.settings.key, request.headers_mut());
     if key.member.is_none()
-        && !headers.contains_key(WRAPPER)
+        && !key.names.iter().any(|name| headers.contains_key(name))
         && let Ok(value) = operation.id().key().as_str().parse()
     {
-        headers.entry(IDEMPOTENCY_KEY).or_insert(value);
+        headers.insert(IDEMPOTENCY_KEY, value);
     }
 }
 

@@ -173,7 +173,7 @@ impl Idempotency {
             let own = route.as_deref().unwrap_or(parts.method.as_str());
             let own = own.split_at(own.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
             let name = settings.completable.as_deref().unwrap_or(own);
-            let mut headers = captured::with_uncompared(headers, &parts.headers, settings);
+            let mut headers = captured::with_uncompared(headers, &parts, id.key(), settings);
             if let Some(request) = capture(name, &parts, &body, &headers)? {
                 return Ok(Some(request));
             }

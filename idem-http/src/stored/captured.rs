@@ -2,11 +2,19 @@
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header::HeaderMap, request::Parts};
-use idem_core::{BoxError, Fingerprint, Scope, error::Invalid, store::StoredRequest};
+use idem_core::{
+    BoxError, Fingerprint, Scope,
+    error::Invalid,
+    store::{Key, StoredRequest},
+};
 
 use crate::{
+    IDEMPOTENCY_KEY,
     idempotency::{Settings, wiring::digest},
-    request::fingerprint_rule::{FingerprintRule, original_path},
+    request::{
+        fingerprint_rule::{FingerprintRule, original_path},
+        route::Pattern,
+    },
 };
 
 /// Version 1: method, path with query, headers and body. Each of them except the body has its length before it.
@@ -46,19 +54,38 @@ pub(crate) fn mark(name: &HeaderName, value: &HeaderValue) -> String {
     format!(" {:04x}", digest(&[value.as_bytes(), name.as_str().as_bytes()].concat()) >> 16)
 }
 
-/// Adds the key and the other headers that a route stores without comparing them, and describes the rest.
-pub(crate) fn with_uncompared(mut stored: HeaderMap, sent: &HeaderMap, settings: &Settings) -> HeaderMap {
+/// Adds the headers that a route stores without comparing them, and describes the rest for a worker's layers.
+pub(crate) fn with_uncompared(
+    mut stored: HeaderMap,
+    parts: &Parts,
+    key: &Key,
+    settings: &Settings,
+) -> HeaderMap {
     let (mut marks, mut more) = (format!("{:08x}", settings.wrapper), HeaderMap::new());
-    for (name, value) in sent.iter().filter(|(name, _)| !stored.contains_key(*name)) {
-        if settings.key.names.contains(name) || is_captured(name, &settings.stored_headers) {
+    for (name, value) in parts.headers.iter().filter(|(name, _)| !stored.contains_key(*name)) {
+        if name == IDEMPOTENCY_KEY && value == key.as_str() && settings.key.member.is_none() {
+            // The worker adds this line from the record.
+        } else if settings.key.names.contains(name) || is_captured(name, &settings.stored_headers) {
             more.append(name, value.clone());
         } else if !is_secret(name) {
             marks += &mark(name, value);
         }
     }
     stored.extend(more);
-    stored.extend(marks.try_into().map(|marks: HeaderValue| (WRAPPER, marks)));
+    // A process without a router for its worker writes the same bytes as earlier releases.
+    if may_be_hidden(parts) || !settings.wiring.read().finishers.is_empty() {
+        stored.extend(marks.try_into().map(|marks: HeaderValue| (WRAPPER, marks)));
+    }
     stored
+}
+
+/// Returns whether a worker may need the number of the wrapper: under actix-web, and in a nested router.
+fn may_be_hidden(parts: &Parts) -> bool {
+    #[cfg(feature = "axum")]
+    if parts.extensions.get::<axum::extract::NestedPath>().is_some() {
+        return true;
+    }
+    parts.extensions.get::<Pattern>().is_some()
 }
 
 pub(crate) fn hex(fingerprint: Fingerprint) -> String {

@@ -27,7 +27,7 @@ pub(crate) struct Rebuilt {
     pub(crate) body: Bytes,
     /// The client's fingerprint, if it may rest on more than was stored.
     fingerprint: Option<HeaderValue>,
-    /// Earlier releases did not store it.
+    /// Earlier releases did not store it, and neither does a process without a finisher.
     wrapper: Option<String>,
 }
 

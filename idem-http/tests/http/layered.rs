@@ -287,7 +287,10 @@ impl Shop {
     /// Sends the client's request to a new process.
     pub(crate) async fn send(&self, address: &str) -> (u16, String) {
         if self.framework == Framework::Axum {
-            let got = send(&self.router(&self.for_axum()), Self::request(address)).await;
+            let idem = self.for_axum();
+            // Only a process with a finisher describes the headers that it does not store.
+            let _finisher = idem.finisher_of(&Router::new());
+            let got = send(&self.router(&idem), Self::request(address)).await;
             return (got.status, got.text().to_owned());
         }
         let sending = async {
