@@ -20,7 +20,7 @@ use http::{Request, Response, StatusCode};
 use http_body::Body;
 use http_body_util::{BodyExt as _, combinators::UnsyncBoxBody};
 use idem_core::{
-    BoxError, Operation, Scope,
+    BoxError, KeyId, Operation, Scope,
     engine::{Ending, Reported, is_try_again},
     worker::Handler,
 };
@@ -139,12 +139,13 @@ impl Idempotency {
             })
         });
         let (idem, app) = (self.clone(), Arc::clone(&service));
-        let rehearse: Arc<Rehearse> = Arc::new(move |scope, stored| {
+        let rehearse: Arc<Rehearse> = Arc::new(move |id, stored| {
             let (idem, app) = (idem.clone(), Arc::clone(&app));
             Box::pin(async move {
                 let mut request = decode(stored.data().clone())?;
                 drop(trace::resumed(request.headers_mut()));
-                idem.send(app, (scope, stored.route().to_owned()), None, request).await.map(drop)
+                add_key(&idem, &id, &mut request);
+                idem.send(app, (id.scope().clone(), stored.route().to_owned()), None, request).await.map(drop)
             })
         });
         if is_guarded {
@@ -159,7 +160,7 @@ impl Idempotency {
             let _lives_with_the_handler = &rehearse;
             let (idem, service, span) =
                 (idem.clone(), Arc::clone(&service), trace::resumed(request.headers_mut()));
-            add_key(&idem, &operation, &mut request);
+            add_key(&idem, operation.id(), &mut request);
             let place =
                 (operation.id().scope().clone(), operation.stored_route().unwrap_or_default().to_owned());
             async move { idem.send(service, place, Some(operation), request).await }.instrument(span)
@@ -242,11 +243,11 @@ fn boxed(response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Sen
 }
 
 /// The header with the key is stored only if it has another name or form.
-fn add_key(idem: &Idempotency, operation: &Operation, request: &mut Request<Bytes>) {
+fn add_key(idem: &Idempotency, id: &KeyId, request: &mut Request<Bytes>) {
     let (key, headers) = (&idem.settings.key, request.headers_mut());
     if key.member.is_none()
         && !key.names.iter().any(|name| headers.contains_key(name))
-        && let Ok(value) = operation.id().key().as_str().parse()
+        && let Ok(value) = id.key().as_str().parse()
     {
         headers.insert(IDEMPOTENCY_KEY, value);
     }

@@ -188,7 +188,7 @@ impl Idempotency {
         if let Some(request) = &captured {
             settings.wiring.serve(request.route(), settings.wrapper);
         }
-        let example = captured.clone().map(|request| (id.scope().clone(), request));
+        let example = captured.clone().map(|request| (id.clone(), request));
         let (hand_over, mut handed_over) = oneshot::channel();
         let judge = Judge::of(self, &parts.method);
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
@@ -210,8 +210,8 @@ impl Idempotency {
         let inner = handed_over.try_recv().ok();
         Ok(match answer {
             Ok(Answer::Executed(stored)) => {
-                if let Some((scope, request)) = example {
-                    rehearsal::rehearse(&settings.wiring, scope, request);
+                if let Some((id, request)) = example {
+                    rehearsal::rehearse(&settings.wiring, id, request);
                 }
                 let inner = inner.map(|response| response.into_parts().0);
                 replay::executed(&stored, inner, settings)

@@ -19,7 +19,7 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use idem_core::{BoxError, Scope, store::StoredRequest};
+use idem_core::{BoxError, KeyId, store::StoredRequest};
 
 use super::{Idempotency, Settings};
 
@@ -60,7 +60,7 @@ impl Sighting {
 
 /// Takes a stored request as far as the extractors of its handler.
 pub(crate) type Rehearse =
-    dyn Fn(Scope, StoredRequest) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync;
+    dyn Fn(KeyId, StoredRequest) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync;
 
 /// What all clones of one [`Idempotency`] know about their process.
 #[derive(Default)]

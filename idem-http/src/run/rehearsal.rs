@@ -3,7 +3,7 @@
 use std::{panic::AssertUnwindSafe, time::Duration};
 
 use futures_util::FutureExt as _;
-use idem_core::{Scope, store::StoredRequest};
+use idem_core::{KeyId, store::StoredRequest};
 use metrics::counter;
 use tokio::{runtime::Handle, time::timeout};
 
@@ -13,7 +13,7 @@ use crate::idempotency::wiring::{Known, Wiring};
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Lets the finishers of this process take a request as far as its handler's extractors, once for each route.
-pub(super) fn rehearse(wiring: &Wiring, scope: Scope, request: StoredRequest) {
+pub(super) fn rehearse(wiring: &Wiring, id: KeyId, request: StoredRequest) {
     let route = request.route();
     let is_due = |known: &Known| {
         !known.finishers.is_empty() && !known.rehearsed.contains(route) && known.served.contains_key(route)
@@ -27,7 +27,7 @@ pub(super) fn rehearse(wiring: &Wiring, scope: Scope, request: StoredRequest) {
     let rehearsing = async move {
         let mut cause = None;
         for rehearse in finishers {
-            cause = match AssertUnwindSafe(rehearse(scope.clone(), request.clone())).catch_unwind().await {
+            cause = match AssertUnwindSafe(rehearse(id.clone(), request.clone())).catch_unwind().await {
                 Ok(Ok(())) => return,
                 Ok(Err(error)) => Some(error.to_string()),
                 Err(_) => Some("`restore` or an extractor panicked".to_owned()),

@@ -240,3 +240,17 @@ async fn actix_web_without_async_middleware_is_searched_exactly() {
     };
     assert!(shop.pass_of(idem.finisher_of(app)).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_layer_that_demands_the_key_is_right_wiring() {
+    let idem = Bench::new().idem().store_requests();
+    let demands = from_fn(async |request: Request, next: axum::middleware::Next| {
+        if request.headers().contains_key("idempotency-key") {
+            Ok(next.run(request).await)
+        } else {
+            Err(crate::bench::status(400))
+        }
+    });
+    let server = charges(idem.at_most_once(async || "")).layer(demands);
+    assert_eq!(complaints(&server, idem.finisher_of(&server)).await, [""; 0]);
+}
