@@ -57,7 +57,8 @@ impl Idempotency {
     /// all routes of `app` that [store their requests](Self::store_requests).
     ///
     /// The request passes the router's layers only to get their extensions. The wrapped handler gets the stored method,
-    /// path, query, headers and body, and only its own response counts. A route that is not wrapped is never called.
+    /// path, query, headers and body, and only its own response counts. A route that is not wrapped is not called.
+    /// Behind `nest_service` that cannot be seen: the guide `abandoned` of `idem-keys` says what applies there.
     ///
     /// A stored request has no credentials. So pass the router before you add the layer that authenticates, and
     /// add what that layer would with [`restore`](Self::restore). After the first response of each route, a copy of its
