@@ -25,6 +25,9 @@ openssl req -newkey rsa:2048 -nodes -subj /CN=localhost -keyout server.key -out 
 echo subjectAltName=DNS:localhost >extensions
 openssl x509 -req -in server.csr -CA ours.crt -CAkey ours.key -extfile extensions -out server.crt
 openssl x509 -req -in server.csr -signkey server.key -out old.crt
+printf '[ca]\\ndefault_ca=ca\\ndatabase=revoked\\ndefault_md=sha256\\n' >ca.conf; touch revoked
+openssl ca -config ca.conf -cert ours.crt -keyfile ours.key -revoke server.crt
+openssl ca -config ca.conf -cert ours.crt -keyfile ours.key -gencrl -crldays 9 -out root.crl
 (echo host all secretive all scram-sha-256; cat pg_hba.conf) >rules; cp rules pg_hba.conf";
 
 struct Server {
@@ -171,6 +174,24 @@ async fn a_url_of_psql_works_or_gets_an_error_that_names_its_option() {
     wrong.extend((refused.0 || !refused.1.contains("--durable-without-fsync")).then_some(refused.1));
     wrong.extend((!accepted.0).then_some(accepted.1));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[tokio::test]
+async fn a_list_of_revoked_certificates_that_psql_reads_is_refused() {
+    let server = Server::start().await;
+    let folder = server.folder.path().join(".postgresql");
+    fs::create_dir(&folder).unwrap();
+    fs::write(folder.join("root.crl"), server.text("pg_read_file('root.crl')").await).unwrap();
+    let url = |options: &str| format!("postgres://postgres@localhost:PORT/DB?{options}");
+    for mode in ["require", "verify-ca", "verify-full"] {
+        let url = url(&format!("sslmode={mode}&sslrootcert=FILES/ours.crt"));
+        let (psql, ours) = (server.psql(&url).await, server.idem(&url).await);
+        assert!(!psql.0 && !ours.0 && ours.1.contains("root.crl"), "{psql:?} {ours:?}");
+    }
+    for url in ["", "sslmode=disable", "sslmode=require"].map(url) {
+        assert!(server.psql(&url).await.0 && server.idem(&url).await.0, "{url}");
+    }
+    assert!(server.idem(&format!("SSL_CERT_FILE=FILES/ours.crt {}", url("sslrootcert=system"))).await.0);
 }
 
 /// The message and its code are those of `PgBouncer`.

@@ -187,6 +187,12 @@ impl<'a> Url<'a> {
         if mode.starts_with("verify") && root.as_ref().is_some_and(|root| !exists(root)) {
             return Err("the file of sslrootcert does not exist".to_owned());
         }
+        let has_revocations = || env::home_dir().is_some_and(|it| it.join(".postgresql/root.crl").exists());
+        if mode.starts_with("verify") && !self.has_system_roots && has_revocations() {
+            return Err("the driver sqlx cannot check the revocation list ~/.postgresql/root.crl; move it \
+                        away to connect without that check"
+                .to_owned());
+        }
         self.options.retain(|(name, _)| name != "sslmode" && name != "sslrootcert");
         self.options.push(("sslmode".to_owned(), mode.to_owned()));
         // Only in the variable can the driver read the certificate itself.
