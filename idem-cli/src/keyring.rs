@@ -6,7 +6,7 @@ use idem_console::Refused;
 use idem_core::{
     BoxError,
     admin::{
-        Admin,
+        Admin, Filter, Search,
         copy::{Row, Table},
     },
     encryption::{Keyring, Usage, usage},
@@ -18,16 +18,28 @@ use crate::{arguments::Database, table::table};
 pub(crate) const NEEDED: &str =
     "Give that key with --keyring or IDEM_KEYRING. If the keyring has it already, the value is damaged.";
 
+const VARIABLES: [&str; 2] = ["IDEM_KEYRING", "IDEM_KEYRING_FILE"];
+
 pub(crate) fn of(database: &Database) -> Result<Option<Keyring>, Invalid> {
     if let Some(file) = &database.keyring {
         return Keyring::from_file(file).map(Some);
     }
     let is_set = |name| env::var_os(name).is_some_and(|value| !value.is_empty());
-    (is_set("IDEM_KEYRING") || is_set("IDEM_KEYRING_FILE")).then(Keyring::from_env).transpose()
+    VARIABLES.into_iter().any(is_set).then(Keyring::from_env).transpose()
 }
 
 /// Adds the keys in use to what `check` has said. It fails if this keyring could not open all content.
-pub(crate) async fn check(store: &dyn Admin, keyring: Option<Keyring>, said: String) -> (String, u8) {
+pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>, said: String) -> (String, u8) {
+    // A script has lost its key, or a deployment without encryption passes the variable anyway.
+    if keyring.is_none()
+        && let Some(name) = VARIABLES.into_iter().find(|name| env::var_os(name).is_some())
+    {
+        let newest = store.list_records(&Filter::default()).await.unwrap_or_default().records;
+        if newest.iter().any(|record| !record.sealed().is_empty()) || seems_encrypted(store).await {
+            return (format!("{said}\n{name} is empty, but this database has encrypted content.\n"), 1);
+        }
+        return (said, 0);
+    }
     // Reading every row would make the check slow for a service without encryption.
     if keyring.is_none() && !seems_encrypted(store).await {
         return (said, 0);

@@ -85,3 +85,30 @@ async fn the_command_says_what_is_sealed_and_takes_the_key_to_show_search_and_se
     assert!(with(&key, &["show", "order-1", "--reveal"]).await.text.contains("ch_2"));
     assert_eq!(world.charges().len(), 2);
 }
+
+#[tokio::test]
+async fn an_empty_variable_passes_the_check_of_a_plain_store_only() {
+    let server = Postgres::builder().setting("fsync", "on").start().await;
+    let mut world = World::of(server.database().await).await;
+    let url = world.database.url();
+    let check = async |code, words| {
+        for variable in ["IDEM_KEYRING", "IDEM_KEYRING_FILE"] {
+            let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_idem"));
+            let said = command.args(["check", "--database", &url]).env(variable, "").output().await.unwrap();
+            let has_words = String::from_utf8_lossy(&said.stdout).contains::<&str>(words);
+            assert!(said.status.code() == Some(code) && has_words, "{said:?}");
+        }
+    };
+    drop(world.retry("order-1").await);
+    check(0, "is fit for keys").await;
+    world.store = world.store.encrypted(Keyring::new(&[1; 32]).unwrap());
+    drop(world.retry("order-2").await);
+    check(1, "is empty").await;
+
+    // The first page of records shows nothing sealed.
+    let earlier =
+        "INSERT INTO idempotency_key SELECT (jsonb_populate_record(k, jsonb_build_object('key', n))).*
+        FROM idempotency_key k, generate_series(1, 1000) n WHERE key = 'order-1'";
+    sqlx::raw_sql(earlier).execute(&world.pool).await.unwrap();
+    check(1, "is empty").await;
+}
