@@ -299,3 +299,43 @@ async fn the_wrapper_alone_seals_what_a_transaction_writes() {
             .is_err()
     );
 }
+
+#[tokio::test]
+async fn earlier_results_are_found_behind_the_doubts_of_an_outage() {
+    let (_harness, plain) = start().await;
+    let shop = Shop::new(plain.encrypted(keyring(1)), "outage");
+    let ids: Vec<_> = (0..115).map(|_| id()).collect();
+    for (number, id) in ids.iter().enumerate() {
+        drop(shop.order(id, if number < 5 { Kind::Usual } else { Kind::Doubt }).await);
+    }
+    let like = &shop.store.find(&ids[114]).await.unwrap().unwrap();
+    let found = async || {
+        let found = Search::search(&shop.store, &Wanted::With { effect: "charge", like }).await.unwrap();
+        found.into_iter().rev().map(|record| record.id).collect::<Vec<_>>()
+    };
+    assert_eq!(found().await, ids[..5]);
+    // More than a page of completed operations without a result.
+    for id in &ids[5..114] {
+        shop.decide(id, &Decision::Complete(shop.answer())).await.unwrap();
+    }
+    assert_eq!(found().await, ids[..5]);
+}
+
+#[tokio::test]
+async fn a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_its_key() {
+    let (_from, source) = start().await;
+    let source = Shop::new(source.encrypted(keyring(1)), "moved");
+    ends(&source, &id(), Kind::Usual).await;
+    let (_to, plain) = start().await;
+    let (target, open) = (Shop::new(plain.clone().encrypted(keyring(1)), "rehearsed"), id());
+    for (kind, row) in [(Kind::Stopped, "the record"), (Kind::Usual, "the message")] {
+        drop(target.order(&open, kind).await);
+        for to in [&plain, &target.store] {
+            let error = copy::run(&source.store, to, |_, _, _| ()).await.unwrap_err().to_string();
+            assert!(error.contains(&format!("only the target has {row}")), "{error}");
+        }
+    }
+    target.publish().await;
+    let copied = copy::run(&source.store, &target.store, |_, _, _| ()).await.unwrap();
+    assert_eq!(copied.iter().map(|it| it.added).collect::<Vec<_>>(), [1, 0, 0, 2]);
+}

@@ -11,12 +11,15 @@ use crate::{
         Counts, Filter, Listing, LoggedDecision, Search, Wanted,
         copy::{Row, StoredMessage, Table},
     },
-    error::StoreError,
+    error::{StoreError, StoreErrorKind},
     journal::encrypted,
     store::{OperationId, Record},
 };
 
-impl<S> Encrypted<S> {
+/// The most pages of completed records that a search for results opens, since a person waits for it.
+const PAGES: usize = 10;
+
+impl<S: Search> Encrypted<S> {
     /// A person also has to find the record that a strict keyring refuses.
     fn shown(&self, record: Record) -> Record {
         self.open(record.clone()).unwrap_or(record)
@@ -32,13 +35,37 @@ impl<S> Encrypted<S> {
         found.sort_by_key(|record| Reverse(record.created_at));
         found.truncate(wanted.limit() as usize);
     }
+
+    /// After an outage the newest records are all in doubt. The store can pass over those without a key.
+    async fn keep_completed(
+        &self,
+        found: &mut Vec<Record>,
+        wanted: &Wanted<'_>,
+        route: Option<String>,
+    ) -> Result<(), StoreError> {
+        let mut filter = Filter { state: Some("completed"), route, limit: 100, ..Filter::default() };
+        for _ in 0..PAGES {
+            let Listing { records, next } = match self.store.list_records(&filter).await {
+                // A store need not have lists.
+                Err(error) if error.kind() == StoreErrorKind::Invalid => break,
+                listing => listing?,
+            };
+            self.keep(found, wanted, records);
+            match next {
+                Some(next) if found.len() < wanted.limit() as usize => filter.before = next,
+                _ => break,
+            }
+        }
+        Ok(())
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
 #[async_trait]
 impl<S: Search> Search for Encrypted<S> {
     /// A search by content reads every record through [`export_rows`](crate::admin::Admin::export_rows). One
-    /// for the results of an effect reads the 100 newest sealed records of the route.
+    /// for the results of an effect reads the 100 newest sealed records of the route, and then up to 1,000
+    /// completed ones.
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
         let mut found = Vec::new();
         match wanted {
@@ -49,9 +76,13 @@ impl<S: Search> Search for Encrypted<S> {
             Wanted::With { like, .. } => {
                 // Both texts stand in the first line of a sealed journal.
                 let route = like.point.as_ref().and_then(|point| encrypted::route(point.data()));
-                let sealed =
-                    self.store.search(&Wanted::Content(route.as_deref().unwrap_or("sealed"))).await?;
+                let of_route = Wanted::Content(route.as_deref().unwrap_or("sealed"));
+                let sealed = self.store.search(&of_route).await?;
+                let has_more = sealed.len() >= of_route.limit() as usize;
                 self.keep(&mut found, wanted, sealed);
+                if has_more && found.len() < wanted.limit() as usize {
+                    self.keep_completed(&mut found, wanted, route).await?;
+                }
                 if found.len() < wanted.limit() as usize && !self.keyring.is_strict() {
                     self.keep(&mut found, wanted, self.store.search(wanted).await?);
                 }
