@@ -138,3 +138,14 @@ async fn a_target_whose_own_rows_would_run_is_refused() {
         }
     }
 }
+
+#[tokio::test]
+async fn copied_decisions_are_listed_in_the_order_of_their_times() {
+    let (source, target) = (SqliteHarness::new().await.unwrap(), SqliteHarness::new().await.unwrap());
+    for key in ["c", "a", "b"] {
+        on_sqlite::order(&source.sqlite(), id("a", key), on_sqlite::Kind::Decided, "x").await;
+    }
+    copy::run(&source.sqlite(), &target.sqlite(), |_, _, _| ()).await.unwrap();
+    let log = idem::admin::Search::latest_decisions(&target.sqlite()).await.unwrap();
+    assert_eq!(log.iter().map(|(id, _)| id.key().as_str()).collect::<Vec<_>>(), ["b", "a", "c"]);
+}

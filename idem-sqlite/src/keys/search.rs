@@ -100,7 +100,9 @@ impl Search for Unencrypted {
 
     async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
         told("search", async {
-            let query = sqlx::query("SELECT * FROM idempotency_key_decision ORDER BY id DESC LIMIT 100");
+            let query = sqlx::query(
+                "SELECT * FROM idempotency_key_decision ORDER BY decided_at DESC, id DESC LIMIT 100",
+            );
             let rows = query.fetch_all(&mut *self.database.read().await?).await?;
             rows.iter().map(|row| Ok((row::id(row)?, row::decision(row)?))).collect()
         })
