@@ -123,7 +123,8 @@ async fn first(query: Bound, tx: &mut SqliteConnection) -> sqlx::Result<Vec<Sqli
     while bytes < Row::PAGE_BYTES
         && let Some(row) = rows.try_next().await?
     {
-        let content = ["recovery_data", "request_data", "response_body", "payload"];
+        let content =
+            ["recovery_data", "request_data", "response_headers", "response_body", "headers", "payload"];
         let content = content.into_iter().filter_map(|column| row.try_get::<&[u8], _>(column).ok());
         bytes += content.map(<[u8]>::len).sum::<usize>();
         read.push(row);
@@ -171,4 +172,21 @@ fn add(it: &StoredMessage) -> Bound {
         .bind(it.expires_at.map(stored))
         .bind(it.dead_at.map(stored))
         .bind(&it.error)
+}
+
+#[cfg(test)]
+mod tests {
+    use sqlx::{AssertSqlSafe, Connection as _};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn sealed_content_fills_a_page_like_plain_content() {
+        let mut sqlite = SqliteConnection::connect("sqlite::memory:").await.unwrap();
+        for column in ["response_body", "payload", "response_headers", "headers"] {
+            let rows = format!("SELECT zeroblob($1) AS {column} FROM json_each('[1, 2, 3]')");
+            let rows = sqlx::query(AssertSqlSafe(rows)).bind(number(Row::PAGE_BYTES / 2));
+            assert_eq!(first(rows, &mut sqlite).await.unwrap().len(), 2, "{column}");
+        }
+    }
 }

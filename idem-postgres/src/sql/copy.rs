@@ -17,7 +17,8 @@ WHERE before < {bytes}::bigint ORDER BY {order}"
 pub(super) fn records(table: &str) -> String {
     let rows = format!(
         "SELECT {RECORD},
-    coalesce(length(k.recovery_data), 0) + coalesce(length(k.request_data), 0) + coalesce(length(k.response_body), 0) AS size
+    coalesce(length(k.recovery_data), 0) + coalesce(length(k.request_data), 0) + coalesce(length(k.response_body), 0)
+      + coalesce(length(k.response_headers), 0) AS size
     FROM {table} k WHERE (k.scope, k.key) > ($1, $2)"
     );
     page(&rows, "scope, key", ["$3", "$4"])

@@ -850,7 +850,8 @@ SELECT * FROM (
   (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
   (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
   (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at,
-    coalesce(length(k.recovery_data), 0) + coalesce(length(k.request_data), 0) + coalesce(length(k.response_body), 0) AS size
+    coalesce(length(k.recovery_data), 0) + coalesce(length(k.request_data), 0) + coalesce(length(k.response_body), 0)
+      + coalesce(length(k.response_headers), 0) AS size
     FROM "public"."idempotency_key" k WHERE (k.scope, k.key) > ($1, $2)
     ORDER BY scope, key LIMIT $3) p) p
 WHERE before < $4::bigint ORDER BY scope, key

@@ -12,6 +12,11 @@ EXECUTE it ('s', 'a', 3, 100); EXECUTE it ('s', 'a', 100, 3);
 --> t     | a
 --> s     | b
 --> s     | c
+-- A sealed response is all in its headers.
+UPDATE keys SET response_headers = 'HHH' WHERE key = 'b';
+EXECUTE it ('s', 'a', 100, 3);
+--> scope | key
+--> s     | b
 
 PREPARE it (text, text, bigint) AS export_decided;
 CALL without_indexes();
