@@ -114,7 +114,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ matrix.part }}
-      - if: contains(fromJSON('["conformance", "versions", "redis"]'), matrix.part)
+      - if: contains(fromJSON('["conformance", "versions", "redis", "stacks"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2
       - run: tests/verification/run ${{ matrix.part }}
   rebalance:

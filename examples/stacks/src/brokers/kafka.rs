@@ -1,6 +1,6 @@
 //! Publishes to Kafka with rdkafka, and consumes from it with a job.
 
-use std::{fmt, time::Duration};
+use std::{fmt, sync::Mutex, time::Duration};
 
 use async_trait::async_trait;
 use idem::{
@@ -13,7 +13,7 @@ use rdkafka::{
     consumer::{Consumer as _, StreamConsumer},
     error::{KafkaError, RDKafkaErrorCode},
     message::{BorrowedMessage, Header, Headers as _, OwnedHeaders},
-    producer::{FutureProducer, FutureRecord},
+    producer::{FutureProducer, FutureRecord, Producer as _},
 };
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -25,7 +25,10 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(2);
 /// Publishes to the topic of each message, with its order key as the record's key.
 ///
 /// A message counts as published once all replicas in sync have it. Create the topics first.
-pub struct Kafka(FutureProducer);
+pub struct Kafka {
+    config: ClientConfig,
+    producer: Mutex<FutureProducer>,
+}
 
 impl Kafka {
     /// `config` has your brokers and credentials. The settings that the relay needs replace yours.
@@ -38,7 +41,17 @@ impl Kafka {
             // Below the 10 s of `Relay::within`, or a record that the relay has given up could arrive much later.
             .set("message.timeout.ms", "8000")
             .set("allow.auto.create.topics", "false");
-        config.create().map(Self)
+        Ok(Self { producer: Mutex::new(config.create()?), config })
+    }
+
+    /// After a fatal error, an idempotent producer refuses every record, so a new one takes its place.
+    fn producer(&self) -> Result<FutureProducer, KafkaError> {
+        let mut producer = self.producer.lock().unwrap();
+        if let Some((code, _)) = producer.client().fatal_error() {
+            tracing::warn!(%code, "the Kafka producer is replaced after a fatal error");
+            *producer = self.config.create()?;
+        }
+        Ok(producer.clone())
     }
 }
 
@@ -55,7 +68,7 @@ impl Publisher for Kafka {
             .fold(OwnedHeaders::new(), |all, (key, value)| all.insert(Header { key, value: Some(value) }));
         let mut record = FutureRecord::to(message.topic()).payload(&**message.payload()).headers(headers);
         record.key = message.order_key();
-        let Err((error, _)) = self.0.send(record, Duration::ZERO).await else { return Ok(()) };
+        let Err((error, _)) = self.producer()?.send(record, Duration::ZERO).await else { return Ok(()) };
         Err(match error.rdkafka_error_code() {
             Some(RDKafkaErrorCode::MessageSizeTooLarge) => {
                 Invalid::new("message", "within message.max.bytes").seen(message.payload().len()).into()

@@ -10,7 +10,7 @@ use idem::{
     outbox::{Outgoing, Publisher},
 };
 use lapin::{
-    BasicProperties, Channel, Confirmation, Connection, ConnectionProperties,
+    BasicProperties, Channel, Confirmation, Connection, ConnectionProperties, Consumer,
     options::{BasicAckOptions, BasicPublishOptions, BasicRejectOptions},
     types::{AMQPValue, FieldTable},
 };
@@ -23,6 +23,8 @@ const PERSISTENT: u8 = 2;
 const MAX_HEADERS: usize = 64 << 10;
 /// The pause after a failure doubles up to this time, which lets the worker reconcile the job's call in between.
 const LONGEST_PAUSE: Duration = Duration::from_mins(2);
+/// lapin waits without a limit for a broker that accepts a connection and then says nothing.
+const SUBSCRIBE_WITHIN: Duration = Duration::from_secs(10);
 
 /// Publishes to one exchange, with the topic as the routing key and the id as `message_id`.
 ///
@@ -114,6 +116,7 @@ impl fmt::Debug for RabbitMq {
 ///
 /// The key is `message_id`, and the input is the payload's JSON. **Give the queue a dead-letter exchange with a
 /// queue of its own.** A message that a retry cannot help is rejected, and the broker drops it otherwise.
+/// Give a quorum queue `x-delivery-limit: -1`, or it gives up a message after 20 redeliveries.
 ///
 /// Several consumers of one queue keep the order only if the queue has `x-single-active-consumer`.
 pub async fn consume<I, O>(url: &str, queue: &str, job: &Job<I, O>) -> Result<(), BoxError>
@@ -121,11 +124,9 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    let connection = Connection::connect(url, ConnectionProperties::default()).await?;
-    let channel = connection.create_channel().await?;
-    channel.basic_qos(100, Default::default()).await?;
-    let mut deliveries =
-        channel.basic_consume(queue.into(), "".into(), Default::default(), FieldTable::default()).await?;
+    let (_connection, mut deliveries) = tokio::time::timeout(SUBSCRIBE_WITHIN, subscribe(url, queue))
+        .await
+        .map_err(|_| format!("the broker has not accepted the consumer within {SUBSCRIBE_WITHIN:?}"))??;
     while let Some(delivery) = deliveries.next().await.transpose()? {
         let id = delivery.properties.message_id().as_ref().map(|id| id.as_str());
         match run(job, id, &delivery.data).await {
@@ -139,8 +140,18 @@ where
     Err("the broker has cancelled the consumer".into())
 }
 
-/// Retries with the message in hand. A requeue would let later messages pass. A closed channel would count as a
-/// redelivery of all prefetched messages, and a quorum queue of RabbitMQ 4 gives them up after 20.
+async fn subscribe(url: &str, queue: &str) -> lapin::Result<(Connection, Consumer)> {
+    let connection = Connection::connect(url, ConnectionProperties::default()).await?;
+    let channel = connection.create_channel().await?;
+    // A prefetched message would use up its `consumer_timeout` and its redeliveries without being tried.
+    channel.basic_qos(1, Default::default()).await?;
+    let deliveries =
+        channel.basic_consume(queue.into(), "".into(), Default::default(), FieldTable::default()).await?;
+    Ok((connection, deliveries))
+}
+
+/// Retries with the message in hand. A requeue would let later messages pass, and a closed channel would
+/// count towards the delivery limit of a quorum queue.
 async fn run<I, O>(job: &Job<I, O>, id: Option<&str>, payload: &[u8]) -> Result<(), JobError>
 where
     I: Serialize + DeserializeOwned + Send + 'static,

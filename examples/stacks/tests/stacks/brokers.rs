@@ -16,7 +16,7 @@ use idem::{
     outbox::{Message, Publisher, Relay},
     worker::Worker,
 };
-use idem_test_support::{Database, postgres};
+use idem_test_support::{Database, Proxy, postgres};
 use lapin::{
     BasicProperties, Channel, Connection, ExchangeKind,
     options::{BasicGetOptions, ExchangeDeclareOptions, QueueDeclareOptions},
@@ -30,7 +30,12 @@ use rdkafka::{
     types::{RDKafkaApiKey, RDKafkaRespErr},
 };
 use stacks::brokers::{kafka, rabbitmq};
-use tokio::time::{sleep, timeout};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::world::in_time;
 
 const HANGS_AFTER: Duration = Duration::from_mins(10);
 const PUBLISHED: &str = "idempotency_key_outbox WHERE published_at IS NOT NULL";
@@ -49,6 +54,8 @@ struct Shop {
     store: PostgresStore,
     engine: Engine,
     job: Job<i64, ()>,
+    /// Between the job and the database.
+    proxy: Proxy,
     _database: Database,
 }
 
@@ -59,7 +66,9 @@ impl Shop {
         store.migrate().await.unwrap();
         let parcels = "CREATE TABLE parcels (place serial, number bigint)";
         sqlx09::query(parcels).execute(store.pool()).await.unwrap();
-        let (engine, rows) = (Engine::new(store.clone()), store.clone());
+        let proxy = Proxy::to(postgres().addr()).await;
+        let rows = PostgresStore::connect(&proxy.url(&database)).await.unwrap();
+        let engine = Engine::new(rows.clone());
         let runs = Arc::new(Mutex::new(HashMap::new()));
         let job = Job::new(&engine, "parcel", async move |op: Operation, number: i64| {
             let mut tx = rows.begin(op).await?;
@@ -70,7 +79,7 @@ impl Shop {
             }
             Ok(tx.finish(()).await?)
         });
-        Self { store, engine, job, _database: database }
+        Self { store, engine, job, proxy, _database: database }
     }
 
     async fn add(&self, messages: impl IntoIterator<Item = Message> + Send) {
@@ -152,7 +161,7 @@ impl Shop {
     }
 }
 
-/// Debian's server, with its data in a new folder, on free ports of the loopback interface.
+/// A server with its data in a new folder, on free ports of the loopback interface.
 struct Rabbit {
     processes: Option<Child>,
     folder: PathBuf,
@@ -187,7 +196,9 @@ impl Rabbit {
         let [amqp, distribution, epmd] = self.ports.map(|port| port.to_string());
         let mut server = Command::new("sh");
         // Its own epmd, in the same group of processes, so that none is left.
-        server.args(["-c", "epmd & exec /usr/lib/rabbitmq/bin/rabbitmq-server"]).process_group(0);
+        server.args(["-c", "epmd & exec rabbitmq-server"]).process_group(0);
+        let root = std::env::var("IDEM_TEST_RABBITMQ").expect("run `tests/verification/run stacks`");
+        server.env("PATH", format!("{root}/lib/rabbitmq/sbin:{root}/bin:/usr/bin:/bin"));
         server.env("HOME", &self.folder).envs([
             ("RABBITMQ_MNESIA_BASE", self.folder.join("data")),
             ("RABBITMQ_LOG_BASE", self.folder.join("log")),
@@ -202,13 +213,18 @@ impl Rabbit {
                 "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS",
                 "-kernel inet_dist_use_interface {127,0,0,1} -start_epmd false",
             ),
+            // One minute in place of 30, so that a test can exceed it.
+            ("RABBITMQ_SERVER_START_ARGS", "-rabbit consumer_timeout 60000 channel_tick_interval 1000"),
             ("ERL_EPMD_ADDRESS", "127.0.0.1"),
             ("ERL_EPMD_PORT", &epmd),
         ]);
         let processes = self.processes.insert(server.stdout(Stdio::null()).spawn().unwrap());
         let url = format!("amqp://guest:guest@127.0.0.1:{amqp}/%2f");
-        while Connection::connect(&url, Default::default()).await.is_err() {
-            assert_eq!(processes.try_wait().unwrap(), None, "install rabbitmq-server");
+        let connect = || timeout(Duration::from_secs(10), Connection::connect(&url, Default::default()));
+        let began = Instant::now();
+        while !matches!(connect().await, Ok(Ok(_))) {
+            assert!(began.elapsed() < HANGS_AFTER, "RabbitMQ does not answer");
+            assert_eq!(processes.try_wait().unwrap(), None, "RabbitMQ has ended");
             sleep(Duration::from_millis(200)).await;
         }
     }
@@ -221,7 +237,8 @@ impl Drop for Rabbit {
     }
 }
 
-/// Declares the exchange `shop`, with a queue for each topic. The dead letters of `ordered` go to `aside`.
+/// Declares the exchange `shop`, with a queue for each topic. Dead letters go to `aside`.
+/// `ordered` is the quorum queue of the README, and `limited` keeps the default delivery limit.
 async fn declare(connection: &Connection) -> Channel {
     let channel = connection.create_channel().await.unwrap();
     let durable = ExchangeDeclareOptions { durable: true, ..Default::default() };
@@ -229,12 +246,22 @@ async fn declare(connection: &Connection) -> Channel {
         .exchange_declare("shop".into(), ExchangeKind::Direct, durable, FieldTable::default())
         .await
         .unwrap();
-    let (mut ordered, mut full) = (FieldTable::default(), FieldTable::default());
-    ordered.insert("x-dead-letter-exchange".into(), AMQPValue::LongString("shop".into()));
-    ordered.insert("x-dead-letter-routing-key".into(), AMQPValue::LongString("aside".into()));
+    let (mut limited, mut full) = (FieldTable::default(), FieldTable::default());
+    for (name, value) in [
+        ("x-queue-type", "quorum"),
+        ("x-dead-letter-exchange", "shop"),
+        ("x-dead-letter-routing-key", "aside"),
+        ("x-dead-letter-strategy", "at-least-once"),
+        ("x-overflow", "reject-publish"),
+    ] {
+        limited.insert(name.into(), AMQPValue::LongString(value.into()));
+    }
+    let mut ordered = limited.clone();
+    ordered.insert("x-delivery-limit".into(), AMQPValue::LongInt(-1));
     full.insert("x-max-length".into(), AMQPValue::LongInt(0));
     full.insert("x-overflow".into(), AMQPValue::LongString("reject-publish".into()));
-    for (name, arguments) in [("ordered", ordered), ("aside", FieldTable::default()), ("full", full)] {
+    let aside = FieldTable::default();
+    for (name, arguments) in [("ordered", ordered), ("limited", limited), ("aside", aside), ("full", full)] {
         let durable = QueueDeclareOptions { durable: true, ..Default::default() };
         channel.queue_declare(name.into(), durable, arguments).await.unwrap();
         channel
@@ -303,6 +330,126 @@ async fn each_message_has_one_effect_through_a_rabbitmq_that_is_killed_twice() {
         rabbit.restart().await;
     };
     shop.ship(publisher("shop"), consume, fail).await;
+}
+
+/// Publishes the payloads in their order, each with itself as its id.
+async fn fill(channel: &Channel, queue: &str, payloads: impl Iterator<Item = String>) {
+    for payload in payloads {
+        let properties = BasicProperties::default().with_message_id(payload.as_str().into());
+        let (options, payload) = (Default::default(), payload.as_bytes());
+        channel.basic_publish("shop".into(), queue.into(), options, payload, properties).await.unwrap();
+    }
+}
+
+/// Waits for a dead letter, and returns its payload.
+async fn dead_letter(channel: &Channel) -> Vec<u8> {
+    loop {
+        match channel.basic_get("aside".into(), BasicGetOptions { no_ack: true }).await.unwrap() {
+            Some(message) => return message.delivery.data,
+            None => sleep(Duration::from_millis(20)).await,
+        }
+    }
+}
+
+async fn inspect(channel: &Channel, queue: &str) -> lapin::Queue {
+    let passive = QueueDeclareOptions { passive: true, ..Default::default() };
+    channel.queue_declare(queue.into(), passive, FieldTable::default()).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_quorum_queue_loses_nothing_while_the_database_is_down_for_two_minutes() {
+    const REFUSED: i64 = 100;
+    let (shop, rabbit) = (Shop::new().await, Rabbit::start().await);
+    let url = rabbit.url();
+    let connection = Connection::connect(&url, Default::default()).await.unwrap();
+    let channel = declare(&connection).await;
+    assert_eq!(shop.job.cancel(REFUSED.to_string()).await.unwrap(), idem::KeyStatus::Cancelled);
+    fill(&channel, "limited", (0..MESSAGES).map(|n| n.to_string())).await;
+    let mut ends = 0;
+    let consuming = async {
+        loop {
+            println!("{:?}", rabbitmq::consume(&url, "limited", &shop.job).await);
+            ends += 1;
+            sleep(Duration::from_millis(200)).await;
+        }
+    };
+    let failing = async {
+        shop.reach("parcels", MESSAGES / 4).await;
+        shop.proxy.refuse(true);
+        shop.proxy.cut_all();
+        sleep(Duration::from_mins(2)).await;
+        shop.proxy.refuse(false);
+        shop.reach(&format!("parcels WHERE number = {}", MESSAGES - 1), 1).await;
+        assert_eq!(dead_letter(&channel).await, REFUSED.to_string().as_bytes());
+    };
+    tokio::select! { () = consuming => {}, ended = timeout(HANGS_AFTER, failing) => ended.unwrap() }
+    assert!(ends > 0, "the outage has not exceeded the broker's `consumer_timeout`");
+    assert_eq!(shop.parcels().await, Vec::from_iter((0..MESSAGES).filter(|n| *n != REFUSED)));
+    assert_eq!(inspect(&channel, "aside").await.message_count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_that_keeps_dying_uses_up_the_deliveries_of_only_one_message() {
+    let rabbit = Rabbit::start().await;
+    let url = rabbit.url();
+    let connection = Connection::connect(&url, Default::default()).await.unwrap();
+    let channel = declare(&connection).await;
+    for (queue, first) in [("ordered", 0), ("limited", 1)] {
+        let shop = Shop::new().await;
+        fill(&channel, queue, (0..150).map(|n| n.to_string())).await;
+        // The default limit allows 20 redeliveries.
+        for life in 0..21 {
+            let began = Arc::new(Notify::new());
+            let begin = Arc::clone(&began);
+            let job = Job::<i64, ()>::new(&shop.engine, &format!("life {life}"), async move |_, _| {
+                begin.notify_one();
+                Err("it is refused".into())
+            });
+            tokio::select! {
+                ended = rabbitmq::consume(&url, queue, &job) => panic!("it has stopped: {ended:?}"),
+                ended = timeout(HANGS_AFTER, began.notified()) => ended.unwrap(),
+            }
+            let gone = async {
+                while inspect(&channel, queue).await.consumer_count() > 0 {
+                    sleep(Duration::from_millis(20)).await;
+                }
+            };
+            timeout(HANGS_AFTER, gone).await.unwrap();
+        }
+        tokio::select! {
+            ended = rabbitmq::consume(&url, queue, &shop.job) => panic!("it has stopped: {ended:?}"),
+            ended = timeout(HANGS_AFTER, shop.reach("parcels WHERE number = 149", 1)) => ended.unwrap(),
+        }
+        assert_eq!(shop.parcels().await, Vec::from_iter(first..150), "{queue}");
+    }
+    assert_eq!(timeout(HANGS_AFTER, dead_letter(&channel)).await.unwrap(), b"0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consumer_gives_up_on_a_rabbitmq_that_never_greets() {
+    let (shop, silent) = (Shop::new().await, TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("amqp://{}", silent.local_addr().unwrap());
+    let error = in_time(rabbitmq::consume(&url, "ordered", &shop.job)).await.unwrap_err();
+    assert_eq!(error.to_string(), "the broker has not accepted the consumer within 10s");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kafka_publishes_again_after_a_fatal_error() {
+    let (shop, cluster) = (Shop::new().await, MockCluster::new(1).unwrap());
+    cluster.create_topic("ordered", 1, 1).unwrap();
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", cluster.bootstrap_servers());
+    let relay = Relay::new(shop.store.clone(), kafka::Kafka::new(config).unwrap());
+    let message = |n: i64| Message::json("ordered", &n).unwrap();
+    let fatal = RDKafkaRespErr::RD_KAFKA_RESP_ERR_OUT_OF_ORDER_SEQUENCE_NUMBER;
+    cluster.request_errors(RDKafkaApiKey::Produce, &[fatal]);
+    shop.add([message(0)]).await;
+    assert_eq!(relay.pass().await.unwrap().published, 0);
+
+    shop.add((1..40).map(message)).await;
+    let worker = Worker::new(&shop.store).with(relay.every(Duration::from_millis(100))).spawn();
+    in_time(shop.reach(PUBLISHED, 40)).await;
+    worker.stop(Duration::from_secs(5)).await;
 }
 
 const GROUP: (&str, &str) = ("shipping", "ordered");

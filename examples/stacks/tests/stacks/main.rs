@@ -1,4 +1,4 @@
-//! Run these with `tests/verification/run stacks`, which installs the Python packages.
+//! Run these with `tests/verification/run stacks`, which installs RabbitMQ and the Python packages.
 
 #![expect(clippy::disallowed_methods, reason = "these tests wait for real processes, and own their tasks")]
 
