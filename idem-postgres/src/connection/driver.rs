@@ -35,7 +35,7 @@ pub trait Transaction: Send + Sized + 'static {
 #[error("{message}")]
 pub struct DriverError {
     message: String,
-    sqlstate: Option<String>,
+    pub(super) sqlstate: Option<String>,
 }
 
 impl DriverError {

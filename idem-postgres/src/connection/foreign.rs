@@ -31,6 +31,7 @@ use crate::sql::Statement;
 
 const BEGINNING: &str = "begin";
 const COMMITTING: &str = "commit";
+const ASK_EVERY: Duration = Duration::from_millis(10);
 
 #[derive(Default, Deserialize)]
 struct Identity {
@@ -209,7 +210,17 @@ impl<T: Transaction> Foreign<T> {
             return Err(Failure::timed_out().into_error(COMMITTING));
         };
         drop(commit);
-        let status = self.identity.status(&self.sessions).await.map_err(|it| unknown().with_source(it))?;
+        // The server sends its refusal first, and rolls back afterwards.
+        let is_refused = reported.as_ref().is_err_and(|error| error.sqlstate.is_some());
+        let until = Instant::now() + within;
+        let status = loop {
+            let status =
+                self.identity.status(&self.sessions).await.map_err(|it| unknown().with_source(it))?;
+            if !is_refused || status != "in progress" || Instant::now() >= until {
+                break status;
+            }
+            late(ASK_EVERY).await;
+        };
         match (reported, status.as_str()) {
             (Ok(()), "committed") => Ok(()),
             (Ok(()), "aborted") => {

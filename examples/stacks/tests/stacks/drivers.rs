@@ -1,12 +1,15 @@
 //! Each adapter passes the suite for transactions, on a pool.
 
+use std::{sync::Arc, time::Duration};
+
 use diesel_async::pooled_connection::AsyncDieselConnectionManager;
 use idem::{
-    BoxError,
+    BoxError, PostgresStore,
     error::StoreErrorKind,
-    postgres::driver::{TokioPostgres, Transaction as _},
+    postgres::driver::{DriverError, TokioPostgres, Transaction},
 };
 use idem_conformance::{Harness as _, async_trait};
+use idem_test_support::Proxy;
 use stacks::drivers::{diesel::Diesel, sea_orm::SeaOrm, sqlx08::Sqlx08};
 
 use crate::harness::{Driver, Shop, column};
@@ -32,6 +35,42 @@ async fn consume<D: Driver>() {
     }
     let elsewhere = shop.store.transaction_with(other.driver.begin()).await;
     assert_eq!(elsewhere.unwrap_err().kind(), StoreErrorKind::Invalid);
+}
+
+/// Refuses its commit, and rolls back only after the store has asked twice for the outcome.
+struct SlowToAbort(Sqlx08, Arc<Proxy>);
+
+impl Transaction for SlowToAbort {
+    async fn fetch(&mut self, sql: &str, values: &[Option<String>]) -> Result<Option<String>, DriverError> {
+        self.0.fetch(sql, values).await
+    }
+
+    async fn commit(self) -> Result<(), DriverError> {
+        let Self(transaction, proxy) = self;
+        let asked = move || proxy.count(|sql| sql.contains("pg_xact_status"));
+        let before = asked();
+        tokio::spawn(async move {
+            while asked() < before + 2 {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            transaction.rollback().await
+        });
+        Err(DriverError::new("duplicate key", Some("23505")))
+    }
+
+    async fn rollback(self) -> Result<(), DriverError> {
+        self.0.rollback().await
+    }
+}
+
+#[tokio::test]
+async fn a_refusal_that_arrives_before_its_rollback_is_no_unknown_outcome() {
+    let shop = Shop::<sqlx::PgPool>::start().await;
+    let store = PostgresStore::connect(&shop.proxy.url(&shop.database)).await.unwrap();
+    let proxy = Arc::new(shop.proxy);
+    let begin = async { Sqlx08::begin(&shop.driver).await.map(|tx| SlowToAbort(tx, Arc::clone(&proxy))) };
+    let tx = store.transaction_with(begin).await.unwrap();
+    assert_eq!(tx.commit().await.unwrap_err().kind(), StoreErrorKind::Invalid);
 }
 
 macro_rules! driver {
