@@ -23,6 +23,7 @@ use crate::{
     Harness,
     judge::{Window, explain},
     step::{Reply, Step},
+    trail::{TRAIL, Trail},
 };
 
 /// A slow machine needs far less than this for a case, so only `elapse` ends a lease.
@@ -36,6 +37,7 @@ pub(crate) struct Bench {
     pub(crate) store: Arc<dyn Admin>,
     /// Reads the records over another connection.
     pub(crate) other: Arc<dyn Admin>,
+    pub(crate) has_real_clock: bool,
     time: Box<dyn Time>,
     names: AtomicU64,
     rushes: AtomicU64,
@@ -67,6 +69,7 @@ impl Bench {
         Self {
             store: harness.store(),
             other: harness.second().await,
+            has_real_clock: harness.has_real_clock(),
             time: Box::new(harness),
             names: AtomicU64::new(0),
             rushes: AtomicU64::new(0),
@@ -101,7 +104,8 @@ impl Bench {
         let request = ClaimRequest::new(id, body("clock"), MAX_SPAN, Duration::ZERO).expect("valid");
         let outcome = self.store.claim(&request).await.expect("the store claims a fresh key");
         assert!(matches!(outcome, ClaimOutcome::Claimed(_)), "a fresh key was answered with {outcome:?}");
-        self.record(&request.id).await.expect("a claimed key has a record").claimed_at
+        let record = self.record(&request.id).await;
+        record.expect("another connection finds no record of a claim: was it left uncommitted?").claimed_at
     }
 
     /// The times that the store's clock can have shown since it showed `opened`.
@@ -144,10 +148,10 @@ impl Bench {
         for (number, step) in runners {
             let store = Arc::clone(if number % 2 == 0 { &self.store } else { &self.other });
             let barrier = Arc::clone(&barrier);
-            tasks.spawn(async move {
+            tasks.spawn(TRAIL.scope(Trail::current(), async move {
                 barrier.wait().await;
                 (number, step.insist(&*store).await)
-            });
+            }));
         }
         let mut replies = tasks.join_all().await;
         replies.sort_by_key(|(number, _)| *number);
@@ -223,7 +227,7 @@ impl Bench {
     pub(crate) async fn take_by(&self, request: &Arc<ClaimRequest>) -> Arc<Claim> {
         match self.claim(request).await {
             Ok(ClaimOutcome::Claimed(claim)) => Arc::new(claim),
-            other => panic!("the key can be claimed, and the answer is {other:?}"),
+            other => panic!("a free key was answered with {other:?}: is it taken for another key?"),
         }
     }
 

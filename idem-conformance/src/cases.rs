@@ -90,6 +90,7 @@ macro_rules! __every_case {
                 lease_takeovers_count_the_owners "every takeover raises the token by one"
                 lease_of_the_taker_does_not_matter
                     "only the owner's lease decides; the lease that the new owner asks for does not matter"
+                lease_runs_in_real_time "the store's clock shows the time of day in UTC, and runs at its speed"
                 lease_counts_by_the_stores_clock
                     "the store writes and judges leases by its own clock, never by the caller's"
                 lease_renewed_holds_longer "a renewed lease counts from the renewal"

@@ -48,6 +48,13 @@ pub trait Harness: Send + Sync + Sized + 'static {
         Duration::ZERO
     }
 
+    /// Whether the store's clock shows the time of day, and runs by itself, until `elapse` is called.
+    ///
+    /// If so, one case waits for a second to find a wrong unit or time zone. By default it is skipped.
+    fn has_real_clock(&self) -> bool {
+        false
+    }
+
     /// Shortens the races, for the quick tests of this workspace. Not a stable interface.
     #[cfg(feature = "__test")]
     #[doc(hidden)]

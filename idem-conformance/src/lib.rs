@@ -40,10 +40,12 @@
 //! Cases do not repeat the rules. The suite reads the whole record after each call over another connection.
 //! It compares the outcome and the record with the result of the pure functions of
 //! [`idem_core::store::state`]. Calls at the same time must match *some* order of these calls. Each time must
-//! lie between two readings of the store's clock, one before the call and one after. The suite never uses the
-//! clock of its own process, and never sleeps.
+//! lie between two readings of the store's clock, one before the call and one after. Only one case compares
+//! that clock with real time, if the harness [has a real clock](Harness::has_real_clock).
 //!
-//! A case that fails prints its name, its promise and what it saw:
+//! A case says so on standard error if it is skipped for lack of a hook, or still runs after 20 seconds. It
+//! fails after 2 minutes. A failure gives the name, the promise and what was seen, followed by the last input
+//! and the store's last error with its causes:
 //!
 //! ```text
 //! lease_takeover_has_one_winner: of many callers that find the lease over exactly one takes the record over
@@ -121,6 +123,7 @@ mod tally;
 #[cfg(feature = "testing")]
 #[expect(clippy::future_not_send, reason = "a test runs in one task, so its values need not be `Send`")]
 pub mod testing;
+mod trail;
 #[expect(
     clippy::expect_used,
     reason = "a case fails by panicking when the answer is not the one that it needs"

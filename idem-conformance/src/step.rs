@@ -15,7 +15,10 @@ use idem_core::{
     },
 };
 
-use crate::Call;
+use crate::{
+    Call,
+    trail::{Trail, shown},
+};
 
 /// The name and the reason for every decision in the suite.
 #[expect(clippy::expect_used, reason = "the texts are valid")]
@@ -80,7 +83,13 @@ impl Step {
 
     /// Makes the call.
     pub(crate) async fn call(&self, store: &dyn Admin) -> Reply {
-        let kind = |error: StoreError| error.kind();
+        let trail = Trail::current();
+        let [scope, key] = [self.id().scope().as_str(), self.id().key().as_str()].map(shown);
+        trail.input(&format!("{:?} of the key {key} in the scope {scope}", self.method()));
+        let kind = |error: StoreError| {
+            trail.error(&error);
+            error.kind()
+        };
         match self {
             Self::Claim(request) => Reply::Claim(store.claim(request).await.map_err(kind)),
             Self::Look(request) => Reply::Looked(store.look(request).await.map_err(kind)),

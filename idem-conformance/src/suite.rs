@@ -1,13 +1,28 @@
 //! Runs the cases: one by its name, or all as tests.
 
-use std::{any::Any, panic::AssertUnwindSafe, time::Duration};
+use std::{
+    any::Any,
+    panic::AssertUnwindSafe,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
 
 use futures_util::FutureExt;
 
-use crate::{Case, Harness, bench::Bench};
+use crate::{
+    Case, Harness,
+    bench::Bench,
+    trail::{TRAIL, Trail},
+};
 
 /// A case that takes longer than this counts as stuck, for example because a lock is never released.
 const PATIENCE: Duration = Duration::from_mins(2);
+/// A case that takes longer than this says where it is.
+const SLOW: Duration = Duration::from_secs(20);
 
 /// Every case, group by group.
 pub fn cases() -> &'static [Case] {
@@ -33,12 +48,21 @@ pub async fn run_case<H: Harness>(name: &str) {
 
 /// Runs a case and adds its name and promise to its panic message.
 pub(crate) async fn judge(name: &str, promise: &str, trial: impl Future<Output = ()> + Send) {
+    let trail = Trail::of(name);
+    let (watched, (_running, ended)) = (Arc::clone(&trail), mpsc::channel::<()>());
+    // A thread, because a store that never yields also stops the timeout.
+    thread::spawn(move || {
+        if ended.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout) {
+            watched.say(&format!("still running after {SLOW:?}{}", watched.lines()));
+        }
+    });
+    let trial = TRAIL.scope(Arc::clone(&trail), Box::pin(trial));
     let failure = match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
         Ok(Ok(())) => return,
         Ok(Err(panic)) => message(&*panic),
         Err(_) => format!("not answered within {PATIENCE:?}"),
     };
-    panic!("{name}: {promise}\n  {failure}");
+    panic!("{name}: {promise}\n  {failure}{}", trail.lines());
 }
 
 /// The message of a panic.

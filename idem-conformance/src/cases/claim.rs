@@ -179,6 +179,8 @@ pub(super) async fn claim_takes_the_longest_names(bench: &Bench) {
         let shorter = key(scope, &longest[1..]);
         assert_eq!(bench.take(&shorter).await.origin(), Origin::New, "one character less is another key");
     }
+    // An index on a prefix takes this scope for the first one.
+    bench.take(&key(&"s".repeat(Scope::MAX - 1), &longest)).await;
 }
 
 pub(super) async fn claim_takes_text_as_text(bench: &Bench) {
@@ -297,6 +299,7 @@ pub(super) async fn claim_meets_a_key_that_begins_anew(bench: &Bench) {
             [apart.join_all().await.remove(0), again]
         };
         let claims: Vec<_> = replies.iter().filter_map(Reply::claim).collect();
+        assert!(!claims.is_empty(), "no claim got the key: {replies:?}");
         assert_eq!(claims.len(), 1, "more than one claim got the key: {claims:?}");
     }
 }
@@ -363,6 +366,6 @@ pub(super) async fn one_winner(bench: &Bench, id: &idem_core::KeyId, callers: us
             }
             _ => false,
         };
-        assert!(fits, "a loser was answered with {reply:?}");
+        assert!(fits, "a loser must get the rest of the lease, at most {LEASE:?}, and got {reply:?}");
     }
 }

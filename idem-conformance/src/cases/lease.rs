@@ -1,6 +1,9 @@
 //! Leases: keeping a key for a while, renewal and takeover.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use idem_core::{
     error::StoreErrorKind,
@@ -11,6 +14,7 @@ use super::claim::one_winner;
 use crate::{
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, point, request},
     step::{Reply, Step},
+    trail::Trail,
 };
 
 const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
@@ -230,4 +234,22 @@ pub(super) async fn lease_over_does_not_end_the_work(bench: &Bench) {
     assert_eq!(bench.checkpoint(&owner, &point(1, "slow"), Repeat::Always).await, Ok(()));
     assert_eq!(bench.complete(&owner, &answer("slow")).await, Ok(()));
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::Completed(stored) if stored == answer("slow")));
+}
+
+#[expect(clippy::disallowed_methods, reason = "only real time shows that the store's clock is wrong")]
+pub(super) async fn lease_runs_in_real_time(bench: &Bench) {
+    // Long enough for a clock in whole seconds.
+    const PAUSE: Duration = Duration::from_millis(1100);
+    // Less than the offset of any time zone.
+    const SKEW: Duration = Duration::from_mins(10);
+    if !bench.has_real_clock {
+        return Trail::current().say("skipped, since `Harness::has_real_clock` is false");
+    }
+    let (began, first) = (SystemTime::now(), bench.now().await);
+    tokio::time::sleep(PAUSE).await;
+    let passed = bench.now().await.duration_since(first).unwrap_or_default();
+    let real = began.elapsed().unwrap_or_default();
+    assert!((PAUSE / 2..=real * 2).contains(&passed), "wrong unit: the clock moved {passed:?} in {real:?}");
+    let off = first.duration_since(began).unwrap_or_else(|behind| behind.duration());
+    assert!(off < SKEW + real, "wrong time zone or epoch: the clock is {off:?} from that of this process");
 }

@@ -160,6 +160,10 @@ impl Harness for PostgresHarness {
         sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.is_ok()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn elapse(&self, by: Duration) {
         elapse(self.store.pool(), "idem_store.idempotency_key", by).await.expect("cannot move the times");
     }

@@ -100,6 +100,10 @@ impl<H: Harness> Harness for RedisHarness<H> {
         self.inner.fail_writes(table, fails).await
     }
 
+    fn has_real_clock(&self) -> bool {
+        self.inner.has_real_clock()
+    }
+
     async fn elapse(&self, by: Duration) {
         self.inner.elapse(by).await;
         self.age(by).await.expect("cannot age the hints");

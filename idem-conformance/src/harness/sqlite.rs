@@ -124,6 +124,10 @@ impl Harness for SqliteHarness {
         sqlx::raw_sql(AssertSqlSafe(sql.concat())).execute(self.store.pool()).await.is_ok()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn elapse(&self, by: Duration) {
         self.store.__elapse(by).await.expect("cannot move the times");
     }

@@ -10,6 +10,8 @@ mod defect;
 #[cfg(test)]
 #[expect(clippy::wildcard_enum_match_arm, reason = "the enum of rows is open")]
 mod lifecycle;
+#[cfg(test)]
+mod reports;
 mod rows;
 mod rules;
 mod store;

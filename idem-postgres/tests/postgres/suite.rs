@@ -55,6 +55,10 @@ impl<const GROUPS: bool, const FORGETS: bool> Harness for Postgres<GROUPS, FORGE
         idem_test_support::race_rounds()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn elapse(&self, by: Duration) {
         self.rig.elapse(by).await;
     }

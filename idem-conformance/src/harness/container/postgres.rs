@@ -95,6 +95,10 @@ impl Harness for PostgresContainer {
         self.harness.fail_writes(table, fails).await
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn elapse(&self, by: Duration) {
         self.harness.elapse(by).await;
     }

@@ -90,6 +90,10 @@ impl<H: Harness> Harness for RedisContainer<H> {
         self.harness.fail_writes(table, fails).await
     }
 
+    fn has_real_clock(&self) -> bool {
+        self.harness.has_real_clock()
+    }
+
     async fn elapse(&self, by: Duration) {
         self.harness.elapse(by).await;
     }

@@ -1,0 +1,57 @@
+//! What a case has last asked of its store, for the message of its failure.
+
+use std::{
+    error::Error,
+    io::{self, Write as _},
+    iter::successors,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+tokio::task_local! {
+    pub(crate) static TRAIL: Arc<Trail>;
+}
+
+#[derive(Default)]
+pub(crate) struct Trail {
+    case: String,
+    input: Mutex<String>,
+    error: Mutex<String>,
+}
+
+impl Trail {
+    pub(crate) fn of(case: &str) -> Arc<Self> {
+        Arc::new(Self { case: case.to_owned(), ..Self::default() })
+    }
+
+    /// Outside a case, this is a trail that nobody reads.
+    pub(crate) fn current() -> Arc<Self> {
+        TRAIL.try_get().unwrap_or_default()
+    }
+
+    pub(crate) fn input(&self, input: &str) {
+        *lock(&self.input) = format!("\n  last input: {input}");
+    }
+
+    pub(crate) fn error(&self, error: &dyn Error) {
+        let causes: Vec<_> = successors(Some(error), |&it| it.source()).map(ToString::to_string).collect();
+        *lock(&self.error) = format!("\n  last error of the store: {}", causes.join(": "));
+    }
+
+    pub(crate) fn lines(&self) -> String {
+        format!("{}{}", lock(&self.input), lock(&self.error))
+    }
+
+    /// Not `eprintln!`, whose output the test runner shows only after a failure.
+    pub(crate) fn say(&self, what: &str) {
+        let _ = writeln!(io::stderr(), "{}: {what}", self.case);
+    }
+}
+
+fn lock(line: &Mutex<String>) -> MutexGuard<'_, String> {
+    line.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Shows a name that the suite has made up. Spaces and accents stay visible, and a long name is shortened.
+pub(crate) fn shown(name: &str) -> String {
+    format!("\"{:.40}\" ({} bytes)", name.escape_default().to_string(), name.len())
+}

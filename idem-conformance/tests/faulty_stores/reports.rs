@@ -1,0 +1,146 @@
+//! A failure names its cause.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "these clocks follow real time, and a case fails in its own task"
+)]
+
+use std::{
+    future::pending,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use idem_conformance::{Harness, async_trait, run_case};
+use idem_core::{
+    KeyStore as _,
+    admin::Admin,
+    error::{StoreError, StoreErrorKind},
+    store::{ClaimOutcome, ClaimRequest},
+};
+use idem_memory::{ManualClock, MemoryStore};
+use idem_test_support::{Hook, Hooked, panics::message};
+
+use crate::{Defect, Verdict, trial, wrong};
+
+#[derive(Clone, Copy, Debug)]
+enum Trap {
+    /// Turns the real time since the start into the store's.
+    Clock(fn(Duration) -> Duration),
+    Refuses,
+    Hangs,
+}
+
+tokio::task_local! {
+    static TRAP: Trap;
+}
+
+#[derive(Clone, Debug)]
+struct Server {
+    trap: Trap,
+    began: SystemTime,
+    clock: ManualClock,
+    store: MemoryStore,
+}
+
+#[async_trait]
+impl Hook for Server {
+    fn store(&self) -> &dyn Admin {
+        &self.store
+    }
+
+    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        match self.trap {
+            Trap::Clock(shows) => {
+                let now = self.began + shows(self.began.elapsed().unwrap());
+                self.clock.advance(now.duration_since(self.clock.now()).unwrap());
+            }
+            _ if request.id.scope().as_str() != "conformance" => {}
+            Trap::Refuses => {
+                return Err(
+                    StoreError::new(StoreErrorKind::Unavailable, "claim").with_source("packet too large")
+                );
+            }
+            Trap::Hangs => pending().await,
+        }
+        self.store.claim(request).await
+    }
+}
+
+#[async_trait]
+impl Harness for Server {
+    async fn start() -> Self {
+        let clock = ManualClock::new();
+        Self {
+            trap: TRAP.get(),
+            began: SystemTime::now(),
+            store: MemoryStore::with_clock(clock.clone()),
+            clock,
+        }
+    }
+
+    fn store(&self) -> Arc<dyn Admin> {
+        Arc::new(Hooked(self.clone()))
+    }
+
+    async fn second(&self) -> Arc<dyn Admin> {
+        Harness::store(self)
+    }
+
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
+    async fn elapse(&self, by: Duration) {
+        self.clock.advance(by);
+    }
+}
+
+/// Empty if the case passes.
+async fn report(trap: Trap, case: &'static str) -> String {
+    let ran = tokio::spawn(TRAP.scope(trap, run_case::<Server>(case))).await;
+    ran.err().map(|failed| message(&*failed.into_panic())).unwrap_or_default()
+}
+
+#[tokio::test]
+async fn a_wrong_unit_or_zone_is_named_and_whole_seconds_pass() {
+    let of = |shows: fn(Duration) -> Duration| report(Trap::Clock(shows), "lease_runs_in_real_time");
+    let (slow, fast, east, coarse) = tokio::join!(
+        of(|real| real / 1000),
+        of(|real| real * 1000),
+        of(|real| real + Duration::from_hours(1)),
+        of(|real| Duration::from_secs(real.as_secs())),
+    );
+    assert!(slow.contains("wrong unit") && fast.contains("wrong unit"), "{slow}\n{fast}");
+    assert!(east.contains("wrong time zone"), "{east}");
+    assert_eq!(coarse, "");
+}
+
+#[tokio::test]
+async fn a_failure_shows_the_cause_of_the_stores_error() {
+    for case in ["claim_first_takes_the_key", "claim_of_many_has_one_winner"] {
+        let why = report(Trap::Refuses, case).await;
+        assert!(why.ends_with(": packet too large"), "{why}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_case_that_hangs_ends_with_its_name_and_its_call() {
+    let why = report(Trap::Hangs, "claim_first_takes_the_key").await;
+    assert!(why.starts_with("claim_first_takes_the_key") && why.contains("Claim of the key"), "{why}");
+}
+
+#[test]
+fn a_failure_shows_the_input_and_the_rule() {
+    for (defect, words) in [
+        (Defect::KeyFoldsCase, r#"the key "KEY" (3 bytes) in the scope "t""#),
+        (Defect::KeyTrimmed, r#"the key "key " (4 bytes)"#),
+        (Defect::KeyCut, "in the scope \"ssss"),
+        (Defect::AnsweredBeforeWritten, "uncommitted"),
+    ] {
+        let Verdict::Rejected(why) = trial::run(wrong(defect), defect.killers()[0]) else {
+            panic!("{defect:?}")
+        };
+        assert!(why.contains(words), "{why}");
+    }
+}
