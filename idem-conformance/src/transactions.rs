@@ -2,22 +2,33 @@
 //!
 //! Implement [`Transactions`] for the store's [`Harness`] and name it in [`transactions!`](crate::transactions!): every case becomes a `#[test]`.
 
+mod takeover;
+mod twist;
+
 use std::{
     fmt,
     sync::{Arc, Mutex, PoisonError},
+    time::Duration,
 };
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use idem_core::{
-    BoxError, Engine, Error, Fingerprint, KeyId, Operation, Policy, StoredResponse,
+    BoxError, Effect, Engine, Error, Fault, Fingerprint, KeyId, Operation, Policy, StoredResponse,
     engine::{Answer, Completed, Ending, RunError},
     error::ErrorKind,
-    store::State,
+    fingerprint::Fingerprints,
+    store::{Record, RepeatUntil, State},
 };
 use tokio::sync::oneshot;
 
 use crate::{Harness, bench, suite};
+use takeover::{
+    step_of_a_replaced_owner_is_lost, step_outlasts_its_lease, transaction_of_a_replaced_owner_is_lost,
+    transaction_outlasts_its_lease, transaction_that_stalls_frees_the_key,
+};
+pub use twist::Twist;
+use twist::{transaction_keeps_every_message, transaction_that_fails_leaves_nothing};
 
 /// A store whose transactions can carry an operation together with rows and messages of an application.
 #[async_trait]
@@ -33,6 +44,20 @@ pub trait Transactions: Harness {
 
     /// Loses the reply to the next commit of a transaction. `happens` says whether the commit is done.
     async fn lose_commit(&self, happens: bool);
+
+    /// Gives the next transaction or step this twist, and returns whether it could. By default it cannot, and
+    /// the twist is skipped.
+    async fn twist(&self, _twist: Twist) -> bool {
+        false
+    }
+
+    /// Whether a silent transaction stops holding its key within 30 real seconds once its lease is over.
+    ///
+    /// Every store on a server should say so. By default the case is skipped, since an embedded database cannot
+    /// take a lock from its process.
+    fn limits_stalls(&self) -> bool {
+        false
+    }
 }
 
 /// The content of a transaction, in this order: the fence; the future to wait for, if there is one; one row;
@@ -109,7 +134,14 @@ suite::group! { ($) transactions, Transactions, Stage::<H>::set;
     transaction_holds_others_off "while a transaction is open no other owner gets the key"
     transaction_whose_commit_was_lost_is_settled "a commit whose answer was lost is done completely or not at all, and the run says which"
     transaction_that_is_repeated_keeps_its_message "a transaction that is repeated gives its message the same id"
+    transaction_outlasts_its_lease "if the lease ends during a transaction, only one owner commits its rows"
+    transaction_that_stalls_frees_the_key "a silent transaction or step holds its key no longer than its lease"
+    transaction_that_fails_leaves_nothing "a transaction or step of which any part fails commits nothing, and says so"
+    transaction_keeps_every_message "each message of each step and transaction is committed under an id of its own"
+    transaction_keeps_its_answer "a transaction keeps its answer for the whole retention, counted from its end"
+    step_outlasts_its_lease "if the lease ends during a step, only one owner commits its rows"
     step_leaves_row_and_message "a step commits its row and its message, and the operation goes on"
+    step_keeps_an_open_effect "a step does not lift the limit on repeating an effect whose outcome is unknown"
     step_is_done_once "a committed step is not repeated, and a later owner gets its result"
     step_that_is_rolled_back_leaves_nothing "a step whose work fails writes nothing, and is repeated from its start"
     step_of_a_replaced_owner_is_lost "a former owner cannot do a step, and writes nothing"
@@ -124,6 +156,35 @@ struct Stage<H> {
     engine: Engine,
 }
 
+/// Where a play takes place.
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Transaction,
+    /// A plain transaction follows it.
+    Step,
+}
+
+impl Place {
+    async fn play(
+        self,
+        harness: Arc<impl Transactions>,
+        mut operation: Operation,
+        play: Play,
+    ) -> Result<Completed, BoxError> {
+        match self {
+            Self::Transaction => Ok(harness.tx(operation, play).await?),
+            Self::Step => {
+                harness.step(&mut operation, "step", play).await?;
+                Ok(harness.tx(operation, Play::through()).await?)
+            }
+        }
+    }
+}
+
+fn fingerprint() -> Fingerprints {
+    Fingerprint::of("transactions").finish()
+}
+
 fn key() -> KeyId {
     bench::key("tenant-1", "tx-1")
 }
@@ -135,7 +196,7 @@ where
     Fut: Future<Output = Result<R, BoxError>> + Send + 'static,
     R: Into<Ending> + Send + 'static,
 {
-    engine.run(key(), Fingerprint::of("transactions").finish(), &Policy::default(), work).await
+    engine.run(key(), fingerprint(), &Policy::default(), work).await
 }
 
 fn executed(ran: &Ran) -> bool {
@@ -150,8 +211,12 @@ impl<H: Transactions> Stage<H> {
 
     /// A run of one transaction.
     async fn tx(&self, play: Play) -> Ran {
+        self.play(Place::Transaction, play).await
+    }
+
+    async fn play(&self, place: Place, play: Play) -> Ran {
         let harness = Arc::clone(&self.harness);
-        run(&self.engine, async move |operation: Operation| Ok(harness.tx(operation, play).await?)).await
+        run(&self.engine, move |operation| place.play(harness, operation, play)).await
     }
 
     /// A run of one step, then of a transaction that answers with the result of the step.
@@ -165,42 +230,32 @@ impl<H: Transactions> Stage<H> {
         (ran.await, told.await.ok())
     }
 
-    /// Work that waits after its claim until another owner has finished, and then continues with this.
-    async fn left_behind<F, Fut>(&self, work: F) -> (Ran, Written)
-    where
-        F: FnOnce(Arc<H>, Operation) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<Completed, BoxError>> + Send + 'static,
-    {
-        let (claimed, wait) = oneshot::channel();
-        let (go, told) = oneshot::channel();
-        let harness = Arc::clone(&self.harness);
-        let late = run(&self.engine, async move |operation: Operation| {
-            let _ = claimed.send(());
-            told.await?;
-            work(harness, operation).await
-        });
-        let overtake = async {
-            wait.await.expect("it is claimed");
-            self.harness.elapse(Policy::default().lease_span()).await;
-            let another = Engine::new(self.harness.second().await);
-            let harness = Arc::clone(&self.harness);
-            let work = async move |operation: Operation| Ok(harness.tx(operation, Play::through()).await?);
-            let ran = run(&another, work).await;
-            assert!(executed(&ran), "the next owner: {ran:?}");
-            let written = self.harness.written().await;
-            go.send(()).expect("the work waits");
-            written
+    /// The same store in another process.
+    async fn another(&self) -> Self {
+        Self { engine: Engine::new(self.harness.second().await), harness: Arc::clone(&self.harness) }
+    }
+
+    /// Lets a retry end the operation, which must then have added one set of rows and messages to those
+    /// `before`. Afterwards the key is free again.
+    async fn ends_once(&self, place: Place, before: (u64, usize), rule: &str) {
+        self.harness.elapse(Policy::LEASE).await;
+        let ran = self.play(place, Play::through()).await;
+        assert!(matches!(ran, Ok(Answer::Executed(_) | Answer::Replayed(_))), "the retry: {ran:?}");
+        let once = match place {
+            Place::Transaction => (before.0 + 1, before.1 + 1),
+            Place::Step => (before.0 + 2, before.1 + 2),
         };
-        tokio::join!(late, overtake)
+        assert_eq!(self.counts().await, once, "rows and messages are booked twice or lost: {rule}");
+        self.harness.elapse(2 * Policy::RETENTION).await;
     }
 
     async fn counts(&self) -> (u64, usize) {
         self.harness.written().await.counts()
     }
 
-    async fn state(&self) -> State {
+    async fn record(&self) -> Record {
         let record = self.harness.store().find(&key()).await.expect("it can be read");
-        record.expect("a record").state
+        record.expect("a record")
     }
 }
 
@@ -225,18 +280,27 @@ async fn transaction_that_is_rolled_back_leaves_nothing(stage: &Stage<impl Trans
     let rolled_back = stage.tx(Play::rolled_back()).await;
     assert!(!executed(&rolled_back), "{rolled_back:?}");
     assert_eq!(stage.counts().await, (0, 0), "rows and messages");
-    assert!(!matches!(stage.state().await, State::Completed { .. }), "no answer is stored");
+    assert!(!matches!(stage.record().await.state, State::Completed { .. }), "no answer is stored");
     let done = stage.tx(Play::through()).await;
     assert!(executed(&done), "{done:?}");
-    assert_eq!(stage.counts().await, (1, 1));
+    assert_eq!(stage.counts().await, (1, 1), "rows and messages");
 }
 
-async fn transaction_of_a_replaced_owner_is_lost(stage: &Stage<impl Transactions>) {
-    let (late, before) = stage
-        .left_behind(async move |harness, operation| Ok(harness.tx(operation, Play::through()).await?))
-        .await;
-    assert!(matches!(late, Ok(Answer::InProgress { .. })), "{late:?}");
-    assert_eq!(stage.harness.written().await, before, "the rows and messages of the former owner");
+async fn transaction_keeps_its_answer(stage: &Stage<impl Transactions>) {
+    let harness = Arc::clone(&stage.harness);
+    let ran = run(&stage.engine, async move |operation: Operation| {
+        // The expiry that the claim has set covers one lease.
+        harness.elapse(2 * Policy::LEASE).await;
+        Ok(harness.tx(operation, Play::through()).await?)
+    })
+    .await;
+    // A store may refuse an owner whose lease is over.
+    let ran = if executed(&ran) { ran } else { stage.tx(Play::through()).await };
+    assert!(executed(&ran), "{ran:?}");
+    let record = stage.record().await;
+    let ended = record.state.ended_at().expect("the transaction has not ended the operation");
+    let kept = record.expires_at.duration_since(ended).unwrap_or_default();
+    assert!(kept + Duration::from_secs(1) >= Policy::RETENTION, "the answer is kept for only {kept:?}");
 }
 
 async fn transaction_holds_others_off(stage: &Stage<impl Transactions>) {
@@ -250,18 +314,18 @@ async fn transaction_holds_others_off(stage: &Stage<impl Transactions>) {
     let other = told.await.expect("it was waited for");
     assert!(executed(&ran), "{ran:?}");
     assert!(matches!(other, Ok(Answer::InProgress { .. })), "{other:?}");
-    assert_eq!(stage.counts().await, (1, 1));
+    assert_eq!(stage.counts().await, (1, 1), "rows and messages");
 }
 
 async fn transaction_whose_commit_was_lost_is_settled(stage: &Stage<impl Transactions>) {
     stage.harness.lose_commit(false).await;
     let vanished = stage.tx(Play::through()).await;
     assert_eq!(told(&vanished), Some(ErrorKind::RolledBack), "{vanished:?}");
-    assert_eq!(stage.counts().await, (0, 0));
+    assert_eq!(stage.counts().await, (0, 0), "rows and messages");
     stage.harness.lose_commit(true).await;
     let hidden = stage.tx(Play::through()).await;
     assert!(executed(&hidden), "{hidden:?}");
-    assert_eq!(stage.counts().await, (1, 1));
+    assert_eq!(stage.counts().await, (1, 1), "rows and messages");
     let again = stage.tx(Play::through()).await;
     assert!(matches!(again, Ok(Answer::Replayed(_))), "{again:?}");
 }
@@ -297,39 +361,46 @@ async fn step_is_done_once(stage: &Stage<impl Transactions>) {
     })
     .await;
     assert!(matches!(failed, Err(RunError::Work(_))), "{failed:?}");
-    assert_eq!(stage.state().await, State::InProgress, "an operation with a recorded step is not released");
+    assert_eq!(
+        stage.record().await.state,
+        State::InProgress,
+        "an operation with a recorded step is not released"
+    );
     let (ran, step) = stage.step(Play::through()).await;
     assert!(executed(&ran), "{ran:?}");
     assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "the second run got the result of the first");
 }
 
+async fn step_keeps_an_open_effect(stage: &Stage<impl Transactions>) {
+    let harness = Arc::clone(&stage.harness);
+    let ran = run(&stage.engine, async move |mut operation: Operation| {
+        let call = async |_| Err::<(), _>(Fault::unknown("no reply"));
+        let _ = operation.effect("charge", Effect::keyed(Policy::RETENTION / 4), call).await;
+        harness.step(&mut operation, "step", Play::through()).await?;
+        Err::<Completed, BoxError>("killed".into())
+    })
+    .await;
+    assert_eq!(stage.counts().await, (1, 1), "rows and messages: {ran:?}");
+    let until = stage.record().await.repeat_until;
+    assert!(matches!(until, RepeatUntil::At(_)), "the step has ignored its `Repeat`: {until:?}");
+}
+
 async fn step_that_is_rolled_back_leaves_nothing(stage: &Stage<impl Transactions>) {
     let (ran, step) = stage.step(Play::rolled_back()).await;
     assert_eq!((told(&ran), step), (Some(ErrorKind::RolledBack), None), "{ran:?}");
-    assert_eq!(stage.counts().await, (0, 0));
+    assert_eq!(stage.counts().await, (0, 0), "rows and messages");
     let (ran, step) = stage.step(Play::through()).await;
     assert!(executed(&ran), "{ran:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)));
-}
-
-async fn step_of_a_replaced_owner_is_lost(stage: &Stage<impl Transactions>) {
-    let (late, before) = stage
-        .left_behind(async move |harness, mut operation| {
-            harness.step(&mut operation, "step", Play::through()).await?;
-            Ok(operation.complete(Play::answer()).await?)
-        })
-        .await;
-    assert!(matches!(late, Ok(Answer::InProgress { .. })), "{late:?}");
-    assert_eq!(stage.harness.written().await, before, "the rows and messages of the former owner");
+    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "result, rows and messages");
 }
 
 async fn step_whose_commit_was_lost_is_settled(stage: &Stage<impl Transactions>) {
     stage.harness.lose_commit(false).await;
     let (vanished, step) = stage.step(Play::through()).await;
     assert_eq!((told(&vanished), step), (Some(ErrorKind::RolledBack), None), "{vanished:?}");
-    assert_eq!(stage.counts().await, (0, 0));
+    assert_eq!(stage.counts().await, (0, 0), "rows and messages");
     stage.harness.lose_commit(true).await;
     let (hidden, step) = stage.step(Play::through()).await;
     assert!(executed(&hidden), "{hidden:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)));
+    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "result, rows and messages");
 }

@@ -6,7 +6,7 @@ use std::{mem::take, sync::Arc, time::Duration};
 
 use idem_conformance::{
     Harness, async_trait,
-    transactions::{CASES, Emitted, Play, Transactions, Written, run_case},
+    transactions::{CASES, Emitted, Play, Transactions, Twist, Written, run_case},
 };
 use idem_core::{
     Error, KeyStore as _, Operation, Policy, StoredResponse,
@@ -16,6 +16,7 @@ use idem_core::{
     store::{Claim, OperationId, RecoveryPoint, Repeat, State, transaction::Step},
 };
 use idem_memory::{ManualClock, MemoryStore};
+use idem_test_support::panics::message;
 use tokio::{sync::Mutex, task_local};
 
 /// The defects of the database.
@@ -45,6 +46,22 @@ enum Defect {
     StepUnrecorded,
     /// A step's row is committed before its work has ended.
     StepBeside,
+    /// A transaction reads the fence without a lock, and ignores the refusal of its last write.
+    NoLock,
+    /// The same for a step.
+    StepWithoutLock,
+    /// The fence is only the token.
+    FenceOfToken,
+    /// The fence is only the operation id.
+    FenceOfOperation,
+    /// A transaction holds the key for as long as it is open.
+    StallsForEver,
+    /// The store does not notice this twist.
+    Misses(Twist),
+    /// A transaction leaves the expiry that the claim has set.
+    NoRetention,
+    /// After a step, the work may always be repeated.
+    StepRepeatsAlways,
 }
 
 /// Each defect, with the case that must detect it.
@@ -65,12 +82,56 @@ const FLAWS: [(Defect, &str); 14] = [
     (Defect::StepBeside, "step_that_is_rolled_back_leaves_nothing"),
 ];
 
+const FAILS: &str = "transaction_that_fails_leaves_nothing";
+const REPLACED: &[&str] = &["transaction_of_a_replaced_owner_is_lost", "step_of_a_replaced_owner_is_lost"];
+
+/// Defects that only these cases detect, with words of their message.
+const SUBTLE: [(Defect, &[&str], &str); 13] = [
+    (Defect::NoLock, &["transaction_outlasts_its_lease"], "booked twice or lost: lock the record"),
+    (Defect::StepWithoutLock, &["step_outlasts_its_lease"], "booked twice or lost: lock the record"),
+    (Defect::FenceOfToken, REPLACED, "the successor is OfANewOperation"),
+    (Defect::FenceOfOperation, REPLACED, "the successor is StillWorking"),
+    (Defect::StallsForEver, &["transaction_that_stalls_frees_the_key"], "limit its idle time"),
+    (Defect::Misses(Twist::DatabaseRollsBack), &[FAILS], "the client got 201"),
+    (Defect::Misses(Twist::WorkRollsBack), &[FAILS], "WorkRollsBack"),
+    (Defect::Misses(Twist::MessageFails), &[FAILS], "MessageFails"),
+    (Defect::Misses(Twist::RecordFails), &[FAILS], "committed alone"),
+    (Defect::Misses(Twist::CommitFails), &[FAILS], "CommitFails"),
+    (Defect::Misses(Twist::TwoMoreMessages), &["transaction_keeps_every_message"], "share an id"),
+    (Defect::NoRetention, &["transaction_keeps_its_answer"], "kept for only"),
+    (Defect::StepRepeatsAlways, &["step_keeps_an_open_effect"], "ignored its `Repeat`"),
+];
+
 idem_conformance::transactions!(FakeApp);
+
+async fn failures(defect: Option<Defect>) -> Vec<(&'static str, String)> {
+    let mut failures = Vec::new();
+    for &(case, _) in CASES {
+        if let Err(failed) = tokio::spawn(FLAW.scope(defect, run_case::<FakeApp>(case))).await {
+            failures.push((case, message(&*failed.into_panic())));
+        }
+    }
+    failures
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_correct_database_passes_in_paused_time() {
+    assert_eq!(failures(None).await, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subtle_defect_is_named_by_its_cases_alone() {
+    for (defect, cases, words) in SUBTLE {
+        let (failed, why): (Vec<_>, Vec<_>) = failures(Some(defect)).await.into_iter().unzip();
+        assert_eq!(failed, cases, "{defect:?}: {why:?}");
+        assert!(why.iter().all(|why| why.contains(words)), "{defect:?}: {why:?}");
+    }
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_defect_is_seen_by_the_case_that_names_it() {
     for (defect, case) in FLAWS {
-        let judged = tokio::spawn(FLAW.scope(defect, run_case::<FakeApp>(case))).await;
+        let judged = tokio::spawn(FLAW.scope(Some(defect), run_case::<FakeApp>(case))).await;
         let panic = judged.expect_err(&format!("{case} passes a store with {defect:?}")).into_panic();
         let why = panic.downcast::<String>().expect("a case says why it fails");
         let (_, promise) = CASES.iter().find(|(name, _)| *name == case).expect("the case exists");
@@ -80,13 +141,14 @@ async fn every_defect_is_seen_by_the_case_that_names_it() {
 
 #[test]
 fn every_case_sees_a_defect() {
-    let idle: Vec<_> = CASES.iter().filter(|(name, _)| !FLAWS.iter().any(|(_, case)| case == name)).collect();
+    let sees = |name| FLAWS.iter().any(|it| it.1 == name) || SUBTLE.iter().any(|it| it.1.contains(&name));
+    let idle: Vec<_> = CASES.iter().filter(|(name, _)| !sees(*name)).collect();
     assert!(idle.is_empty(), "{idle:?}");
 }
 
 task_local! {
     /// The defect of the database that is started next.
-    static FLAW: Defect;
+    static FLAW: Option<Defect>;
 }
 
 /// The rows and messages of an application, beside a store of keys without transactions.
@@ -98,6 +160,7 @@ struct FakeApp {
     written: Arc<Mutex<Written>>,
     /// Whether the next commit is done if its answer is lost.
     lost: Arc<Mutex<Option<bool>>>,
+    twist: Arc<Mutex<Option<Twist>>>,
 }
 
 #[async_trait]
@@ -105,7 +168,14 @@ impl Harness for FakeApp {
     async fn start() -> Self {
         let clock = ManualClock::new();
         let keys = MemoryStore::with_clock(clock.clone());
-        Self { defect: FLAW.try_get().ok(), clock, keys, written: Arc::default(), lost: Arc::default() }
+        Self {
+            defect: FLAW.try_get().ok().flatten(),
+            clock,
+            keys,
+            written: Arc::default(),
+            lost: Arc::default(),
+            twist: Arc::default(),
+        }
     }
 
     fn store(&self) -> Arc<dyn Admin> {
@@ -126,6 +196,14 @@ impl FakeApp {
         self.defect == Some(defect)
     }
 
+    async fn owns(&self, claim: &Claim) -> Result<bool, StoreError> {
+        Ok(self.keys.find(claim.id()).await?.is_some_and(|it| {
+            it.state == State::InProgress
+                && (it.token == claim.fence().token || self.has(Defect::FenceOfOperation))
+                && (it.operation == claim.fence().operation || self.has(Defect::FenceOfToken))
+        }))
+    }
+
     /// The first statement, which checks that this owner still has the key, and then the work: a row and a message.
     async fn begin(
         &self,
@@ -134,19 +212,25 @@ impl FakeApp {
         told: &Emitted,
         defect: Defect,
     ) -> Result<Written, StoreError> {
-        let record = self.keys.find(claim.id()).await?;
         if self.has(Defect::HandsOn) {
             self.keys.renew(claim, Duration::ZERO).await?;
         }
-        let owns = record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress);
-        if !owns && !self.has(defect) {
+        if !self.owns(claim).await? && !self.has(defect) {
             return Err(StoreError::new(StoreErrorKind::ClaimLost, "begin"));
+        }
+        if self.has(Defect::StallsForEver) {
+            self.keys.renew(claim, Policy::LEASE).await?;
         }
         let step = if self.has(Defect::IdsWithoutStep) { "" } else { step };
         let of = if self.has(Defect::DrawnIds) { OperationId::random() } else { claim.fence().operation };
-        let id = format!("{of} {step}");
-        told.tell(&id);
-        let messages = if self.has(Defect::MessageLost) { Vec::new() } else { vec![id] };
+        let more = self.twist.lock().await.take_if(|it| *it == Twist::TwoMoreMessages);
+        let numbers: &[u8] = match more {
+            Some(twist) if self.has(Defect::Misses(twist)) => &[0, 1, 0],
+            Some(_) => &[0, 1, 2],
+            None => &[0],
+        };
+        let ids = numbers.iter().map(|n| format!("{of} {step} {n}")).inspect(|id| told.tell(id)).collect();
+        let messages = if self.has(Defect::MessageLost) { Vec::new() } else { ids };
         let mut pending = Written { rows: 1, messages };
         let mut written = self.written.lock().await;
         if self.has(Defect::RowBeside) || self.has(Defect::StepBeside) && !step.is_empty() {
@@ -161,15 +245,30 @@ impl FakeApp {
     /// The last write and the commit.
     async fn commit(
         &self,
+        claim: &Claim,
         mut pending: Written,
-        defect: Defect,
+        defects: [Defect; 2],
         record: impl Future<Output = Result<(), StoreError>> + Send,
     ) -> Result<(), StoreError> {
+        let (twist, refused) =
+            (self.twist.lock().await.take(), StoreError::new(StoreErrorKind::Unavailable, "commit"));
+        match twist {
+            None => {}
+            Some(twist) if !self.has(Defect::Misses(twist)) => return Err(refused),
+            Some(Twist::DatabaseRollsBack) => pending.rows = 0,
+            Some(Twist::MessageFails) => pending.messages.clear(),
+            Some(Twist::CommitFails) => return Ok(()),
+            Some(_) => {
+                self.written.lock().await.rows += pending.rows;
+                return Err(refused);
+            }
+        }
         let lost = self.lost.lock().await.take();
         if lost != Some(false) {
             let mut written = self.written.lock().await;
             if let Err(error) = record.await
-                && !self.has(defect)
+                && !defects.iter().any(|defect| self.has(*defect))
+                && !self.owns(claim).await?
             {
                 return Err(error);
             }
@@ -199,8 +298,10 @@ impl Transactions for FakeApp {
             return Err(carried.failed(StoreError::new(StoreErrorKind::Unavailable, "commit")));
         }
         let commit = |kept: StoredResponse| async move {
-            let end = database.keys.complete(&claim, &kept, Policy::RETENTION);
-            database.commit(pending, Defect::NoFence, end).await
+            let retention =
+                if database.has(Defect::NoRetention) { Duration::ZERO } else { Policy::RETENTION };
+            let end = database.keys.complete(&claim, &kept, retention);
+            database.commit(&claim, pending, [Defect::NoFence, Defect::NoLock], end).await
         };
         carried.complete(Play::answer(), commit).await
     }
@@ -222,11 +323,12 @@ impl Transactions for FakeApp {
         }
         let rows = database.written.lock().await.rows + 1;
         let commit = |point: RecoveryPoint, repeat: Repeat| async move {
+            let repeat = if database.has(Defect::StepRepeatsAlways) { Repeat::Always } else { repeat };
             let note = async {
                 let forgets = database.has(Defect::StepUnrecorded);
                 if forgets { Ok(()) } else { database.keys.checkpoint(&claim, &point, repeat).await }
             };
-            database.commit(pending, Defect::FenceUnread, note).await
+            database.commit(&claim, pending, [Defect::FenceUnread, Defect::StepWithoutLock], note).await
         };
         step.checkpoint(rows, commit).await
     }
@@ -237,5 +339,15 @@ impl Transactions for FakeApp {
 
     async fn lose_commit(&self, happens: bool) {
         *self.lost.lock().await = Some(happens);
+    }
+
+    async fn twist(&self, twist: Twist) -> bool {
+        *self.twist.lock().await = Some(twist);
+        true
+    }
+
+    /// A missing lock has to show without this hook.
+    fn limits_stalls(&self) -> bool {
+        !self.has(Defect::NoLock) && !self.has(Defect::StepWithoutLock)
     }
 }

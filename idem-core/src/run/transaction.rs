@@ -36,6 +36,12 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 /// lease is not renewed, because a renewal would wait for the lock, and the lock already prevents a takeover.
 /// A draining engine does not drop the work either.
 ///
+/// A database may roll back by itself, as after a deadlock, and then commit each later statement alone. The work
+/// may ignore that error, so the store has to notice it, and write no message, response or checkpoint.
+///
+/// A store on a server has the server end a transaction that is idle for the rest of its lease. Otherwise a frozen
+/// owner holds the key for as long as its connection lasts.
+///
 /// If this value is dropped, the store has to roll the transaction back. A success that the work returns afterwards does not end
 /// the operation, because its rows are missing.
 pub struct InTransaction {

@@ -1,7 +1,8 @@
 //! A store in a schema of its own, since a new database would have no workers.
 
-use std::{env, thread, time::Duration};
+use std::{env, sync::Mutex, thread, time::Duration};
 
+use idem_conformance::transactions::Twist;
 use idem_core::{
     BoxError, Engine, Fingerprint, KeyId, KeyStore as _, Operation, Policy, Scope, StoredResponse,
     engine::Ending,
@@ -38,6 +39,7 @@ pub(crate) struct Rig {
     pub(crate) direct: PgPool,
     pub(crate) settings: Settings,
     pub(crate) schema: String,
+    pub(crate) twist: Mutex<Option<Twist>>,
     owns_schema: bool,
 }
 
@@ -65,7 +67,7 @@ impl Rig {
         let settings = Settings::new().schema(&schema).unwrap().durable_without_fsync();
         let store =
             PostgresStore::with(pool(proxy.reroute(options.clone())), settings.clone()).await.unwrap();
-        Self { store, proxy, direct: pool(options), settings, schema, owns_schema }
+        Self { store, proxy, direct: pool(options), settings, schema, twist: Mutex::default(), owns_schema }
     }
 
     pub(crate) async fn new(by: Distribution) -> Self {

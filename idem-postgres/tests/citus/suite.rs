@@ -83,6 +83,10 @@ impl Harness for Rig {
         idem_test_support::race_rounds()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn elapse(&self, by: Duration) {
         idem_test_support::elapse_all(&self.direct, "idempotency_key", by).await;
     }
@@ -91,6 +95,9 @@ impl Harness for Rig {
 type Host = Rig;
 
 impl Host {
+    /// The statements of the twists are written for local tables.
+    const TWISTS: bool = false;
+
     fn postgres(&self) -> &PostgresStore {
         &self.store
     }

@@ -11,7 +11,7 @@ use idem_conformance::{
     linear, lockstep,
     outbox::OutboxHarness,
     search::SearchHarness,
-    transactions::{Play, Transactions, Written},
+    transactions::{Play, Transactions, Twist, Written},
 };
 use idem_core::{
     Error, Operation,
@@ -21,6 +21,7 @@ use idem_core::{
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
 use idem_test_support::{Hooked, rounds};
+use sqlx::SqliteConnection;
 use tokio::sync::OnceCell;
 
 use crate::{
@@ -34,12 +35,13 @@ struct Sqlite {
     rig: Rig,
     /// Whether the commit that is lost next happens.
     lost: Arc<Mutex<Option<bool>>>,
+    twist: Mutex<Option<Twist>>,
 }
 
 #[async_trait]
 impl Harness for Sqlite {
     async fn start() -> Self {
-        Self { rig: Rig::new().await, remote: OnceCell::new(), lost: Arc::default() }
+        Self { rig: Rig::new().await, remote: OnceCell::new(), lost: Arc::default(), twist: Mutex::default() }
     }
 
     fn store(&self) -> Arc<dyn Admin> {
@@ -57,6 +59,10 @@ impl Harness for Sqlite {
 
     fn most_rounds() -> usize {
         idem_test_support::race_rounds()
+    }
+
+    fn has_real_clock(&self) -> bool {
+        true
     }
 
     async fn elapse(&self, by: Duration) {
@@ -123,13 +129,59 @@ impl SearchHarness for Sqlite {
     }
 }
 
+/// Adds the messages of a play. Transactions and steps share no trait for that.
+macro_rules! emit {
+    ($tx:ident, $play:ident, $twist:ident) => {
+        let message = Message::json("row", "row")?;
+        if $twist == Some(Twist::TwoMoreMessages) {
+            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
+                $play.emitted.tell(&id);
+            }
+        }
+        let id = $tx.emit(message).await;
+        if $twist != Some(Twist::DatabaseRollsBack) {
+            $play.emitted.tell(&id?);
+        }
+    };
+}
+
+impl Sqlite {
+    /// Inserts the row, and makes the database play the next twist.
+    async fn order(&self, tx: &mut SqliteConnection) -> Option<Twist> {
+        sqlx::query(ORDER).execute(&mut *tx).await.unwrap();
+        let twist = self.twist.lock().unwrap().take();
+        let sql = match twist {
+            Some(Twist::DatabaseRollsBack) => "ROLLBACK",
+            Some(Twist::MessageFails) => {
+                "CREATE TRIGGER twist BEFORE INSERT ON idempotency_key_outbox
+                 BEGIN SELECT RAISE(ABORT, 'a twist'); END"
+            }
+            Some(Twist::RecordFails) => {
+                "CREATE TRIGGER twist BEFORE UPDATE ON idempotency_key
+                 BEGIN SELECT RAISE(ABORT, 'a twist'); END"
+            }
+            Some(Twist::CommitFails) => {
+                "CREATE TABLE twist (id REFERENCES orders DEFERRABLE INITIALLY DEFERRED);
+                 INSERT INTO twist VALUES (-1)"
+            }
+            _ => return twist,
+        };
+        sqlx::query(sql).execute(tx).await.unwrap();
+        twist
+    }
+}
+
 #[async_trait]
 impl Transactions for Sqlite {
     async fn tx(&self, operation: Operation, play: Play) -> Result<Completed, Error> {
         let mut tx = self.rig.store.begin(operation).await?;
         play.meanwhile.await;
-        sqlx::query(ORDER).execute(&mut *tx).await.unwrap();
-        play.emitted.tell(&tx.emit(Message::json("row", "")?).await?);
+        let twist = self.order(&mut tx).await;
+        emit!(tx, play, twist);
+        if twist == Some(Twist::WorkRollsBack) {
+            drop(tx.rollback().await);
+            return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
+        }
         if play.gives_up {
             return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
         }
@@ -139,10 +191,11 @@ impl Transactions for Sqlite {
     async fn step(&self, operation: &mut Operation, name: &'static str, play: Play) -> Result<u64, Error> {
         let step = self.rig.store.step(operation, name, async |tx| {
             play.meanwhile.await;
-            sqlx::query(ORDER).execute(&mut **tx).await?;
-            play.emitted.tell(&tx.emit(Message::json("row", "")?).await?);
+            let twist = self.order(tx).await;
+            emit!(tx, play, twist);
             let rows = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(&mut **tx).await?;
-            if play.gives_up { Err("given up".into()) } else { Ok(rows) }
+            let gives_up = play.gives_up || twist == Some(Twist::WorkRollsBack);
+            if gives_up { Err("given up".into()) } else { Ok(rows) }
         });
         step.await
     }
@@ -157,5 +210,10 @@ impl Transactions for Sqlite {
 
     async fn lose_commit(&self, happens: bool) {
         *self.lost.lock().unwrap() = Some(happens);
+    }
+
+    async fn twist(&self, twist: Twist) -> bool {
+        *self.twist.lock().unwrap() = Some(twist);
+        true
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -10,7 +10,7 @@ use std::{
 
 use idem_conformance::{
     Harness, async_trait,
-    transactions::{Play, Transactions, Written},
+    transactions::{Play, Transactions, Twist, Written},
 };
 use idem_core::{
     BoxError, Error, Operation,
@@ -40,6 +40,7 @@ pub(crate) struct Shop<D> {
     pub(crate) proxy: Proxy,
     pub(crate) store: PostgresStore,
     pub(crate) database: Database,
+    twist: Mutex<Option<Twist>>,
 }
 
 pub(crate) async fn connect(url: &str) -> Result<Client, tokio_postgres::Error> {
@@ -67,7 +68,13 @@ impl<D: Driver> Harness for Shop<D> {
         let store = PostgresStore::connect(&database.url()).await.unwrap();
         store.migrate().await.unwrap();
         column(&database, "CREATE TABLE orders (item text NOT NULL)").await;
-        Self { driver: D::open(plain(&proxy.url(&database))).await, proxy, store, database }
+        Self {
+            driver: D::open(plain(&proxy.url(&database))).await,
+            proxy,
+            store,
+            database,
+            twist: Mutex::default(),
+        }
     }
 
     fn store(&self) -> Arc<dyn Admin> {
@@ -83,13 +90,58 @@ impl<D: Driver> Harness for Shop<D> {
     }
 }
 
+/// The statement with which Postgres plays a twist.
+fn statement(twist: Option<Twist>) -> &'static str {
+    match twist {
+        Some(Twist::DatabaseRollsBack) => "SELECT 1 / 0",
+        Some(Twist::MessageFails) => "ALTER TABLE idempotency_key_outbox ADD CHECK (false) NOT VALID",
+        Some(Twist::RecordFails) => "ALTER TABLE idempotency_key ADD CHECK (false) NOT VALID",
+        Some(Twist::CommitFails) => {
+            "DO 'BEGIN CREATE TABLE twist (n int UNIQUE INITIALLY DEFERRED);
+             INSERT INTO twist VALUES (1), (1); END'"
+        }
+        _ => "SELECT '' AS value",
+    }
+}
+
+/// Adds the messages of a play. Transactions and steps share no trait for that.
+macro_rules! emit {
+    ($tx:ident, $play:ident, $twist:ident) => {
+        let message = Message::json("row", "row")?;
+        if $twist == Some(Twist::TwoMoreMessages) {
+            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
+                $play.emitted.tell(&id);
+            }
+        }
+        let id = $tx.emit(message).await;
+        if $twist != Some(Twist::DatabaseRollsBack) {
+            $play.emitted.tell(&id?);
+        }
+    };
+}
+
+impl<D: Driver> Shop<D> {
+    /// Inserts the row, and plays the next twist. Errors are left for the store to notice.
+    async fn insert_row(&self, tx: &mut D::Transaction) -> Option<Twist> {
+        let twist = self.twist.lock().unwrap().take();
+        for sql in [INSERT, statement(twist)] {
+            drop(tx.fetch(sql, &[]).await);
+        }
+        twist
+    }
+}
+
 #[async_trait]
 impl<D: Driver> Transactions for Shop<D> {
     async fn tx(&self, operation: Operation, play: Play) -> Result<Completed, Error> {
         let mut tx = self.store.begin_with(self.driver.begin(), operation).await?;
         play.meanwhile.await;
-        tx.fetch(INSERT, &[]).await.unwrap();
-        play.emitted.tell(&tx.emit(Message::json("row", "row")?).await?);
+        let twist = self.insert_row(&mut tx).await;
+        emit!(tx, play, twist);
+        if twist == Some(Twist::WorkRollsBack) {
+            drop(tx.rollback().await);
+            return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
+        }
         if play.gives_up {
             return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
         }
@@ -99,10 +151,11 @@ impl<D: Driver> Transactions for Shop<D> {
     async fn step(&self, operation: &mut Operation, name: &'static str, play: Play) -> Result<u64, Error> {
         let step = self.store.step_with(self.driver.begin(), operation, name, async |tx| {
             play.meanwhile.await;
-            tx.fetch(INSERT, &[]).await?;
-            play.emitted.tell(&tx.emit(Message::json("row", "row")?).await?);
-            let rows = tx.fetch("SELECT count(*)::text AS value FROM orders", &[]).await?;
-            if play.gives_up { Err("given up".into()) } else { Ok(rows.unwrap().parse()?) }
+            let rows = tx.fetch("SELECT (count(*) + 1)::text AS value FROM orders", &[]).await?;
+            let twist = self.insert_row(tx).await;
+            emit!(tx, play, twist);
+            let gives_up = play.gives_up || twist == Some(Twist::WorkRollsBack);
+            if gives_up { Err("given up".into()) } else { Ok(rows.unwrap().parse()?) }
         });
         step.await
     }
@@ -116,6 +169,15 @@ impl<D: Driver> Transactions for Shop<D> {
 
     async fn lose_commit(&self, happens: bool) {
         drop(self.proxy.next(commit_of_order(), if happens { Fault::LoseReply } else { Fault::LoseRequest }));
+    }
+
+    async fn twist(&self, twist: Twist) -> bool {
+        *self.twist.lock().unwrap() = Some(twist);
+        true
+    }
+
+    fn limits_stalls(&self) -> bool {
+        true
     }
 }
 

@@ -1,5 +1,8 @@
 //! A shop that must have exactly one order for each operation that was answered.
 
+use std::sync::Mutex;
+
+use idem_conformance::transactions::Twist;
 use idem_core::{
     BoxError, Engine, Error, KeyId, Operation, Policy, StoredResponse,
     engine::{Answer, Ending, RunError},
@@ -20,6 +23,7 @@ pub(crate) struct Shop {
     /// Connects through the proxy.
     pub(crate) store: PostgresStore,
     pub(crate) engine: Engine,
+    pub(crate) twist: Mutex<Option<Twist>>,
 }
 
 impl Shop {
@@ -35,7 +39,7 @@ impl Shop {
             .await
             .expect("a store");
         let engine = Engine::new(store.clone());
-        Self { rig, proxy, store, engine }
+        Self { rig, proxy, store, engine, twist: Mutex::default() }
     }
 
     /// Runs work with the same key each time, through the proxy.

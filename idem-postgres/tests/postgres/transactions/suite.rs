@@ -34,6 +34,8 @@ impl Harness for Shop {
 type Host = Shop;
 
 impl Host {
+    const TWISTS: bool = true;
+
     fn direct(&self) -> &PgPool {
         &self.rig.direct
     }

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use idem_conformance::{
     async_trait,
-    transactions::{Play, Transactions, Written},
+    transactions::{Play, Transactions, Twist, Written},
 };
 use idem_core::{
     BoxError, Error, Operation,
@@ -13,14 +13,52 @@ use idem_core::{
 };
 use idem_postgres::{Message, MessageId};
 use idem_test_support::Fault;
+use sqlx::PgConnection;
 use uuid::Uuid;
 
 use super::Host;
 
 const ORDER: &str = "INSERT INTO orders (item) VALUES (gen_random_uuid())";
 
-fn message() -> Message {
-    Message::new("row", "text/plain", "row").expect("a message")
+/// The statement with which Postgres plays a twist.
+fn statement(twist: Option<Twist>) -> &'static str {
+    match twist {
+        Some(Twist::DatabaseRollsBack) => "SELECT 1 / 0",
+        Some(Twist::MessageFails) => "ALTER TABLE idempotency_key_outbox ADD CHECK (false) NOT VALID",
+        Some(Twist::RecordFails) => "ALTER TABLE idempotency_key ADD CHECK (false) NOT VALID",
+        Some(Twist::CommitFails) => {
+            "DO 'BEGIN CREATE TABLE twist (n int UNIQUE INITIALLY DEFERRED);
+             INSERT INTO twist VALUES (1), (1); END'"
+        }
+        _ => "SELECT '' AS value",
+    }
+}
+
+/// Adds the messages of a play. Transactions and steps share no trait for that.
+macro_rules! emit {
+    ($tx:ident, $play:ident, $twist:ident) => {
+        let message = Message::json("row", "row")?;
+        if $twist == Some(Twist::TwoMoreMessages) {
+            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
+                $play.emitted.tell(&id);
+            }
+        }
+        let id = $tx.emit(message).await;
+        if $twist != Some(Twist::DatabaseRollsBack) {
+            $play.emitted.tell(&id?);
+        }
+    };
+}
+
+impl Host {
+    /// Inserts the row, and plays the next twist. Errors are left for the store to notice.
+    async fn insert_row(&self, tx: &mut PgConnection) -> Option<Twist> {
+        let twist = self.twist.lock().expect("a lock").take();
+        for sql in [ORDER, statement(twist)] {
+            drop(sqlx::query(sql).persistent(false).execute(&mut *tx).await);
+        }
+        twist
+    }
 }
 
 #[async_trait]
@@ -28,8 +66,12 @@ impl Transactions for Host {
     async fn tx(&self, operation: Operation, play: Play) -> Result<Completed, Error> {
         let mut tx = self.store.begin(operation).await?;
         play.meanwhile.await;
-        sqlx::query(ORDER).persistent(false).execute(&mut *tx).await.expect("a row");
-        play.emitted.tell(&tx.emit(message()).await?);
+        let twist = self.insert_row(&mut tx).await;
+        emit!(tx, play, twist);
+        if twist == Some(Twist::WorkRollsBack) {
+            drop(tx.rollback().await);
+            return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
+        }
         if play.gives_up {
             drop(tx);
             return Err(StoreError::new(StoreErrorKind::Unavailable, "tx").into());
@@ -40,13 +82,14 @@ impl Transactions for Host {
     async fn step(&self, operation: &mut Operation, name: &'static str, play: Play) -> Result<u64, Error> {
         let step = self.store.step(operation, name, async |tx| {
             play.meanwhile.await;
-            sqlx::query(ORDER).persistent(false).execute(&mut **tx).await?;
-            play.emitted.tell(&tx.emit(message()).await?);
-            let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM orders")
+            let rows: i64 = sqlx::query_scalar("SELECT count(*) + 1 FROM orders")
                 .persistent(false)
                 .fetch_one(&mut **tx)
                 .await?;
-            if play.gives_up { Err(BoxError::from("given up")) } else { Ok(rows.unsigned_abs()) }
+            let twist = self.insert_row(tx).await;
+            emit!(tx, play, twist);
+            let gives_up = play.gives_up || twist == Some(Twist::WorkRollsBack);
+            if gives_up { Err(BoxError::from("given up")) } else { Ok(rows.unsigned_abs()) }
         });
         step.await
     }
@@ -72,5 +115,14 @@ impl Transactions for Host {
             has_ordered.fetch_or(sql.starts_with("INSERT INTO orders"), Ordering::SeqCst) && sql == "COMMIT"
         };
         drop(self.proxy.next(commit, if happens { Fault::LoseReply } else { Fault::LoseRequest }));
+    }
+
+    async fn twist(&self, twist: Twist) -> bool {
+        *self.twist.lock().expect("a lock") = Self::TWISTS.then_some(twist);
+        Self::TWISTS
+    }
+
+    fn limits_stalls(&self) -> bool {
+        true
     }
 }
