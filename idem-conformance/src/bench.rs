@@ -312,3 +312,9 @@ pub(crate) fn answer(text: &str) -> StoredResponse {
 pub(crate) fn point(number: u64, name: &str) -> RecoveryPoint {
     RecoveryPoint::new(number, name, format!("data of {name}")).expect("a valid recovery point")
 }
+
+/// Names that a collation, a numeric column or a short column takes for the same.
+pub(crate) fn similar_names() -> Vec<String> {
+    let short = ["a", "A", "a ", "e", "\u{e9}", "e\u{301}", "\u{1f4b6}", "\u{1f4b7}", "1", "01", "1.0"];
+    short.map(str::to_owned).into_iter().chain(["x".repeat(254), "x".repeat(255)]).collect()
+}

@@ -4,7 +4,12 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use idem_core::{Error, error::ErrorKind, outbox::INBOX_RETENTION};
 
-use crate::{Harness, bench::MARGIN, suite};
+use crate::{
+    Harness,
+    bench::{MARGIN, similar_names},
+    suite,
+    trail::shown,
+};
 
 /// A store with an inbox of the default retention. [`Harness::elapse`] also ages its markers.
 #[async_trait]
@@ -17,24 +22,31 @@ suite::group! { ($) inbox, InboxHarness, H::start;
     inbox_takes_an_event_once "an event is new once for each consumer, also within a batch"
     inbox_forgets_a_rollback "the marker of a transaction that is rolled back does not count"
     inbox_has_one_winner "of many deliveries at the same time exactly one is the first"
-    inbox_compares_bytes "ids that differ in any byte are different events"
+    inbox_compares_bytes "consumers and events are compared byte for byte, up to 255 bytes"
     inbox_refuses_bad_names "a batch with an invalid name is refused as a whole"
-    inbox_keeps_its_retention "a sweep deletes a marker only after its retention"
+    inbox_keeps_its_retention "`Admin::sweep` deletes a marker after its retention, and no earlier"
 }
 
-async fn new(harness: &impl InboxHarness, events: &[&str]) -> Vec<bool> {
-    harness.deliver("ledger", events, true).await.expect("a delivery")
+/// Commits a delivery, in which exactly these events must be new.
+async fn deliver(harness: &impl InboxHarness, consumer: &str, events: &[&str], new: &[bool]) {
+    let seen = harness.deliver(consumer, events, true).await.expect("a delivery");
+    assert_eq!(seen.len(), new.len(), "each event of a batch has a result");
+    for ((event, seen), new) in events.iter().zip(seen).zip(new) {
+        let fault = if seen { "is taken twice" } else { "is lost as a duplicate" };
+        assert_eq!(seen, *new, "the event {} for the consumer {} {fault}", shown(event), shown(consumer));
+    }
 }
 
 async fn inbox_takes_an_event_once(harness: &impl InboxHarness) {
-    assert_eq!(new(harness, &["b", "a", "b"]).await, [true, true, false]);
-    assert_eq!(new(harness, &["c", "a"]).await, [true, false]);
-    assert_eq!(harness.deliver("mail", &["a"], true).await.expect("a delivery"), [true]);
+    deliver(harness, "ledger", &["b", "a", "b"], &[true, true, false]).await;
+    deliver(harness, "ledger", &["c", "a"], &[true, false]).await;
+    deliver(harness, "mail", &["a"], &[true]).await;
+    deliver(harness, "ledger", &["a", "d", "b"], &[false, true, false]).await;
 }
 
 async fn inbox_forgets_a_rollback(harness: &impl InboxHarness) {
-    assert_eq!(harness.deliver("ledger", &["a"], false).await.expect("a delivery"), [true]);
-    assert_eq!(new(harness, &["a"]).await, [true]);
+    assert_eq!(harness.deliver("ledger", &["a"], false).await.expect("a delivery"), [true], "a new event");
+    deliver(harness, "ledger", &["a"], &[true]).await;
 }
 
 async fn inbox_has_one_winner(harness: &impl InboxHarness) {
@@ -44,24 +56,34 @@ async fn inbox_has_one_winner(harness: &impl InboxHarness) {
 }
 
 async fn inbox_compares_bytes(harness: &impl InboxHarness) {
-    let events = ["a", "A", "a ", "\u{e9}", "e\u{301}", "1", "01", "1.0", "'\"\\\n", &"x".repeat(255)];
-    assert_eq!(new(harness, &events).await, [true; 10]);
-    assert_eq!(new(harness, &events).await, [false; 10]);
+    let names = similar_names();
+    let events: Vec<_> = names.iter().map(String::as_str).chain(["'\"\\\n"]).collect();
+    for is_new in [true, false] {
+        deliver(harness, "ledger", &events, &vec![is_new; events.len()]).await;
+        for consumer in &names {
+            deliver(harness, consumer, &["a"], &[is_new]).await;
+        }
+        // These give the same text when consumer and event are joined.
+        deliver(harness, "b:", &["c"], &[is_new]).await;
+        deliver(harness, "b", &[":c"], &[is_new]).await;
+    }
 }
 
 async fn inbox_refuses_bad_names(harness: &impl InboxHarness) {
     for (consumer, event) in [("", "b"), ("ledger", ""), ("ledger", "b\0"), ("ledger", &"x".repeat(256))] {
         let refused = harness.deliver(consumer, &["a", event], true).await;
-        assert_eq!(refused.map_err(|error| error.kind()), Err(ErrorKind::Invalid));
+        assert_eq!(refused.map_err(|error| error.kind()), Err(ErrorKind::Invalid), "{consumer:?}, {event:?}");
     }
-    assert_eq!(new(harness, &["a"]).await, [true]);
+    deliver(harness, "ledger", &["a"], &[true]).await;
 }
 
 async fn inbox_keeps_its_retention(harness: &impl InboxHarness) {
-    new(harness, &["a"]).await;
-    for (by, is_new) in [(INBOX_RETENTION.saturating_sub(MARGIN), false), (MARGIN, true)] {
+    deliver(harness, "ledger", &["a"], &[true]).await;
+    for (by, is_over) in [(INBOX_RETENTION.saturating_sub(MARGIN), false), (MARGIN, true)] {
         harness.elapse(by).await;
         harness.store().sweep(100).await.expect("a sweep");
-        assert_eq!(new(harness, &["a"]).await, [is_new]);
+        // The younger markers share the consumer or the event with the old one, and stay.
+        deliver(harness, "ledger", &["a", "b"], &[is_over, !is_over]).await;
+        deliver(harness, "mail", &["a"], &[!is_over]).await;
     }
 }

@@ -40,7 +40,8 @@ pub use search::{Search, Wanted};
 pub trait Admin: KeyStore {
     /// Deletes at most `limit` records that have ended and whose retention is over. Returns their number.
     ///
-    /// The step that deletes a record has to check these conditions again.
+    /// The step that deletes a record has to check these conditions again. A store with an outbox or an inbox
+    /// also deletes published messages and markers whose time is over, and never an unpublished message.
     ///
     /// # Errors
     /// `Unavailable`, `Unknown`, `Corrupt`, `Invalid`.

@@ -21,6 +21,9 @@ use crate::{
 ///
 /// Adding messages is not part of the trait, since it needs the transaction of the store's driver.
 ///
+/// Payload and headers have up to [1 MiB](super::MAX_MESSAGE) together, and more once encoded or sealed. Topic,
+/// content type and order key have up to 255 bytes each. All are kept and compared byte for byte.
+///
 /// # Errors
 /// Each call is atomic and committed before it returns. It fails with `Unavailable` if nothing was done, and
 /// with `Unknown` if it may have happened.
@@ -64,8 +67,9 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Lists at most `limit` dead letters, the oldest first.
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError>;
 
-    /// Makes stored messages due now, with their ids and all their tries, unless a relay holds them. Returns
-    /// how many of them exist. A broker that still remembers an id drops the message as a duplicate.
+    /// Makes stored messages due now, unless a relay holds them. They keep their ids, count their tries from 0
+    /// again, and no longer expire. Returns how many of them exist. A broker that still remembers an id drops the
+    /// message as a duplicate.
     async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 
     /// Like [`emit_again`](Self::emit_again), but only for dead letters. Returns their number.

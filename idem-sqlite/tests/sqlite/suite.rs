@@ -1,5 +1,7 @@
 //! The whole suite. The second store of each case is in another process.
 
+mod faulty;
+
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
