@@ -265,6 +265,7 @@ impl Journal {
         (self.failure, self.error, self.tries.left) = (None, None, false);
         if result.is_some() {
             self.tries.progress();
+            self.tries.misses = 0;
         }
         let entry = self.own(name);
         entry.was_refused = result.is_none();

@@ -71,6 +71,11 @@ fn the_fixed_seeds_pass_on_postgres() {
     survey(Backend::Postgres, 40..45, 1);
 }
 
+#[test]
+fn a_result_in_one_process_gives_the_plain_handler_of_another_no_new_tries() {
+    survey(Backend::Sqlite, [2_035_608, 2_036_976], 1);
+}
+
 /// For plants/run, which has switched a fault on.
 #[test]
 #[ignore = "tests/verification/run plants"]

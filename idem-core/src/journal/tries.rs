@@ -13,7 +13,8 @@ pub(crate) struct Tries {
     pub(crate) deaths: u32,
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) rounds: u32,
-    /// The tries in which something other than the work has responded.
+    /// The tries in which something other than the work has responded. The result of a run does not reset
+    /// them, since another process may still lead to a plain handler.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) misses: u32,
     /// A worker has met a bound. Any later run or decision takes this back, and the next worker judges anew.
@@ -40,7 +41,7 @@ impl Tries {
     }
 
     pub(super) fn progress(&mut self) {
-        (self.deaths, self.rounds, self.misses) = (0, 0, 0);
+        (self.deaths, self.rounds) = (0, 0);
     }
 
     /// Counts a miss, and returns whether the operation is now stopped.
