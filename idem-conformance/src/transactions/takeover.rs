@@ -98,7 +98,7 @@ impl<H: Transactions> Stage<H> {
                 }
                 before = Some(self.harness.written().await);
             };
-            let late = self.play_after(replace, place, Play::through()).await;
+            let late = self.play_after(Box::pin(replace), place, Play::through()).await;
             assert_eq!(Some(self.harness.written().await), before, "a former owner has passed the fence");
             assert!(matches!(late, Ok(Answer::InProgress { .. })), "{late:?}");
             self.harness.elapse(2 * Policy::RETENTION).await;
