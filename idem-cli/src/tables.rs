@@ -8,6 +8,8 @@ use crate::{Output, arguments::Database, connect, keyring};
 
 /// How many rows one statement deletes.
 const SWEPT: u32 = 1000;
+/// The connections of two processes with the default pool, as during a deploy.
+const TWO_POOLS: u32 = 70;
 
 pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Output {
     let checked = store.check().await?;
@@ -24,11 +26,17 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
     let warnings =
         checked.warnings.iter().map(|warning| format!("warning: {warning:?}: {}\n", advice(*warning)));
     let warnings = warnings.collect::<Vec<_>>().concat();
+    let limit = checked.connection_limit.filter(|limit| *limit < TWO_POOLS).map(|limit| {
+        format!(
+            "This role may open only {limit} connections: the pools of all processes have to fit into them.\n"
+        )
+    });
+    let limit = limit.unwrap_or_default();
     let version = checked.server_version / 10_000;
     Ok(keyring::check(
         store,
         keys,
-        format!("{warnings}{standby}{shards}Postgres {version} is fit for keys.\n"),
+        format!("{warnings}{standby}{limit}{shards}Postgres {version} is fit for keys.\n"),
     )
     .await)
 }

@@ -11,6 +11,7 @@ mod gate;
 mod guest;
 mod hosts;
 mod kind;
+mod limit;
 mod opening;
 mod role;
 mod server;

@@ -1,4 +1,4 @@
-//! Runtimes that block or end, servers that drain, and receivers that are dead.
+//! Runtimes that block or end, servers that drain, databases with few connections, and receivers that are dead.
 
 #![expect(
     clippy::unwrap_used,
@@ -7,5 +7,6 @@
 )]
 
 mod draining;
+mod limits;
 mod receivers;
 mod runtimes;

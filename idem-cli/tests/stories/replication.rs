@@ -29,4 +29,14 @@ async fn check_names_the_command_that_creates_the_tables_and_tells_of_a_missing_
     assert_eq!(idem(&url, &["migrate"]).await.code, 0);
     let said = idem(&url, &["check"]).await;
     assert!(said.code == 0 && said.text.contains("no standby"), "{said:?}");
+    assert!(!said.text.contains("connections"), "{said:?}");
+}
+
+#[tokio::test]
+async fn check_names_a_limit_of_connections_that_the_default_pool_exceeds() {
+    let server = Postgres::builder().setting("fsync", "on").setting("max_connections", "20").start().await;
+    let url = format!("postgres://postgres@{}/postgres", server.addr());
+    assert_eq!(idem(&url, &["migrate"]).await.code, 0);
+    let said = idem(&url, &["check"]).await;
+    assert!(said.code == 0 && said.text.contains("only 20 connections"), "{said:?}");
 }

@@ -116,7 +116,15 @@ impl Opener {
             place => place,
         };
         let opened = Instant::now();
-        let mut new = self.connect().await?;
+        let mut connect = Box::pin(self.connect());
+        let mut new = tokio::select! {
+            biased;
+            new = &mut connect => new?,
+            () = self.server.refuses_beside_idle() => {
+                self.server.close_idle(1);
+                connect.await?
+            }
+        };
         let started = self.server.started();
         let place = if let Some(mut place) = place {
             place.close_on_drop();
@@ -132,12 +140,11 @@ impl Opener {
     }
 
     async fn place(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
-        let pool = &self.server.pool;
         // Its connection is replaced, so it needs no test.
-        match pool.try_acquire() {
+        match self.server.pool.try_acquire() {
             Some(place) => Ok(place),
-            None if self.server.is_full() => pool.acquire().await,
-            None => self.soon(pool.acquire()).await,
+            None if self.server.is_full() => self.server.acquire().await,
+            None => self.soon(self.server.acquire()).await,
         }
     }
 

@@ -6,7 +6,7 @@
 use std::{
     ops::DerefMut,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, PoisonError,
         atomic::{AtomicI64, Ordering::Relaxed},
     },
     time::Duration,
@@ -37,6 +37,28 @@ FROM pg_stat_activity WHERE datname = current_database()";
 
 /// The time for a new connection and its first answer.
 pub(super) const LOOK_WITHIN: Duration = Duration::from_secs(2);
+
+const TOO_MANY_CONNECTIONS: &str = "53300";
+pub(super) const REFUSAL_COUNTS_FOR: Duration = Duration::from_mins(1);
+
+/// When something has last happened.
+#[derive(Default)]
+pub(super) struct LastTime(std::sync::Mutex<Option<Instant>>);
+
+impl LastTime {
+    pub(super) fn is_within(&self, span: Duration) -> bool {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|last| last.elapsed() < span)
+    }
+
+    /// Sets it to now if this span has passed, and returns whether it did.
+    pub(super) fn renew_after(&self, span: Duration) -> bool {
+        let is_due = !self.is_within(span);
+        if is_due {
+            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+        }
+        is_due
+    }
+}
 
 /// A process of a server. The time of the server's start stands for the server.
 #[derive(Clone, Copy, Debug, Default, serde::Deserialize)]
@@ -93,6 +115,9 @@ pub(crate) struct Server {
     started: AtomicI64,
     /// The last look, with its beginning and its end. All who wait share it.
     last: Mutex<Option<(Look, Instant, Instant)>>,
+    pub(super) probed: LastTime,
+    /// A look has met the limit of connections.
+    pub(super) refused: LastTime,
 }
 
 impl Server {
@@ -107,6 +132,8 @@ impl Server {
             database: OnceLock::new(),
             started: 0.into(),
             last: Mutex::default(),
+            probed: LastTime::default(),
+            refused: LastTime::default(),
         }
     }
 
@@ -155,6 +182,13 @@ impl Server {
         Box::pin(self.look(since)).await
     }
 
+    /// Opens a connection only to hear a refusal, unless another caller is at it.
+    pub(super) async fn probe(&self) {
+        if self.last.try_lock().is_ok() {
+            self.look_after(Duration::ZERO).await;
+        }
+    }
+
     async fn look(&self, since: Instant) -> Look {
         let mut last = self.last.lock().await;
         if let Some((look, began, ended)) = &*last
@@ -175,6 +209,14 @@ impl Server {
             Ok(Ok(sight)) if sight.is_primary => {
                 self.reached(sight.started);
                 Look::Primary(Arc::new(sight))
+            }
+            Ok(Err(sqlx::Error::Database(error)))
+                if error.code().is_some_and(|it| it == TOO_MANY_CONNECTIONS) =>
+            {
+                if self.refused.renew_after(REFUSAL_COUNTS_FOR) {
+                    warn!(%error, "Postgres refuses new connections; raise its limit, or make the pools smaller");
+                }
+                Look::Unclear
             }
             Ok(Ok(_) | Err(sqlx::Error::Database(_))) => Look::Unclear,
             Ok(Err(_)) | Err(_) => Look::Silence,

@@ -97,7 +97,7 @@ impl Tx {
             Instant::now() + within
         };
         let queued = (!has_failed || server.is_busy()).then(|| sessions.gate().queue(Line::Pool));
-        let connection = timeout_at(until, server.home.open(server.pool.acquire())).await;
+        let connection = timeout_at(until, server.acquire()).await;
         let connection = connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(Failure::unsent)?;
         let mut tx = Self::of(sessions, Held::Ours { connection, is_spoiled: false });
         let begun =

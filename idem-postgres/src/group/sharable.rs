@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use sqlx::Row as _;
+use sqlx::{Connection as _, Row as _};
 use tokio::time::{Instant, timeout};
 
 use crate::{connection::Sessions, sql::Statement};
@@ -100,7 +100,7 @@ async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
         .bind(only_inserts)
         .bind(refused);
     // In a transaction, since a pooler may divide a statement without a name.
-    let asking = async { query.fetch_one(&mut *sessions.server().pool.begin().await?).await };
+    let asking = async { query.fetch_one(&mut *sessions.server().acquire().await?.begin().await?).await };
     let Ok(Ok(row)) = timeout(sessions.call_timeout(), asking).await else { return false };
     if !has_no_hooks && row.try_get("has_role").unwrap_or(true) {
         sessions.roles().note_set_by_pool();

@@ -56,6 +56,8 @@ pub struct Checked {
     pub replication: Replication,
     /// The column by which Citus has distributed the keys, if it has.
     pub distribution: Option<Distribution>,
+    /// How many connections the server, the database and the role allow. It is unknown behind a pooler.
+    pub connection_limit: Option<u32>,
     /// Settings that the operator should change.
     pub warnings: Vec<Warning>,
 }
@@ -159,7 +161,13 @@ impl PostgresStore {
         warnings.extend((is("lacks_parts")? || is("filters_parts")?).then_some(Warning::PartsDenied));
         let (replication, warning) = examine(self).await?;
         warnings.extend(warning);
+        let connection_limit = self.sessions.limit().await.ok().flatten();
+        let size = self.pool().options().get_max_connections();
+        if let Some(limit) = connection_limit.filter(|limit| *limit < size) {
+            tracing::warn!(limit, size, "the pool is larger than Postgres allows this role; make it smaller");
+        }
         Ok(Checked {
+            connection_limit,
             server_version,
             replication,
             distribution: self.sessions.citus().distribution(),

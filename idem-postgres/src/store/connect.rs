@@ -19,13 +19,17 @@ use crate::{
     settings::Settings,
 };
 
+const POOL_SIZE: u32 = 32;
+/// Room for the short-lived connections, and for an operator.
+const SPARE: u32 = 5;
 /// How long the default pool waits for a connection, and for a rollback.
 const POOL_TIMEOUT: Duration = Duration::from_secs(5);
 const TESTED_FOR: Duration = Duration::from_millis(20);
 
 impl PostgresStore {
     /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
-    /// three short-lived ones.
+    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves five of
+    /// them free, but takes at least half.
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
@@ -33,8 +37,19 @@ impl PostgresStore {
     /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server refuses the user or the
     /// database in it. Also as for [`with`](Self::with).
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
+        let store = Self::connect_at_most(url, POOL_SIZE).await?;
+        // A role that may not read the catalogs keeps the whole pool.
+        let limit = Box::pin(store.sessions.limit()).await.ok().flatten();
+        let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE) else { return Ok(store) };
+        let size = limit.saturating_sub(SPARE).max(limit.div_ceil(2));
+        tracing::warn!(limit, size, "Postgres allows this role few connections, so the pool is smaller");
+        drop(timeout(POOL_TIMEOUT, store.pool().close()).await);
+        Self::connect_at_most(url, size).await
+    }
+
+    async fn connect_at_most(url: &str, size: u32) -> Result<Self, StoreError> {
         let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
-        let most = pool.get_max_connections() - u32::from(hosts.are_several());
+        let most = size.saturating_sub(hosts.are_several().into()).max(1);
         let server = Arc::new(OnceLock::new());
         let pool = adopting(pool.max_connections(most), Arc::clone(&server));
         let store = Self::connect_with(hosts, pool, Settings::new()).await?;
@@ -81,7 +96,7 @@ impl PostgresStore {
                 Ok(true)
             })
         });
-        options.max_connections(32).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
+        options.max_connections(POOL_SIZE).acquire_timeout(POOL_TIMEOUT).after_release(|connection, _| {
             Box::pin(async move {
                 if connection.should_flush() {
                     timeout(POOL_TIMEOUT, connection.ping())

@@ -1,0 +1,65 @@
+//! A server that allows fewer connections than the pool has.
+
+use std::{sync::Arc, time::Duration};
+
+use idem_core::error::StoreError;
+use sqlx::{Postgres, pool::PoolConnection};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Call, Columns, Kind, Server, Sessions, server::REFUSAL_COUNTS_FOR};
+
+/// A superuser may take the reserved connections, and has no other limit.
+const LIMIT: &str = "
+SELECT CASE WHEN r.rolsuper THEN current_setting('max_connections')::int
+  ELSE least(nullif(r.rolconnlimit, -1), nullif(d.datconnlimit, -1),
+    current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+      - coalesce(current_setting('reserved_connections', true)::int, 0)) END AS most
+FROM pg_roles r, pg_database d WHERE r.rolname = session_user AND d.datname = current_database()";
+
+/// A connection that takes longer may have been refused.
+const SLOW: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(10);
+const PROBE_EVERY: Duration = Duration::from_secs(1);
+
+impl Sessions {
+    /// How many connections the server, the database and the role allow. A pooler's limit is unknown.
+    pub(crate) async fn limit(&self) -> Result<Option<u32>, StoreError> {
+        let rows = Call::start(self, Kind::Check).inspect(LIMIT, |query| query).await?;
+        let Some(row) = rows.first().filter(|_| self.is_direct()) else { return Ok(None) };
+        Ok(Columns::of(row, "check").value::<i32>("most")?.try_into().ok())
+    }
+}
+
+impl Server {
+    /// Takes a connection of the pool. Once sqlx has decided to open one, it silently repeats a refused attempt
+    /// until its timeout, and overlooks the connections that come free.
+    pub(crate) async fn acquire(self: &Arc<Self>) -> Result<PoolConnection<Postgres>, sqlx::Error> {
+        loop {
+            tokio::select! {
+                biased;
+                acquired = self.home.open(self.pool.acquire()) => return acquired,
+                () = self.refuses_beside_idle() => {}
+            }
+        }
+    }
+
+    /// Returns when the server refuses new connections while the pool has an idle one.
+    pub(super) async fn refuses_beside_idle(self: &Arc<Self>) {
+        let mut pause = SLOW;
+        loop {
+            sleep_until(Instant::now() + pause).await;
+            let is_refused = self.refused.is_within(REFUSAL_COUNTS_FOR);
+            pause = if is_refused { POLL_EVERY } else { SLOW };
+            if self.pool.num_idle() == 0 {
+                continue;
+            }
+            if is_refused {
+                return;
+            }
+            if self.probed.renew_after(PROBE_EVERY) {
+                let server = Arc::clone(self);
+                self.home.runtime().spawn(async move { server.probe().await });
+            }
+        }
+    }
+}
