@@ -23,7 +23,7 @@ impl Roles {
         self.is_only_one.store(!may_switch, Relaxed);
     }
 
-    pub(super) fn denied(&self) {
+    pub(crate) fn denied(&self) {
         self.was_denied.store(true, Relaxed);
     }
 

@@ -26,7 +26,7 @@ use crate::{
     PostgresStore,
     connection::{Failure, Foreign, Line, Texts},
     keys::{
-        transaction::{judge_fence, when_lost},
+        transaction::{judge_fence, unless_hidden, when_lost},
         write::{Write, Writer, fenced, is_written},
     },
     sql::Statement,
@@ -157,7 +157,9 @@ impl PostgresStore {
         let mut tx = self.adopt(transaction).await?;
         let values = fenced(Texts::default(), claim, &self.settings.lock_timeout_for(None));
         let fence: Fence = tx.foreign.row("begin", Statement::Fence, values).await?;
-        judge_fence(fence.read_committed, fence.held)?;
+        if let Err(error) = judge_fence(fence.read_committed, fence.held) {
+            return Err(unless_hidden(self, claim, error).await);
+        }
         tx.messages = Some(MessageCounter::new(claim, step));
         Ok(tx)
     }

@@ -4,9 +4,10 @@ use std::{pin::pin, sync::Arc};
 
 use idem_core::{
     Error,
+    admin::Admin as _,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter, MessageId},
-    store::{Claim, RecoveryPoint, Repeat, transaction::Patience},
+    store::{Claim, Record, RecoveryPoint, Repeat, State, transaction::Patience},
 };
 use sqlx::{Connection as _, Postgres, Transaction};
 use tokio::{
@@ -47,6 +48,7 @@ impl Open {
         let wait = store.settings.lock_timeout_for(None);
         let bind = |query: Bound<'static>| fenced(query, claim, &wait);
         let (sessions, failed) = (&store.sessions, |failure: Failure| failure.into_error(BEGINNING));
+        let (is_ours, knew_role) = (theirs.is_none(), sessions.roles().is_set_by_pool());
         let ((tx, fence), permit) = if let Some(theirs) = theirs {
             (Tx::join(sessions, theirs, Statement::Fence, bind).await.map_err(failed)?, None)
         } else {
@@ -66,7 +68,15 @@ impl Open {
             }
         };
         let fence = Columns::of(&fence, BEGINNING);
-        judge_fence(fence.value("read_committed")?, fence.value("held")?)?;
+        if let Err(error) = judge_fence(fence.value("read_committed")?, fence.value("held")?) {
+            drop((tx, permit));
+            let error = unless_hidden(store, claim, error).await;
+            // From now on the store changes the role that the pool has set.
+            if is_ours && !knew_role && sessions.roles().is_set_by_pool() {
+                return Box::pin(Self::begin(store, claim, step, None, patience)).await;
+            }
+            return Err(error);
+        }
         Ok(Self {
             tx,
             store: store.clone(),
@@ -150,7 +160,10 @@ impl Open {
                 StoreError::new(StoreErrorKind::Unavailable, COMMITTING).because("transaction rolled back")
             );
         }
-        (&mut self, deferred).write_first(writes).await?;
+        if let Err(error) = (&mut self, deferred).write_first(writes).await {
+            drop(self.tx);
+            return Err(unless_hidden(&self.store, &self.claim, error).await);
+        }
         if self.tx.has_savepoint() {
             return Err(
                 StoreError::new(StoreErrorKind::Invalid, COMMITTING).because("a savepoint is still open")
@@ -196,6 +209,22 @@ pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreE
             .because("another owner has the key, or the record is in another store"));
     }
     Ok(())
+}
+
+/// Returns the error, unless it calls a claim lost that the store's own connection still sees. Every retry would
+/// lose its claim in the same way, and nobody would be told.
+pub(crate) async fn unless_hidden(store: &PostgresStore, claim: &Claim, error: StoreError) -> StoreError {
+    let is_held =
+        |record: Record| record.fence() == claim.fence() && matches!(record.state, State::InProgress);
+    if error.kind() != StoreErrorKind::ClaimLost
+        || !store.find(claim.id()).await.ok().flatten().is_some_and(is_held)
+    {
+        return error;
+    }
+    store.sessions.roles().denied();
+    store.sessions.roles().note_set_by_pool();
+    StoreError::new(StoreErrorKind::Invalid, error.operation())
+        .because("row-level security hides the record from the transaction, or that is in another database")
 }
 
 pub(crate) async fn when_lost(lost: impl Future<Output = ()> + Send) -> StoreError {

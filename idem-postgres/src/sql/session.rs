@@ -36,14 +36,17 @@ SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_bac
 }
 
 /// Takes the role of the login for this transaction, if another role lacks the right `$3` on the table `$2` in the
-/// schema `$1`. Then it returns that role. Without a right to the schema, the name of the table is an error.
+/// schema `$1`, or is subject to its row-level security. Then it returns that role. Without a right to the schema,
+/// the name of the table is an error.
 pub(super) fn role_of_store(parameters: Parameters) -> Text {
     let [schema, table, right] = parameters.from(1, ["text", "text", "text"]);
     let with = format!(
         "
 WITH r AS MATERIALIZED (
   SELECT CASE WHEN NOT has_schema_privilege({schema}, 'USAGE') THEN current_setting('role')
-              WHEN NOT has_any_column_privilege({table}, {right}) THEN current_setting('role') END AS theirs)"
+              WHEN NOT has_any_column_privilege({table}, {right}) THEN current_setting('role')
+              WHEN row_security_active({table}) AND has_any_column_privilege(session_user, {table}, {right})
+                THEN current_setting('role') END AS theirs)"
     );
     Text::query(
         with,

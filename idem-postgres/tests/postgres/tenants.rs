@@ -26,6 +26,11 @@ tokio::task_local! {
 
 const ORDER: &str = "INSERT INTO orders (item) VALUES ('book')";
 const AS_TENANT: &str = "SET LOCAL ROLE tenant";
+/// The tenant has every privilege and sees no row, as on hosts that secure each new table.
+const HIDDEN: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO tenant;
+    ALTER TABLE idempotency_key ENABLE ROW LEVEL SECURITY;
+    ALTER TABLE idempotency_key_outbox ENABLE ROW LEVEL SECURITY;
+    ALTER TABLE idempotency_key_inbox ENABLE ROW LEVEL SECURITY";
 
 async fn hooked(rig: &Rig) -> PostgresStore {
     hooked_with(rig, 8, Settings::new()).await
@@ -77,7 +82,9 @@ async fn a_role_of_the_handler_or_of_a_hook_holds_for_its_statements_and_not_for
     let server = Postgres::builder().start().await;
     let rig = secured(&server).await;
     let mut orders = 0;
-    for (session, first) in [("RESET ROLE", AS_TENANT), ("SET ROLE tenant", "SELECT")] {
+    let roles = [("RESET ROLE", AS_TENANT), ("SET ROLE tenant", "SELECT")];
+    for (tables, (session, first)) in ["", HIDDEN].into_iter().flat_map(|it| roles.map(|role| (it, role))) {
+        rig.sql(format!("TRUNCATE idempotency_key_inbox; {tables}")).await;
         let store = hooked(&rig).await;
         let message = || Message::json("placed", &1).unwrap();
         let begun = run(&store, session, async move |store, mut op| {
@@ -112,7 +119,7 @@ async fn a_role_of_the_handler_or_of_a_hook_holds_for_its_statements_and_not_for
         orders += 4;
         assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, orders);
     }
-    assert_eq!(rig.count("SELECT count(*) FROM idempotency_key_outbox").await, 6);
+    assert_eq!(rig.count("SELECT count(*) FROM idempotency_key_outbox").await, 12);
 }
 
 #[cfg(feature = "tokio-postgres")]
@@ -120,7 +127,9 @@ async fn a_role_of_the_handler_or_of_a_hook_holds_for_its_statements_and_not_for
 async fn so_does_a_role_in_the_transaction_of_another_driver() {
     let server = Postgres::builder().start().await;
     let rig = secured(&server).await;
-    for (before, after) in [("", AS_TENANT), ("SET ROLE tenant", "")] {
+    let roles = [("", AS_TENANT), ("SET ROLE tenant", "")];
+    for (tables, (before, after)) in ["", HIDDEN].into_iter().flat_map(|it| roles.map(|role| (it, role))) {
+        rig.sql(tables).await;
         let url = crate::driver::Url(rig.database.url());
         let store = rig.another(4).await;
         let ran = run(&store, "", async move |store, op| {
@@ -133,7 +142,39 @@ async fn so_does_a_role_in_the_transaction_of_another_driver() {
         let ran = ran.await;
         assert!(executed(&ran), "{ran:?}");
     }
-    assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, 2);
+    assert_eq!(rig.count("SELECT count(*) FROM orders WHERE owner = 'tenant'").await, 4);
+}
+
+#[cfg(feature = "tokio-postgres")]
+#[tokio::test]
+async fn a_charge_whose_transaction_cannot_see_the_record_is_listed_with_that_cause() {
+    use idem_core::admin::{Admin as _, Notes};
+
+    let server = Postgres::builder().start().await;
+    let rig = secured(&server).await;
+    rig.sql(HIDDEN).await;
+    for (listed, in_step) in [(1, true), (2, false)] {
+        let url = crate::driver::Url(rig.database.url());
+        // The failure closes the route in its process.
+        let store = rig.another(4).await;
+        let ran = run(&store, "", async move |store, mut op| {
+            op.effect("charge", Effect::keyed(Duration::from_hours(1)), async |_| Ok(())).await?;
+            let login = "SET SESSION AUTHORIZATION tenant";
+            if in_step {
+                store.step_with(url.with(login), &mut op, "book", async |_| Ok(())).await?;
+            }
+            Ok(store.begin_with(url.with(login), op).await?.complete(answer()).await?)
+        });
+        let ran = ran.await;
+        rig.elapse(Duration::from_mins(5)).await;
+        let stuck = rig.store.stuck(10).await.unwrap();
+        assert_eq!(stuck.iter().filter(|it| it.is_blocked()).count(), listed, "{ran:?}: {stuck:?}");
+        for stuck in stuck {
+            let notes = Notes::of(&rig.record(&stuck.id).await.unwrap());
+            let error = notes.failure().unwrap();
+            assert!(error.contains("row-level security"), "{error}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -1646,7 +1646,9 @@ SELECT to_json(answer.*)::text AS value FROM (SELECT set_config('role', ($1::tex
 -- role_of_store
 WITH r AS MATERIALIZED (
   SELECT CASE WHEN NOT has_schema_privilege($1, 'USAGE') THEN current_setting('role')
-              WHEN NOT has_any_column_privilege($2, $3) THEN current_setting('role') END AS theirs)
+              WHEN NOT has_any_column_privilege($2, $3) THEN current_setting('role')
+              WHEN row_security_active($2) AND has_any_column_privilege(session_user, $2, $3)
+                THEN current_setting('role') END AS theirs)
 SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) END AS ours FROM r
 ;
 

@@ -62,3 +62,11 @@ BEGIN; SET LOCAL ROLE pg_monitor; EXECUTE it ('scripts', 'scripts.idempotency_ke
 --> null             | null
 --> pg_read_all_data | none
 --> pg_monitor       | none
+-- Row-level security could hide the record, but a login without the right would do no better.
+BEGIN; ALTER TABLE scripts.idempotency_key ENABLE ROW LEVEL SECURITY; --
+SET LOCAL ROLE pg_read_all_data; EXECUTE it ('scripts', 'scripts.idempotency_key', 'SELECT'); --
+CREATE ROLE mere_login NOINHERIT IN ROLE pg_read_all_data; SET LOCAL SESSION AUTHORIZATION mere_login; --
+SET LOCAL ROLE pg_read_all_data; EXECUTE it ('scripts', 'scripts.idempotency_key', 'SELECT'); ROLLBACK;
+--> theirs           | ours
+--> pg_read_all_data | none
+--> null             | null
