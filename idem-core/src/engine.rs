@@ -149,8 +149,9 @@ impl Engine {
     /// trace. Default: off. Keep it on only for as long as requests and messages from before the restore can come.
     ///
     /// [`ProviderKey::is_repeat`] is then always true, so a handler takes no 400 for a decline, and such an operation
-    /// stays open. Every run that finds a record counts as [resent](Prepared::resent). At-most-once work whose whole
-    /// record is lost still runs again, unless its caller says that it was resent.
+    /// stays open. Every run that finds a record counts as [a retry whose start record may be
+    /// lost](Prepared::resent). At-most-once work whose whole record is lost still runs again, unless its
+    /// caller says that it is a retry.
     #[must_use]
     pub fn after_restore(self) -> Self {
         Self { is_restored: true, ..self }
@@ -208,7 +209,7 @@ impl Engine {
     /// Stops accepting runs and waits for the runs in progress. Returns the number of runs that are still in progress.
     ///
     /// For the time `within`, runs may finish by themselves. Then the engine drops the remaining work and
-    /// releases the leases, so that the next request can resume their operations. Work that runs at most once
+    /// ends the leases, so that the next request can resume their operations. Work that runs at most once
     /// is not dropped, because an effect may be in progress.
     ///
     /// # Cancel safety

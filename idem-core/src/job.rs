@@ -67,8 +67,8 @@ pub struct Job<I, O> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JobError {
-    /// The job has failed, or another process runs it. Run it again later, with the same key and input. If it
-    /// may have done something, the worker finishes it too.
+    /// The job has failed, or another run has the key, as a killed one does until its lease expires. Run it
+    /// again later, with the same key and input. If it may have done something, the worker finishes it too.
     #[error("the job is not done; run it again with the same key: {}", causes(&**.0))]
     Retry(BoxError),
     /// A call may have happened, and must not be repeated. After a reconciliation or an operator has decided,

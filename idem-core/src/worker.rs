@@ -165,7 +165,8 @@ impl Worker {
         }
     }
 
-    /// Sets the pause between two passes; default [`Self::EVERY`], at least one second.
+    /// Sets the pause between two [passes](Self::pass), in each of which the worker looks for stuck
+    /// operations; default [`Self::EVERY`], at least one second.
     #[must_use]
     pub fn every(mut self, pause: Duration) -> Self {
         self.every = pause.max(Duration::from_secs(1));
@@ -257,7 +258,7 @@ impl Worker {
         self.look_up_answer(route, move |record| ask.clone()(record))
     }
 
-    /// An older form of [`reconcile`](Self::reconcile), which new code should use. `look` gets only the
+    /// An older form of [`reconcile`](Self::reconcile). Use that method in new code. `look` gets only the
     /// [`Case`], it is not cloned, and the name is never a pattern.
     #[must_use]
     pub fn look_up<T, F, Fut>(self, effect: EffectName<T>, look: F) -> Self
@@ -272,7 +273,7 @@ impl Worker {
         )
     }
 
-    /// An older form of [`reconcile`](Self::reconcile), which new code should use. `look` is not cloned.
+    /// An older form of [`reconcile`](Self::reconcile). Use that method in new code. `look` is not cloned.
     #[must_use]
     pub fn look_up_matching<T, F, Fut>(self, pattern: EffectName<T>, look: F) -> Self
     where
@@ -283,8 +284,8 @@ impl Worker {
         self.lane(WaitsFor::pattern(pattern.name.into_owned()), Duty::look_up(look, false))
     }
 
-    /// An older form of [`reconcile_handler`](Self::reconcile_handler), which new code should use. `look` is
-    /// not cloned.
+    /// An older form of [`reconcile_handler`](Self::reconcile_handler). Use that method in new code. `look`
+    /// is not cloned.
     #[must_use]
     pub fn look_up_answer<F, Fut>(self, route: impl Into<String>, look: F) -> Self
     where
@@ -303,7 +304,8 @@ impl Worker {
     /// the handler, and the provider gets the same idempotency keys. A late client gets the stored response.
     /// After a failure, the operation stays where it was. An operation in doubt needs a finding first.
     ///
-    /// The worker leaves `failed` operations alone: nothing was done, and the client was told to try again.
+    /// The worker leaves an operation alone if it failed before anything was done, since the client was told
+    /// to try again.
     ///
     /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (the completer).
     #[must_use]

@@ -57,7 +57,7 @@ pub struct Idempotency {
 }
 
 impl Idempotency {
-    /// Creates a wrapper with default settings. `scope` returns the owner of a request, by the rules of
+    /// Creates a wrapper with default settings. `scope` returns the account of a request, by the rules of
     /// [`crate::Idempotency::new`]. It is called for requests without a key too, and may return `None` there.
     ///
     /// A new service should use [`recommended`](Self::recommended).

@@ -152,8 +152,9 @@ impl Idempotency {
     /// Creates a wrapper with default settings that uses `engine`. A new service should use
     /// [`recommended`](Self::recommended), since by default no key is required and no request is stored.
     ///
-    /// `scope` returns the owner of a request, from the extensions that authentication added. Use a stable account id, not a
-    /// credential that may be rotated between two retries. A request without a scope gets 500, and nothing runs.
+    /// `scope` returns the account of a request, from the extensions that authentication added. Use a stable
+    /// account id, not a credential that may be rotated between two retries. A request without a scope gets
+    /// 500, and nothing runs.
     ///
     /// If a header or the host chooses the account, such as `Stripe-Account` or `shop-7.example.com`, put the
     /// account into the scope with the caller: `Scope::new((caller, account))`. Otherwise a request for one

@@ -28,8 +28,9 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// the same key". Any other error is logged, and the client gets a 500 without details. Use [`Problem::new`] for a refusal that
 /// the client has to read. A problem is never cached.
 ///
-/// If a handler returns a problem, the status decides, as for any other response: a 4xx ends the operation
-/// and is replayed, a 5xx does not end it. If the handler did nothing, return [`Problem::not_done`].
+/// If a handler returns a problem, the status decides, as for any other response: 408, 425, 429 and 5xx do
+/// not end the operation, and any other 4xx is final and is replayed. If the handler did nothing, return
+/// [`Problem::not_done`].
 ///
 /// The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats any status as a
 /// success.

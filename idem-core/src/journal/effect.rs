@@ -163,14 +163,15 @@ impl<T> fmt::Debug for EffectName<T> {
 /// definite refusal, such as a declined card, as a value, which is recorded like any other result.
 #[derive(Debug)]
 pub enum Fault {
-    /// The effect was definitely not done, because nothing was sent.
+    /// This call certainly did nothing, as after a refused connection. An earlier call may still have
+    /// happened.
     NotDone(BoxError),
     /// The effect may have been done.
     Unknown(BoxError),
 }
 
 impl Fault {
-    /// Creates a [`Fault::NotDone`], for a call that sent nothing.
+    /// Creates a [`Fault::NotDone`], for a call that certainly did nothing.
     pub fn not_done(error: impl Into<BoxError>) -> Self {
         Self::NotDone(error.into())
     }

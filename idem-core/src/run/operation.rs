@@ -43,7 +43,8 @@ impl Operation {
         self.run.claim.id()
     }
 
-    /// Returns the operation id and the fencing token of this owner. You may store both in a business row.
+    /// Returns this run's fencing token, and the unique id that the store gave the operation. You may store
+    /// both in your own rows.
     pub fn fence(&self) -> Fence {
         self.run.claim.fence()
     }
@@ -99,16 +100,16 @@ impl Operation {
     /// Calls a system outside the database. Over all runs of this operation, the call is repeated only as `effect` allows.
     ///
     /// Before the call, a start record is committed, which says that the effect may have started. An effect
-    /// that may always be repeated needs no start record. Then `call` gets the idempotency key for the
-    /// provider, and its value is committed and returned. A later run gets the same value without a call.
-    /// Without a value, the call is repeated only if `effect` allows a repeat.
+    /// that may always be repeated needs no start record. Then `call` gets the provider key, and its value is
+    /// committed and returned. A later run gets the same value without a call. Without a value, the call is
+    /// repeated only if `effect` allows a repeat.
     ///
     /// Postgres and SQLite sync a keyed effect's value with the next commit. If the database crashes in between, a
     /// later run repeats the call with the same key, as after a crash during the call.
     ///
     /// `call` has to say whether a failed call may have happened. `?` turns any error into "may have happened". Use
-    /// [`Fault::not_done`] if nothing was sent. Return a definite refusal as a value. If the provider may refuse
-    /// a call before it looks at the key, ask [`ProviderKey::is_repeat`] first.
+    /// [`Fault::not_done`] if this call certainly did nothing. Return a definite refusal as a value. If the
+    /// provider may refuse a call before it looks at the key, ask [`ProviderKey::is_repeat`] first.
     ///
     /// Use each name once in an operation. A resumed run has to ask for all recorded effects before it begins a new one or ends.
     /// So [`record`](Self::record) each decision that rests on live data, and name the
@@ -342,8 +343,8 @@ impl Operation {
     ///
     /// # Errors
     /// `Invalid`: an effect or a step has begun. `EffectNotDone`, `ClaimLost` or `Unavailable`: the start
-    /// record was not committed in time. `EffectUnknown`: the request was
-    /// [resent](crate::engine::Prepared::resent), and its start record may be lost. After an error, stop the
+    /// record was not committed in time. `EffectUnknown`: the request is [declared a
+    /// retry](crate::engine::Prepared::resent), and its start record may be lost. After an error, stop the
     /// work and return [`Ending::NotStarted`](crate::engine::Ending::NotStarted).
     ///
     /// # Cancel safety

@@ -164,11 +164,13 @@ impl error::Error for StoreError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// Another owner has the key, or the operation has ended. Stop. Nothing of this run was stored.
+    /// Another owner has the key, or the operation has ended. Stop. This run can store nothing more, but what
+    /// it has already committed remains.
     ClaimLost,
     /// Nothing was done: the store is unavailable, or the engine is full or stops. Retry with the same key.
     Unavailable,
-    /// The call may have happened, and its outcome could not be confirmed in time. Retry with the same key.
+    /// Something may have been done, as when a write to the store was not confirmed in time, or the engine
+    /// stopped the run. Retry with the same key.
     Unknown,
     /// Nothing ran, because a record or a recorded result cannot be trusted. An operator has to examine the record.
     Corrupt,

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 use crate::error::Invalid;
 
-/// The owner of a key, which the server derives from the authenticated caller.
+/// The account that a key belongs to, which the server derives from the authenticated caller.
 ///
 /// A scope is text of 1 to [`Scope::MAX`] bytes without NUL, and half of the primary key. There is no
 /// default, because with a shared scope one caller could read the stored response of another.

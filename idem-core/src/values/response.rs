@@ -195,7 +195,7 @@ impl StoredResponse {
 
     /// Encodes the header lines for one column of a store: a version byte, then names and values with a length prefix.
     ///
-    /// A [sealed](crate::encryption) response has another version, and all of it is in this column.
+    /// An [encrypted](crate::encryption) response has another version, and all of it is in this column.
     pub fn encode_headers(&self) -> Bytes {
         if let Some(envelope) = self.envelope() {
             return [&[HEADERS_SEALED][..], envelope].concat().into();

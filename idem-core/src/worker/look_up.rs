@@ -28,7 +28,7 @@ use crate::{
 pub struct Case {
     /// The scope and the key.
     pub id: KeyId,
-    /// The operation, whose id a business row may contain.
+    /// The operation, whose id your own rows may contain.
     pub operation: OperationId,
     /// The idempotency key that the call was given. The provider has it only if the call sent it.
     pub provider_key: ProviderKey,

@@ -12,8 +12,8 @@ impl Idempotency {
         self.set(|settings| settings.fingerprint.is_revised = true)
     }
 
-    /// Makes the fingerprint an HMAC with this secret. Then a reader of the table cannot find a short body by hashing guesses. A
-    /// custom [`fingerprint`](Self::fingerprint) has to use its own secret.
+    /// Makes the fingerprint an HMAC with this secret, the *pepper*. Then a reader of the table cannot find a
+    /// short body by hashing guesses. A custom [`fingerprint`](Self::fingerprint) has to use its own secret.
     ///
     /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
     #[must_use]

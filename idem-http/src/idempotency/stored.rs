@@ -15,8 +15,8 @@ impl Idempotency {
     /// `Accept-Language`, `Content-Encoding`, `Content-Language` and `Content-Type`, the header with the key,
     /// those of [`fingerprint_header`](Self::fingerprint_header) and [`store_header`](Self::store_header),
     /// and the body. `Host`, `Authorization`, `Cookie` and headers with names like secrets, such as
-    /// `X-Api-Key`, are never stored. The request is kept until its response is stored, or as long as the
-    /// record of a released key.
+    /// `X-Api-Key`, are never stored. The request is kept until its response is stored, and without a
+    /// response at most as long as the record.
     ///
     /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
     /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
