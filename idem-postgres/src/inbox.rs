@@ -18,9 +18,9 @@ use crate::{
 /// Remembers which events each consumer has processed. Get one from [`PostgresStore::inbox`](crate::PostgresStore::inbox).
 ///
 /// A broker delivers at least once, so a consumer sees some events twice. Call [`once`](Self::once) first, in the transaction
-/// that commits the event's effect, and acknowledge the event after the commit. The transaction commits a marker together with
-/// the effect. If the consumer crashes before the commit, neither exists, and the redelivery runs. If it crashes later, both
-/// exist, and the redelivery is recognised. Only effects inside this transaction happen exactly once.
+/// that commits the event's rows, and acknowledge the event after the commit. The transaction commits a marker together with
+/// the rows. If the consumer crashes before the commit, neither exists, and the redelivery runs. If it crashes later, both
+/// exist, and the redelivery is recognised. Only writes inside this transaction happen exactly once.
 ///
 /// ```no_run
 /// use idem_postgres::{Inbox, PostgresStore};
@@ -97,8 +97,8 @@ impl Inbox {
     /// the same event, the call waits for it, for at most [`Settings::lock_timeout`]. If that transaction commits, this delivery
     /// is not the first. If it rolls back, this one is.
     ///
-    /// Call this before the effect, and once in each transaction: two transactions that mark two events in opposite orders can
-    /// deadlock. Use [`once_each`](Self::once_each) for several events. If you roll back to a savepoint, marker and effect must
+    /// Call this before your writes, and once in each transaction: two transactions that mark two events in opposite orders can
+    /// deadlock. Use [`once_each`](Self::once_each) for several events. If you roll back to a savepoint, marker and rows must
     /// be on the same side of it.
     ///
     /// # Errors
