@@ -339,3 +339,19 @@ async fn a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_it
     let copied = copy::run(&source.store, &target.store, |_, _, _| ()).await.unwrap();
     assert_eq!(copied.iter().map(|it| it.added).collect::<Vec<_>>(), [1, 0, 0, 2]);
 }
+
+#[tokio::test]
+async fn a_strict_keyring_reads_the_tombstone_of_unfinished_work() {
+    let (_harness, plain) = start().await;
+    let (shop, failed) = (Shop::new(plain.encrypted(keyring(1).strict()), "dropped"), id());
+    let work = async |mut op: idem::Operation| -> Result<idem::engine::Completed, idem::BoxError> {
+        let lost = async |_| Err::<(), _>(std::io::Error::other("lost").into());
+        op.effect("mail", idem::Effect::repeatable(), lost).await?;
+        unreachable!("the call fails")
+    };
+    let same = idem::Fingerprint::of("order").finish();
+    shop.engine.run(failed.clone(), same, &Policy::default(), work).await.unwrap_err();
+    assert_eq!(shop.store.drop_answers(Duration::ZERO, 10).await.unwrap(), 1);
+    let answer = shop.order(&failed, Kind::Usual).await;
+    assert!(matches!(answer, Ok(Answer::Mismatch)), "{answer:?}");
+}

@@ -56,7 +56,9 @@ impl StoredResponse {
 
     pub(crate) fn open_answer(self, keyring: &Keyring, id: &KeyId) -> Result<Self, Unopened> {
         // A store writes the answers of tombstones itself.
-        if matches!(self.status, 409 | 410) && [Self::cancelled(), Self::expired()].contains(&self) {
+        if matches!(self.status, 409 | 410)
+            && [Self::cancelled(), Self::expired(), Self::expired_unfinished()].contains(&self)
+        {
             return Ok(self);
         }
         self.open(keyring, ANSWER, &id.context(ANSWER))
