@@ -9,4 +9,5 @@
 mod draining;
 mod limits;
 mod receivers;
+mod routes;
 mod runtimes;

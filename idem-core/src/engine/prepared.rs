@@ -159,7 +159,9 @@ impl<'e> Prepared<'e> {
         let work: Work<E> =
             Box::new(|operation| Box::pin(async move { work(operation).await.map(Into::into) }));
         let (id, replays_tombstones) = (self.id.clone(), self.replays_tombstones);
-        let handler = BuildHasherDefault::<DefaultHasher>::new().hash_one((TypeId::of::<F>(), &self.route));
+        // HTTP handlers share the type of their work, and have a route only if a router gives a pattern.
+        let names = (&self.route, self.request.as_ref().map(StoredRequest::route));
+        let handler = BuildHasherDefault::<DefaultHasher>::new().hash_one((TypeId::of::<F>(), names));
         match self.answer(work, handler).await {
             Err(RunError::Engine(error)) if !error.is_reported => {
                 event::failed(Some(&id), &Failure::of(&error), false);
