@@ -11,8 +11,8 @@ use crate::{
     confirm, open,
 };
 
-const ORPHANS: &str =
-    "A message is found only through its record. If that has expired, the message stays for Relay::keep.";
+const ORPHANS: &str = "A message is found only through its record. If that is gone, the message stays for \
+    Relay::keep after its publication, and a dead letter until you retry or discard it: see `idem outbox`.";
 
 /// Reads `--scope`. A line end from a file would name another scope, and the customer's would stay as it is.
 pub(crate) fn scope(text: &str) -> Result<Scope, Invalid> {

@@ -42,6 +42,7 @@ pub trait Admin: KeyStore {
     ///
     /// The step that deletes a record has to check these conditions again. A store with an outbox or an inbox
     /// also deletes published messages and markers whose time is over, and never an unpublished message.
+    /// It may keep the tombstone of a dead letter, so that a repeated erase finds that message.
     ///
     /// # Errors
     /// `Unavailable`, `Unknown`, `Corrupt`, `Invalid`.

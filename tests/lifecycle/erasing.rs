@@ -127,3 +127,16 @@ async fn no_marker_is_left_in_a_dump_of_postgres() {
     erase(&store, || tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(dump())))
         .await;
 }
+
+#[tokio::test]
+async fn an_erase_beside_a_read_that_never_ends_names_the_remedy() {
+    let harness = SqliteHarness::new().await.unwrap();
+    let store = harness.sqlite();
+    on_sqlite::order(&store, id("gone", 1), on_sqlite::Kind::Plain, GONE).await;
+    let mut reader = store.pool().begin().await.unwrap();
+    sqlx::raw_sql("SELECT * FROM idempotency_key").execute(&mut *reader).await.unwrap();
+    let error = store.erase_scope(id("gone", 1).scope(), false).await.unwrap_err();
+    assert!(error.to_string().contains("stop Litestream"), "{error}");
+    reader.rollback().await.unwrap();
+    store.erase_scope(id("gone", 1).scope(), false).await.unwrap();
+}

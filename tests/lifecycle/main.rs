@@ -9,8 +9,10 @@
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
 
 mod cancelling;
+mod dead_letters;
 mod erasing;
 mod moving;
+mod statistics;
 
 #[path = "."]
 mod postgres {

@@ -68,6 +68,33 @@ async fn an_erase_names_the_right_that_it_lacks_and_changes_nothing() {
         "{said:?}"
     );
     assert!(world.idem(&["show", "order-1"]).await.text.contains("gets the stored response"));
+
+    let grant = format!("GRANT DELETE ON idempotency_key_decision TO {role}");
+    sqlx::raw_sql(sqlx::AssertSqlSafe(grant)).execute(&world.pool).await.unwrap();
+    let said = idem(&url, &["erase", "--scope", "acct_7", "--yes"]).await;
+    assert!(said.code == 0 && said.error.contains("analyze") && said.error.contains("skipping"), "{said:?}");
+    let said = world.idem(&["erase", "--scope", "acct_7", "--yes"]).await;
+    assert!(said.code == 0 && !said.error.contains("skipping"), "{said:?}");
     let drop = format!("DROP OWNED BY {role}; DROP ROLE {role}");
     sqlx::raw_sql(sqlx::AssertSqlSafe(drop)).execute(&world.pool).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_dead_letter_without_a_record_is_a_warning_and_fails_no_erase() {
+    let world = World::new().await;
+    let (server, file) =
+        (world.database.url(), format!("sqlite://{}/shop.db", world.folder.path().display()));
+    idem(&file, &["migrate"]).await;
+    let warns = async |url| {
+        let said = idem(url, &["erase", "--scope", "acct_7", "--yes"]).await;
+        assert_eq!(said.code, 0, "{said:?}");
+        said.error.contains("dead letters")
+    };
+    assert!(!warns(&server).await && !warns(&file).await);
+    let dead = r"INSERT INTO idempotency_key_outbox
+        (id, seq, operation, topic, content_type, headers, payload, created_at, due_at, dead_at, error)
+        VALUES (gen_random_uuid(), 1, gen_random_uuid(), 'paid', 'text/plain', '\x01', '', now(), now(), now(), 'no')";
+    sqlx::raw_sql(dead).execute(&world.pool).await.unwrap();
+    assert_eq!(idem("", &["copy", &server, &file]).await.code, 0);
+    assert!(warns(&server).await && warns(&file).await);
 }

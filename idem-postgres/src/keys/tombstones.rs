@@ -9,6 +9,7 @@ use idem_core::{
     store::{Record, State, state},
 };
 use sqlx::postgres::PgRow;
+use tracing::warn;
 use uuid::Uuid;
 
 use crate::{
@@ -157,7 +158,29 @@ impl PostgresStore {
                 erased.unpublished = row.count("messages")? - erased.messages;
             }
         }
+        if dry_run {
+            return Ok(erased);
+        }
+        if erased.unpublished == 0 && self.outbox_depth().await.is_ok_and(|depth| depth.dead > 0) {
+            warn!(
+                "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
+            );
+        }
+        // Also if nothing was found: an earlier call may have stopped here, or a sweep may have left samples.
+        self.replace_samples(has_parts).await;
         Ok(erased)
+    }
+
+    /// Takes erased content out of `pg_stats`, under a lock that stops no read or write. The server skips a
+    /// table that is locked or belongs to another role with a warning, which sqlx logs.
+    async fn replace_samples(&self, has_parts: bool) {
+        let beside = ["decision", "outbox"].into_iter().chain(has_parts.then_some("part"));
+        for table in beside.map(|suffix| self.settings.beside(suffix)).chain([self.settings.qualified()]) {
+            let analyze = format!("ANALYZE (SKIP_LOCKED) {table}");
+            if let Err(error) = self.call(Kind::EraseScope).inspect(analyze, |query| query).await {
+                warn!(%table, %error, "pg_stats may keep erased content: run ANALYZE on the table");
+            }
+        }
     }
 
     /// Erases the records after a key, and returns the last key. A page in which one has changed is read again.

@@ -1,6 +1,12 @@
 //! The statements of operators and of the sweep.
 
-use super::{Form, keys::on_shard, parts, rules::RECORD, text::Parameters};
+use super::{
+    Form,
+    keys::on_shard,
+    parts,
+    rules::{self, RECORD},
+    text::Parameters,
+};
 
 /// Settles an operation whose lease is over, if the locked row still has the operation and the version that the operator saw.
 ///
@@ -66,7 +72,19 @@ FROM {decision} WHERE scope = $1 AND key = $2 ORDER BY {decision}.decided_at, to
 /// rows. The clock is read once, in a sub-select that the index can use.
 ///
 /// Citus cannot lock rows across shards. So there the DELETE waits for a row that a claim is replacing, and judges it again.
-pub(super) fn sweep(table: &str, form: Form) -> String {
+///
+/// The tombstone of a dead letter stays, since a repeated erase finds the letter only through it. Dead letters
+/// are read at most once, through their index and into a hash table. On Citus they are on another shard.
+pub(super) fn sweep(table: &str, outbox: &str, form: Form) -> String {
+    let tombstone = rules::tombstone();
+    let unneeded = match form {
+        Form::Local => format!(
+            "
+    AND (fingerprint <> {tombstone} OR (operation IN (SELECT unnest(ARRAY(
+      SELECT operation FROM {outbox} WHERE dead_at > '-infinity' AND dead_at < 'infinity')))) IS NOT TRUE)"
+        ),
+        Form::Citus => String::new(),
+    };
     let (once, lock, now) = match form {
         Form::Local => ("(SELECT clock_timestamp())", " FOR UPDATE SKIP LOCKED", "clock_timestamp()"),
         Form::Citus => ("statement_timestamp()", "", "statement_timestamp()"),
@@ -75,7 +93,7 @@ pub(super) fn sweep(table: &str, form: Form) -> String {
         "
 WITH p AS MATERIALIZED (
   SELECT scope, key FROM {table}
-  WHERE status IN ('completed', 'failed') AND expires_at > '-infinity' AND expires_at <= {once}
+  WHERE status IN ('completed', 'failed') AND expires_at > '-infinity' AND expires_at <= {once}{unneeded}
   ORDER BY expires_at LIMIT $1{lock}),
 d AS (
   DELETE FROM {table} k USING p WHERE k.scope = p.scope AND k.key = p.key

@@ -32,7 +32,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::Resolve => operators::resolve(table, decision, None, form).into(),
         S::ResolveParts => operators::resolve(table, decision, Some(part), form).into(),
         S::Decisions => operators::decisions(decision).into(),
-        S::Sweep => operators::sweep(table, form).into(),
+        S::Sweep => operators::sweep(table, outbox, form).into(),
         S::Flag => operators::flag(table, late).into(),
         S::Stuck => operators::stuck(table, late).into(),
         S::Find => operators::find(table).into(),

@@ -29,9 +29,14 @@ use crate::{
     store::Unencrypted,
 };
 
+/// A tombstone counts as created in 1970. That of a dead letter stays, since a repeated erase finds the letter
+/// only through it.
 const SWEEPS: [&str; 3] = [
     "DELETE FROM idempotency_key WHERE id IN (
        SELECT id FROM idempotency_key WHERE ended_at IS NOT NULL AND expires_at <= $1
+         AND (created_at > 0 OR operation NOT IN (
+           SELECT operation FROM idempotency_key_outbox INDEXED BY idempotency_key_outbox_dead
+           WHERE dead_at IS NOT NULL AND operation IS NOT NULL))
        ORDER BY expires_at LIMIT $2)",
     "DELETE FROM idempotency_key_inbox WHERE (consumer, event) IN (
        SELECT consumer, event FROM idempotency_key_inbox WHERE expires_at <= $1 ORDER BY expires_at LIMIT $2)",

@@ -7,10 +7,12 @@ use idem_core::{
     KeyStatus, Scope, StoredResponse,
     admin::Erased,
     error::StoreErrorKind,
+    outbox::OutboxStore as _,
     store::state::{self, TOMBSTONE},
 };
 use serde_json::json;
 use sqlx::{Row as _, SqliteConnection};
+use tracing::warn;
 
 use crate::{
     SqliteStore,
@@ -97,12 +99,18 @@ impl SqliteStore {
         if dry_run {
             return Ok(erased);
         }
+        if erased.unpublished == 0 && self.outbox_depth().await.is_ok_and(|depth| depth.dead > 0) {
+            warn!(
+                "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
+            );
+        }
         // Also if nothing was found: an earlier call may have stopped here, or a sweep may have left a copy.
         for table in TABLES {
             database.rewrite(table).await?;
         }
         if !database.empty_log().await {
-            let reason = "the rows are erased, but a long read keeps their old content in SQLite's log";
+            let reason = "the rows are erased, but a long read keeps their old content in SQLite's log: \
+                          end it first, and stop Litestream if it runs, since its read never ends";
             return Err(Failure::new(StoreErrorKind::Unknown, reason));
         }
         Ok(erased)

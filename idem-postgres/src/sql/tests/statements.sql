@@ -1814,6 +1814,8 @@ FROM r WHERE place <= $1 ORDER BY lease_until
 WITH p AS MATERIALIZED (
   SELECT scope, key FROM "public"."idempotency_key"
   WHERE status IN ('completed', 'failed') AND expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())
+    AND (fingerprint <> 'idem tombstone, without a request'::bytea OR (operation IN (SELECT unnest(ARRAY(
+      SELECT operation FROM "public"."idempotency_key_outbox" WHERE dead_at > '-infinity' AND dead_at < 'infinity')))) IS NOT TRUE)
   ORDER BY expires_at LIMIT $1 FOR UPDATE SKIP LOCKED),
 d AS (
   DELETE FROM "public"."idempotency_key" k USING p WHERE k.scope = p.scope AND k.key = p.key

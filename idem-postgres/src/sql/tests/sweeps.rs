@@ -1,5 +1,7 @@
 //! Which rows a sweep deletes, and which locked rows it skips.
 
+use std::time::Duration;
+
 use idem_core::{KeyStore, admin::Admin};
 
 use crate::Settings;
@@ -56,4 +58,24 @@ pub(super) async fn a_batch_is_bounded_with_any_query_plan() {
         rig.until("SELECT count(*) FROM idempotency_key", 7).await;
         assert_eq!(store.sweep(100).await.ok(), Some(7), "without {off:?}");
     }
+}
+
+#[tokio::test]
+pub(super) async fn a_sweep_keeps_only_the_tombstones_of_dead_letters() {
+    let rig = Rig::new().await;
+    for key in ["dead", "waiting", "content"] {
+        rig.store.drop_answers(Duration::ZERO, 100).await.unwrap();
+        rig.store.complete(&rig.take(&id(key)).await, &answer(), RETENTION).await.unwrap();
+    }
+    let messages = "INSERT INTO idempotency_key_outbox
+        (id, seq, operation, topic, content_type, headers, payload, created_at, due_at, dead_at)
+        SELECT operation, 1, operation, 't', 't', '', '', now(), now(), CASE WHEN key <> 'waiting' THEN now() END
+        FROM idempotency_key";
+    sqlx::query(messages).execute(&rig.direct).await.unwrap();
+    rig.elapse(RETENTION + LEASE).await;
+    // The kept one is the oldest, and takes no place in a batch.
+    for swept in [1, 1, 0] {
+        assert_eq!(rig.store.sweep(1).await.ok(), Some(swept));
+    }
+    assert!(rig.record(&id("dead")).await.is_some());
 }

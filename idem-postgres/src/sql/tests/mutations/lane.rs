@@ -95,6 +95,7 @@ of_our_own! {
     sweeps {
         a_sweep_skips_a_row_that_is_being_claimed_again
         a_batch_is_bounded_with_any_query_plan
+        a_sweep_keeps_only_the_tombstones_of_dead_letters
     }
 }
 
