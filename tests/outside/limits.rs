@@ -32,8 +32,8 @@ async fn the_default_pool_fits_the_limits_of_server_database_and_role() {
     for (limit, url, size) in [
         ("", &url, 30),
         ("ALTER DATABASE {} CONNECTION LIMIT 25", &url, 20),
-        ("ALTER ROLE shop CONNECTION LIMIT 20", &url, 15),
-        ("ALTER ROLE shop CONNECTION LIMIT 5", &url, 3),
+        ("ALTER ROLE shop CONNECTION LIMIT 20", &url, 16),
+        ("ALTER ROLE shop CONNECTION LIMIT 5", &url, 4),
         // A superuser has only the server's limit.
         ("", &database.url(), 32),
     ] {

@@ -34,12 +34,16 @@ impl Server {
     /// Takes a connection of the pool. Once sqlx has decided to open one, it silently repeats a refused attempt
     /// until its timeout, and overlooks the connections that come free.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<PoolConnection<Postgres>, sqlx::Error> {
-        loop {
-            tokio::select! {
-                biased;
-                acquired = self.home.open(self.pool.acquire()) => return acquired,
-                () = self.refuses_beside_idle() => {}
-            }
+        let acquire = || self.home.open(self.pool.acquire());
+        let second = async {
+            self.refuses_beside_idle().await;
+            Box::pin(acquire()).await
+        };
+        // The loser's connection is closed, so the slow test of an idle one must not start a race.
+        tokio::select! {
+            biased;
+            acquired = acquire() => acquired,
+            acquired = second, if self.pool.num_idle() == 0 => acquired,
         }
     }
 

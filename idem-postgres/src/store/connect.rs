@@ -28,8 +28,8 @@ const TESTED_FOR: Duration = Duration::from_millis(20);
 
 impl PostgresStore {
     /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
-    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves five of
-    /// them free, but takes at least half.
+    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves a fifth
+    /// of them free, and at most five.
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
@@ -41,7 +41,7 @@ impl PostgresStore {
         // A role that may not read the catalogs keeps the whole pool.
         let limit = Box::pin(store.sessions.limit()).await.ok().flatten();
         let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE) else { return Ok(store) };
-        let size = limit.saturating_sub(SPARE).max(limit.div_ceil(2));
+        let size = limit.saturating_sub((limit / 5).clamp(1, SPARE));
         tracing::warn!(limit, size, "Postgres allows this role few connections, so the pool is smaller");
         drop(timeout(POOL_TIMEOUT, store.pool().close()).await);
         Self::connect_at_most(url, size).await

@@ -144,6 +144,7 @@ async fn subscribe(url: &str, queue: &str) -> lapin::Result<(Connection, Consume
     let connection = Connection::connect(url, ConnectionProperties::default()).await?;
     let channel = connection.create_channel().await?;
     // A prefetched message would use up its `consumer_timeout` and its redeliveries without being tried.
+    // The price is one round trip to the broker for each message.
     channel.basic_qos(1, Default::default()).await?;
     let deliveries =
         channel.basic_consume(queue.into(), "".into(), Default::default(), FieldTable::default()).await?;
