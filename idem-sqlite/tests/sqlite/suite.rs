@@ -22,7 +22,7 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_support::{Hooked, rounds};
+use idem_test_support::{Hooked, emit, rounds};
 use sqlx::SqliteConnection;
 use tokio::sync::OnceCell;
 
@@ -129,22 +129,6 @@ impl SearchHarness for Sqlite {
     fn search_store(&self) -> Arc<dyn Search> {
         Arc::new(self.rig.store.clone())
     }
-}
-
-/// Adds the messages of a play. Transactions and steps share no trait for that.
-macro_rules! emit {
-    ($tx:ident, $play:ident, $twist:ident) => {
-        let message = Message::json("row", "row")?;
-        if $twist == Some(Twist::TwoMoreMessages) {
-            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
-                $play.emitted.tell(&id);
-            }
-        }
-        let id = $tx.emit(message).await;
-        if $twist != Some(Twist::DatabaseRollsBack) {
-            $play.emitted.tell(&id?);
-        }
-    };
 }
 
 impl Sqlite {

@@ -58,6 +58,7 @@ mod proxy;
 mod redis;
 mod server;
 mod session;
+mod twists;
 mod watchdog;
 
 pub use database::Database;

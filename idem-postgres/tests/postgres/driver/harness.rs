@@ -18,8 +18,8 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
 };
-use idem_postgres::{Message, PostgresStore, driver::Transaction};
-use idem_test_support::{Database, Fault, Proxy, elapse, postgres};
+use idem_postgres::{PostgresStore, driver::Transaction};
+use idem_test_support::{Database, Fault, Proxy, elapse, emit, postgres, postgres_twist};
 use tokio_postgres::{Client, NoTls, SimpleQueryMessage};
 
 const INSERT: &str = "INSERT INTO orders (item) VALUES ('book')";
@@ -90,41 +90,11 @@ impl<D: Driver> Harness for Shop<D> {
     }
 }
 
-/// The statement with which Postgres plays a twist.
-fn statement(twist: Option<Twist>) -> &'static str {
-    match twist {
-        Some(Twist::DatabaseRollsBack) => "SELECT 1 / 0",
-        Some(Twist::MessageFails) => "ALTER TABLE idempotency_key_outbox ADD CHECK (false) NOT VALID",
-        Some(Twist::RecordFails) => "ALTER TABLE idempotency_key ADD CHECK (false) NOT VALID",
-        Some(Twist::CommitFails) => {
-            "DO 'BEGIN CREATE TABLE twist (n int UNIQUE INITIALLY DEFERRED);
-             INSERT INTO twist VALUES (1), (1); END'"
-        }
-        _ => "SELECT '' AS value",
-    }
-}
-
-/// Adds the messages of a play. Transactions and steps share no trait for that.
-macro_rules! emit {
-    ($tx:ident, $play:ident, $twist:ident) => {
-        let message = Message::json("row", "row")?;
-        if $twist == Some(Twist::TwoMoreMessages) {
-            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
-                $play.emitted.tell(&id);
-            }
-        }
-        let id = $tx.emit(message).await;
-        if $twist != Some(Twist::DatabaseRollsBack) {
-            $play.emitted.tell(&id?);
-        }
-    };
-}
-
 impl<D: Driver> Shop<D> {
     /// Inserts the row, and plays the next twist. Errors are left for the store to notice.
     async fn insert_row(&self, tx: &mut D::Transaction) -> Option<Twist> {
         let twist = self.twist.lock().unwrap().take();
-        for sql in [INSERT, statement(twist)] {
+        for sql in [INSERT, postgres_twist!(twist)] {
             drop(tx.fetch(sql, &[]).await);
         }
         twist

@@ -11,8 +11,8 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
 };
-use idem_postgres::{Message, MessageId};
-use idem_test_support::Fault;
+use idem_postgres::MessageId;
+use idem_test_support::{Fault, emit, postgres_twist};
 use sqlx::PgConnection;
 use uuid::Uuid;
 
@@ -20,41 +20,11 @@ use super::Host;
 
 const ORDER: &str = "INSERT INTO orders (item) VALUES (gen_random_uuid())";
 
-/// The statement with which Postgres plays a twist.
-fn statement(twist: Option<Twist>) -> &'static str {
-    match twist {
-        Some(Twist::DatabaseRollsBack) => "SELECT 1 / 0",
-        Some(Twist::MessageFails) => "ALTER TABLE idempotency_key_outbox ADD CHECK (false) NOT VALID",
-        Some(Twist::RecordFails) => "ALTER TABLE idempotency_key ADD CHECK (false) NOT VALID",
-        Some(Twist::CommitFails) => {
-            "DO 'BEGIN CREATE TABLE twist (n int UNIQUE INITIALLY DEFERRED);
-             INSERT INTO twist VALUES (1), (1); END'"
-        }
-        _ => "SELECT '' AS value",
-    }
-}
-
-/// Adds the messages of a play. Transactions and steps share no trait for that.
-macro_rules! emit {
-    ($tx:ident, $play:ident, $twist:ident) => {
-        let message = Message::json("row", "row")?;
-        if $twist == Some(Twist::TwoMoreMessages) {
-            for id in $tx.emit_all([message.clone(), message.clone()]).await? {
-                $play.emitted.tell(&id);
-            }
-        }
-        let id = $tx.emit(message).await;
-        if $twist != Some(Twist::DatabaseRollsBack) {
-            $play.emitted.tell(&id?);
-        }
-    };
-}
-
 impl Host {
     /// Inserts the row, and plays the next twist. Errors are left for the store to notice.
     async fn insert_row(&self, tx: &mut PgConnection) -> Option<Twist> {
         let twist = self.twist.lock().expect("a lock").take();
-        for sql in [ORDER, statement(twist)] {
+        for sql in [ORDER, postgres_twist!(twist)] {
             drop(sqlx::query(sql).persistent(false).execute(&mut *tx).await);
         }
         twist
