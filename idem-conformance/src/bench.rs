@@ -32,6 +32,9 @@ pub(crate) const RETENTION: Duration = Duration::from_hours(24);
 /// Much more than zero, and far less than a lease.
 pub(crate) const MARGIN: Duration = Duration::from_mins(1);
 
+pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
+pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
+
 pub(crate) struct Bench {
     /// Makes the calls.
     pub(crate) store: Arc<dyn Admin>,
@@ -216,6 +219,35 @@ impl Bench {
     pub(crate) async fn fresh(&self) -> (KeyId, Arc<Claim>) {
         let id = self.id();
         let owner = self.take(&id).await;
+        (id, owner)
+    }
+
+    /// Like [`fresh`](Self::fresh), with the request, so that it can be sent again.
+    pub(crate) async fn fresh_with_request(&self) -> (KeyId, Arc<ClaimRequest>, Arc<Claim>) {
+        let id = self.id();
+        let request = request(&id);
+        let owner = self.take_by(&request).await;
+        (id, request, owner)
+    }
+
+    /// A fresh key whose owner has released its lease.
+    pub(crate) async fn abandoned(&self) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.release_lease(&owner).await;
+        (id, owner)
+    }
+
+    /// A fresh key whose owner has written checkpoint 1, named `charging`.
+    pub(crate) async fn charging(&self, repeat: Repeat) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.checkpoint(&owner, &point(1, "charging"), repeat).await.expect("checkpoint");
+        (id, owner)
+    }
+
+    /// A fresh key whose owner has completed it with this text.
+    pub(crate) async fn completed(&self, text: &str) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.complete(&owner, &answer(text)).await.expect("complete");
         (id, owner)
     }
 

@@ -144,8 +144,7 @@ pub(super) async fn admin_stuck_leaves_out_the_rest(bench: &Bench) {
 }
 
 pub(super) async fn admin_stuck_lists_a_released_lease(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.release_lease(&owner).await;
+    let (id, _) = bench.abandoned().await;
     assert_eq!(ids(&stuck(bench, 10).await), [&id]);
     let taker = bench.take(&id).await;
     assert_eq!(stuck(bench, 10).await, [], "a new owner is at work");
@@ -170,8 +169,7 @@ pub(super) async fn admin_stuck_leads_to_the_record(bench: &Bench) {
 }
 
 pub(super) async fn admin_stuck_changes_nothing(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, _) = bench.charging(Repeat::Never).await;
     bench.elapse(LEASE + MARGIN).await;
     let before = bench.record(&id).await;
     for _ in 0..20 {

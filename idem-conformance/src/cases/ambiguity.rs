@@ -4,12 +4,11 @@ use std::sync::Arc;
 
 use idem_core::{
     KeyId,
-    admin::Decision,
     error::StoreErrorKind,
     store::{ClaimOutcome, Origin, Repeat, State},
 };
 
-use super::scene::{Scene, arrange, each_of_these};
+use super::scene::{Doubt, Scene, arrange, decisions, doubt, each_of_these};
 use crate::{
     Delayed, Faulty,
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, point, request},
@@ -85,9 +84,7 @@ each_of_these! { can_be_sent_again
 pub(super) async fn ambiguity_of_a_transaction_is_settled_by_its_claim(bench: &Bench) {
     // The claim, sent again, shows whether a commit was written: it returns the number of the last checkpoint.
     for committed in [false, true] {
-        let id = bench.id();
-        let claim = request(&id);
-        let owner = bench.take_by(&claim).await;
+        let (_, claim, owner) = bench.fresh_with_request().await;
         let tx = Step::Checkpoint(Arc::clone(&owner), point(1, "ride created"), Repeat::Always);
         lost(bench, &tx, committed).await;
         let again = bench.take_by(&claim).await;
@@ -108,8 +105,7 @@ pub(super) async fn ambiguity_late_claim_takes_nothing(bench: &Bench) {
 }
 
 pub(super) async fn ambiguity_late_takeover_meets_a_renewal(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.release_lease(&owner).await;
+    let (id, owner) = bench.abandoned().await;
     let takeover = delayed(bench, &Step::Claim(request(&id))).await;
     bench.renew(&owner, LEASE).await.expect("renew");
     let outcome = lands_nowhere(bench, &id, takeover).await;
@@ -190,13 +186,8 @@ pub(super) async fn ambiguity_late_release_lands_nowhere(bench: &Bench) {
 }
 
 pub(super) async fn ambiguity_late_decision_lands_nowhere(bench: &Bench) {
-    for decision in
-        [Decision::Complete(answer("charged")), Decision::NotDone, Decision::Resume(point(2, "charged"))]
-    {
-        let (id, owner) = bench.fresh().await;
-        bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-        bench.release_lease(&owner).await;
-        let seen = bench.record(&id).await.expect("there is a record");
+    for decision in decisions() {
+        let Doubt { id, owner, seen, .. } = doubt(bench).await;
         let late = delayed(bench, &Step::Resolve(Box::new(seen), decision, RETENTION)).await;
         assert_eq!(bench.complete(&owner, &answer("slow")).await, Ok(()));
         lands_nowhere(bench, &id, late).await;
@@ -204,8 +195,7 @@ pub(super) async fn ambiguity_late_decision_lands_nowhere(bench: &Bench) {
 }
 
 pub(super) async fn ambiguity_late_sweep_keeps_live_records(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.complete(&owner, &answer("old")).await.expect("complete");
+    let (id, _) = bench.completed("old").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     let late = delayed(bench, &Step::Sweep(id.clone())).await;
     let anew = bench.take(&id).await;

@@ -5,23 +5,15 @@ use std::{sync::Arc, time::Duration};
 use idem_core::{
     KeyId,
     error::StoreErrorKind,
-    store::{Claim, ClaimOutcome, MAX_SPAN, Origin, Record, RecoveryPoint, Repeat, RepeatUntil},
+    store::{ClaimOutcome, MAX_SPAN, Origin, Record, RecoveryPoint, Repeat, RepeatUntil},
 };
 
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, request},
     step::Step,
 };
 
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
-const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 const TOO_LATE: Result<(), StoreErrorKind> = Err(StoreErrorKind::TooLate);
-
-/// A fresh key and its owner.
-async fn owned(bench: &Bench) -> (KeyId, Arc<Claim>) {
-    let (id, owner) = bench.fresh().await;
-    (id, owner)
-}
 
 async fn repeat_until(bench: &Bench, id: &KeyId) -> RepeatUntil {
     bench.record(id).await.expect("there is a record").repeat_until
@@ -36,7 +28,7 @@ pub(super) async fn checkpoint_is_kept_whole(bench: &Bench) {
         RecoveryPoint::new(4, "large", vec![0xfe; RecoveryPoint::MAX_DATA]),
         RecoveryPoint::new(i64::MAX.unsigned_abs(), "last", "x"),
     ];
-    let (id, mut owner) = owned(bench).await;
+    let (id, mut owner) = bench.fresh().await;
     for point in points {
         let point = point.expect("a valid recovery point");
         assert_eq!(bench.checkpoint(&owner, &point, Repeat::Always).await, Ok(()), "{point:?}");
@@ -48,7 +40,7 @@ pub(super) async fn checkpoint_is_kept_whole(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_changes_nothing_else(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     bench.elapse(MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.checkpoint(&owner, &point(4, "charging"), Repeat::Never).await.expect("checkpoint");
@@ -64,14 +56,14 @@ pub(super) async fn checkpoint_changes_nothing_else(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_numbers_may_skip(bench: &Bench) {
-    let (_, owner) = owned(bench).await;
+    let (_, owner) = bench.fresh().await;
     for number in [1, 2, 5, 100] {
         assert_eq!(bench.checkpoint(&owner, &point(number, "step"), Repeat::Always).await, Ok(()));
     }
 }
 
 pub(super) async fn checkpoint_again_is_taken_for_itself(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await.expect("checkpoint");
     let before = bench.record(&id).await;
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await, Ok(()));
@@ -80,7 +72,7 @@ pub(super) async fn checkpoint_again_is_taken_for_itself(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_number_is_used_once(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     bench.checkpoint(&owner, &point(2, "step"), Repeat::Never).await.expect("checkpoint");
     let before = bench.record(&id).await;
     let data = RecoveryPoint::new(2, "step", "other data").expect("a valid recovery point");
@@ -93,7 +85,7 @@ pub(super) async fn checkpoint_number_is_used_once(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_late_undoes_nothing(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     let mark = point(1, "charging");
     bench.checkpoint(&owner, &mark, Repeat::Never).await.expect("checkpoint");
     bench.checkpoint(&owner, &point(2, "charged"), Repeat::Always).await.expect("checkpoint");
@@ -103,7 +95,7 @@ pub(super) async fn checkpoint_late_undoes_nothing(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_numbers_run_over_all_owners(bench: &Bench) {
-    let (id, first) = owned(bench).await;
+    let (id, first) = bench.fresh().await;
     bench.checkpoint(&first, &point(3, "step"), Repeat::Always).await.expect("checkpoint");
     bench.release_lease(&first).await;
     let second = bench.take(&id).await;
@@ -116,19 +108,19 @@ pub(super) async fn checkpoint_numbers_run_over_all_owners(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_after_the_end_is_lost(bench: &Bench) {
-    let (_, owner) = owned(bench).await;
+    let (_, owner) = bench.fresh().await;
     bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await.expect("checkpoint");
     bench.complete(&owner, &answer("done")).await.expect("complete");
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await, LOST);
     assert_eq!(bench.checkpoint(&owner, &point(2, "step"), Repeat::Never).await, LOST);
 
-    let (_, owner) = owned(bench).await;
+    let (_, owner) = bench.fresh().await;
     bench.release(&owner).await.expect("release");
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await, LOST);
 }
 
 pub(super) async fn checkpoint_refuses_an_absurd_window(bench: &Bench) {
-    let (_, owner) = owned(bench).await;
+    let (_, owner) = bench.fresh().await;
     for window in [Duration::MAX, MAX_SPAN + Duration::from_millis(1)] {
         assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Until(window)).await, INVALID);
     }
@@ -136,8 +128,7 @@ pub(super) async fn checkpoint_refuses_an_absurd_window(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_until_lets_run_again_in_time(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(LEASE * 5)).await.expect("checkpoint");
+    let (id, _) = bench.charging(Repeat::Until(LEASE * 5)).await;
     bench.elapse((LEASE * 5).saturating_sub(MARGIN)).await;
     let taker = bench.take(&id).await;
     assert_eq!((taker.origin(), taker.point()), (Origin::TakenOver, Some(&point(1, "charging"))));
@@ -146,15 +137,14 @@ pub(super) async fn checkpoint_until_lets_run_again_in_time(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_until_now_is_over_now(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(Duration::ZERO)).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Until(Duration::ZERO)).await;
     assert_eq!(bench.checkpoint(&owner, &point(2, "again"), Repeat::Again).await, TOO_LATE);
     bench.release_lease(&owner).await;
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. }));
 }
 
 pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     bench.checkpoint(&owner, &point(1, "one"), Repeat::Until(LEASE * 5)).await.expect("checkpoint");
     let first = repeat_until(bench, &id).await;
     bench.checkpoint(&owner, &point(2, "two"), Repeat::Until(LEASE * 9)).await.expect("checkpoint");
@@ -164,8 +154,7 @@ pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_never_is_in_doubt_once_stale(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, _) = bench.charging(Repeat::Never).await;
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }), "its owner is at work");
     bench.elapse(LEASE + MARGIN).await;
     for _ in 0..3 {
@@ -176,8 +165,7 @@ pub(super) async fn checkpoint_never_is_in_doubt_once_stale(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_never_is_not_softened(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Never).await;
     bench.checkpoint(&owner, &point(2, "other"), Repeat::Until(LEASE * 9)).await.expect("checkpoint");
     bench.checkpoint(&owner, &point(3, "result"), Repeat::Keep).await.expect("checkpoint");
     assert_eq!(repeat_until(bench, &id).await, RepeatUntil::Never);
@@ -186,8 +174,7 @@ pub(super) async fn checkpoint_never_is_not_softened(bench: &Bench) {
 
 pub(super) async fn checkpoint_always_closes_the_effect(bench: &Bench) {
     for open in [Repeat::Never, Repeat::Until(LEASE)] {
-        let (id, owner) = owned(bench).await;
-        bench.checkpoint(&owner, &point(1, "charging"), open).await.expect("checkpoint");
+        let (id, owner) = bench.charging(open).await;
         bench.elapse(LEASE + MARGIN).await;
         assert!(matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. }));
         assert_eq!(bench.checkpoint(&owner, &point(2, "charged"), Repeat::Always).await, Ok(()));
@@ -196,22 +183,20 @@ pub(super) async fn checkpoint_always_closes_the_effect(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_again_leaves_the_time(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(LEASE * 5)).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Until(LEASE * 5)).await;
     bench.elapse(LEASE).await;
     let before = repeat_until(bench, &id).await;
     assert_eq!(bench.checkpoint(&owner, &point(2, "charging again"), Repeat::Again).await, Ok(()));
     assert_eq!(repeat_until(bench, &id).await, before);
 
     // Without an open effect there is no earlier end to keep.
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     assert_eq!(bench.checkpoint(&owner, &point(1, "free"), Repeat::Again).await, Ok(()));
     assert_eq!(repeat_until(bench, &id).await, RepeatUntil::Always);
 }
 
 pub(super) async fn checkpoint_again_can_be_too_late(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(LEASE * 2)).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Until(LEASE * 2)).await;
     bench.renew(&owner, LEASE * 20).await.expect("renew");
     let again = point(2, "charging again");
     assert_eq!(bench.checkpoint(&owner, &again, Repeat::Again).await, Ok(()));
@@ -223,8 +208,7 @@ pub(super) async fn checkpoint_again_can_be_too_late(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_keep_never_raises(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(LEASE * 2)).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Until(LEASE * 2)).await;
     let before = repeat_until(bench, &id).await;
     bench.checkpoint(&owner, &point(2, "result"), Repeat::Keep).await.expect("checkpoint");
     assert_eq!(repeat_until(bench, &id).await, before);
@@ -239,8 +223,7 @@ pub(super) async fn checkpoint_keep_never_raises(bench: &Bench) {
 
 pub(super) async fn checkpoint_doubt_dates_from_the_later_end(bench: &Bench) {
     for (window, lease) in [(LEASE * 5, LEASE), (LEASE, LEASE * 5)] {
-        let (id, owner) = owned(bench).await;
-        bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(window)).await.expect("checkpoint");
+        let (id, owner) = bench.charging(Repeat::Until(window)).await;
         bench.renew(&owner, lease).await.expect("renew");
         bench.elapse(LEASE * 7).await;
         let record = bench.record(&id).await.expect("there is a record");
@@ -253,8 +236,7 @@ pub(super) async fn checkpoint_doubt_dates_from_the_later_end(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_survives_takeover_and_retry(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Until(LEASE * 9)).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Until(LEASE * 9)).await;
     let end = repeat_until(bench, &id).await;
     bench.release_lease(&owner).await;
     let taker = bench.take(&id).await;
@@ -264,7 +246,7 @@ pub(super) async fn checkpoint_survives_takeover_and_retry(bench: &Bench) {
 
 pub(super) async fn checkpoint_pairs_of_one_owner_do_not_cross(bench: &Bench) {
     for _ in bench.rounds(60) {
-        let (id, owner) = owned(bench).await;
+        let (id, owner) = bench.fresh().await;
         let mark = |number, repeat| Step::Checkpoint(Arc::clone(&owner), point(number, "step"), repeat);
         bench.race(&[mark(1, Repeat::Never), mark(2, Repeat::Always)]).await;
         assert_eq!(bench.record(&id).await.map(|record| record.checkpoint), Some(2), "the later one stays");

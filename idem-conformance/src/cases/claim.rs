@@ -19,9 +19,7 @@ use crate::{
 };
 
 pub(super) async fn claim_first_takes_the_key(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let claim = bench.take_by(&request).await;
+    let (id, request, claim) = bench.fresh_with_request().await;
     assert_eq!((claim.origin(), claim.fence().token, claim.checkpoint()), (Origin::New, 1, 0));
     let record = bench.record(&id).await.expect("there is a record");
     assert_eq!((record.attempt, record.version, &record.state), (request.attempt, 1, &State::InProgress));
@@ -63,9 +61,7 @@ pub(super) async fn claim_is_visible_before_it_returns(bench: &Bench) {
 }
 
 pub(super) async fn claim_again_by_its_owner_keeps_the_key(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let first = bench.take_by(&request).await;
+    let (id, request, first) = bench.fresh_with_request().await;
     bench.elapse(LEASE / 2).await;
     let before = bench.record(&id).await.expect("there is a record");
     let again = bench.take_by(&request).await;
@@ -76,9 +72,7 @@ pub(super) async fn claim_again_by_its_owner_keeps_the_key(bench: &Bench) {
 }
 
 pub(super) async fn claim_again_after_the_lease_keeps_the_key(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let first = bench.take_by(&request).await;
+    let (id, request, first) = bench.fresh_with_request().await;
     bench.elapse(LEASE + MARGIN).await;
     let again = bench.take_by(&request).await;
     assert_eq!((again.fence(), again.origin()), (first.fence(), Origin::Reissued));
@@ -91,9 +85,7 @@ pub(super) async fn claim_again_after_the_lease_keeps_the_key(bench: &Bench) {
 }
 
 pub(super) async fn claim_again_never_shortens_the_lease(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let claim = bench.take_by(&request).await;
+    let (id, request, claim) = bench.fresh_with_request().await;
     bench.renew(&claim, LEASE * 4).await.expect("renew");
     let before = bench.record(&id).await.expect("there is a record");
     bench.take_by(&request).await;
@@ -102,18 +94,14 @@ pub(super) async fn claim_again_never_shortens_the_lease(bench: &Bench) {
 }
 
 pub(super) async fn claim_again_hands_over_the_checkpoint(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let claim = bench.take_by(&request).await;
+    let (_, request, claim) = bench.fresh_with_request().await;
     bench.checkpoint(&claim, &point(1, "ride created"), Repeat::Always).await.expect("checkpoint");
     let again = bench.take_by(&request).await;
     assert_eq!((again.checkpoint(), again.point()), (1, Some(&point(1, "ride created"))));
 }
 
 pub(super) async fn claim_again_after_a_takeover_waits(bench: &Bench) {
-    let id = bench.id();
-    let request = request(&id);
-    let claim = bench.take_by(&request).await;
+    let (id, request, claim) = bench.fresh_with_request().await;
     bench.release_lease(&claim).await;
     let taker = bench.take(&id).await;
     assert!(matches!(bench.claim(&request).await, Ok(ClaimOutcome::InProgress { .. })));
@@ -121,18 +109,14 @@ pub(super) async fn claim_again_after_a_takeover_waits(bench: &Bench) {
 }
 
 pub(super) async fn claim_again_after_the_end_is_answered_by_it(bench: &Bench) {
-    let id = bench.id();
-    let completed = request(&id);
-    let claim = bench.take_by(&completed).await;
+    let (_, completed, claim) = bench.fresh_with_request().await;
     bench.complete(&claim, &answer("done")).await.expect("complete");
     match bench.claim(&completed).await {
         Ok(ClaimOutcome::Completed(stored)) => assert!(stored == answer("done"), "another answer"),
         other => panic!("answered with {other:?}"),
     }
 
-    let id = bench.id();
-    let released = request(&id);
-    let claim = bench.take_by(&released).await;
+    let (_, released, claim) = bench.fresh_with_request().await;
     bench.release(&claim).await.expect("release");
     let retry = bench.take_by(&released).await;
     assert_eq!((retry.origin(), retry.fence().token), (Origin::Retried, 2));
@@ -254,8 +238,7 @@ pub(super) async fn claim_of_an_expired_record_starts_anew(bench: &Bench) {
 pub(super) async fn claim_of_an_expired_record_has_one_winner(bench: &Bench) {
     let mut ids = Vec::new();
     for _ in 0..25 {
-        let (id, claim) = bench.fresh().await;
-        bench.complete(&claim, &answer("old")).await.expect("complete");
+        let (id, _) = bench.completed("old").await;
         ids.push(id);
     }
     bench.elapse(RETENTION + LEASE + MARGIN).await;

@@ -2,17 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_core::{
-    error::StoreErrorKind,
-    store::{ClaimOutcome, MAX_SPAN, Origin, Record, Repeat, State},
-};
+use idem_core::store::{ClaimOutcome, MAX_SPAN, Origin, Record, Repeat, State};
 
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, request},
     step::{Reply, Step},
 };
-
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
 
 /// The retention of the record, counted from its end.
 fn kept(record: &Record) -> Duration {
@@ -36,8 +31,7 @@ pub(super) async fn complete_is_visible_before_it_returns(bench: &Bench) {
 }
 
 pub(super) async fn complete_again_keeps_the_first(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.complete(&owner, &answer("first")).await.expect("complete");
+    let (id, owner) = bench.completed("first").await;
     let first = bench.record(&id).await;
     bench.elapse(MARGIN).await;
     let aged = bench.record(&id).await;
@@ -56,8 +50,7 @@ pub(super) async fn complete_after_a_release_is_lost(bench: &Bench) {
 }
 
 pub(super) async fn complete_by_another_owner_is_lost(bench: &Bench) {
-    let (id, old) = bench.fresh().await;
-    bench.release_lease(&old).await;
+    let (id, old) = bench.abandoned().await;
     let new = bench.take(&id).await;
     bench.complete(&new, &answer("new owner's")).await.expect("complete");
     assert_eq!(bench.complete(&old, &answer("new owner's")).await, LOST, "the same answer is no proof");
@@ -68,8 +61,7 @@ pub(super) async fn complete_by_another_owner_is_lost(bench: &Bench) {
 
 pub(super) async fn complete_takes_an_open_effect(bench: &Bench) {
     for repeat in [Repeat::Never, Repeat::Until(LEASE)] {
-        let (id, owner) = bench.fresh().await;
-        bench.checkpoint(&owner, &point(1, "charging"), repeat).await.expect("checkpoint");
+        let (id, owner) = bench.charging(repeat).await;
         assert_eq!(bench.complete(&owner, &answer("declined")).await, Ok(()));
         bench.elapse(LEASE + MARGIN).await;
         assert!(
@@ -80,8 +72,7 @@ pub(super) async fn complete_takes_an_open_effect(bench: &Bench) {
 }
 
 pub(super) async fn complete_settles_what_is_in_doubt(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Never).await;
     bench.elapse(LEASE + MARGIN).await;
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. }));
     assert_eq!(bench.complete(&owner, &answer("slow")).await, Ok(()), "its owner knows how it ended");
@@ -154,7 +145,7 @@ pub(super) async fn complete_refuses_absurd_retention(bench: &Bench) {
     let owner = bench.take(&bench.id()).await;
     for retention in [Duration::MAX, MAX_SPAN + Duration::from_millis(1)] {
         let refused = bench.write(Step::Complete(Arc::clone(&owner), answer("done"), retention)).await;
-        assert_eq!(refused, Err(StoreErrorKind::Invalid), "{retention:?}");
+        assert_eq!(refused, INVALID, "{retention:?}");
     }
     assert_eq!(bench.complete(&owner, &answer("done")).await, Ok(()), "the claim is still valid");
 }

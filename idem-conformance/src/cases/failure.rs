@@ -2,19 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_core::{
-    error::StoreErrorKind,
-    store::{ClaimOutcome, MAX_SPAN, Origin, Record, Repeat, State},
-};
+use idem_core::store::{ClaimOutcome, MAX_SPAN, Origin, Record, Repeat, State};
 
 use super::claim::one_winner;
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, point, request, request_of},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, body, point, request, request_of},
     step::{Reply, Step},
 };
-
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
-const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
 pub(super) async fn failure_frees_the_key_at_once(bench: &Bench) {
     let (id, first) = bench.fresh().await;
@@ -71,8 +65,7 @@ pub(super) async fn failure_again_is_the_same(bench: &Bench) {
 }
 
 pub(super) async fn failure_after_completion_is_lost(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.complete(&owner, &answer("done")).await.expect("complete");
+    let (id, owner) = bench.completed("done").await;
     assert_eq!(bench.release(&owner).await, LOST);
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::Completed(_)));
 
@@ -85,8 +78,7 @@ pub(super) async fn failure_after_completion_is_lost(bench: &Bench) {
 
 pub(super) async fn failure_is_refused_while_an_effect_is_open(bench: &Bench) {
     for open in [Repeat::Never, Repeat::Until(LEASE * 2)] {
-        let (id, owner) = bench.fresh().await;
-        bench.checkpoint(&owner, &point(1, "charging"), open).await.expect("checkpoint");
+        let (id, owner) = bench.charging(open).await;
         assert_eq!(bench.release(&owner).await, INVALID);
         bench.elapse(LEASE * 3).await;
         assert_eq!(bench.release(&owner).await, INVALID, "it stays unknown");
@@ -95,8 +87,7 @@ pub(super) async fn failure_is_refused_while_an_effect_is_open(bench: &Bench) {
 }
 
 pub(super) async fn failure_is_taken_after_the_effect_was_withdrawn(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Never).await;
     bench.checkpoint(&owner, &point(2, "was not charged"), Repeat::Always).await.expect("checkpoint");
     assert_eq!(bench.release(&owner).await, Ok(()));
     assert_eq!(bench.take(&id).await.origin(), Origin::Retried);

@@ -4,18 +4,14 @@ use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use idem_core::{
     KeyId,
-    admin::Decision,
-    error::StoreErrorKind,
     store::{Claim, Fence, OperationId, Origin, Repeat},
 };
 
-use super::scene::{Scene, arrange_at};
+use super::scene::{Doubt, Scene, arrange_at, decisions, doubt};
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, key, point, request},
+    bench::{Bench, LEASE, LOST, MARGIN, RETENTION, answer, key, point, request},
     step::{Reply, Step},
 };
-
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
 
 /// Every write that shows a fence.
 pub(super) fn writes(claim: &Arc<Claim>) -> [Step; 6] {
@@ -59,8 +55,7 @@ pub(super) async fn fence_after_a_retry_is_lost(bench: &Bench) {
 }
 
 pub(super) async fn fence_of_an_earlier_operation_is_lost(bench: &Bench) {
-    let (id, old) = bench.fresh().await;
-    bench.complete(&old, &answer("old")).await.expect("complete");
+    let (id, old) = bench.completed("old").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     let new = bench.take(&id).await;
     assert_eq!((old.fence().token, new.fence().token), (1, 1), "the token alone does not tell them apart");
@@ -171,8 +166,7 @@ pub(super) async fn fence_is_never_given_twice(bench: &Bench) {
 
 pub(super) async fn fence_decides_between_end_and_takeover(bench: &Bench) {
     for _ in bench.rounds(100) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         let end = Step::Complete(owner, answer("slow"), RETENTION);
         let replies = bench.race(&[end, Step::Claim(request(&id))]).await;
         let ended = matches!(replies[0], Reply::Write(Ok(())));
@@ -182,8 +176,7 @@ pub(super) async fn fence_decides_between_end_and_takeover(bench: &Bench) {
 
 pub(super) async fn fence_decides_between_release_and_takeover(bench: &Bench) {
     for _ in bench.rounds(100) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         bench.race(&[Step::Release(owner, RETENTION), Step::Claim(request(&id))]).await;
     }
 }
@@ -207,13 +200,8 @@ pub(super) async fn fence_stops_a_late_checkpoint(bench: &Bench) {
 }
 
 pub(super) async fn fence_survives_a_decision(bench: &Bench) {
-    let decisions =
-        [Decision::Complete(answer("decided")), Decision::NotDone, Decision::Resume(point(2, "decided"))];
-    for decision in decisions {
-        let (id, owner) = bench.fresh().await;
-        bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-        bench.release_lease(&owner).await;
-        let seen = bench.record(&id).await.expect("there is a record");
+    for decision in decisions() {
+        let Doubt { owner, seen, .. } = doubt(bench).await;
         assert_eq!(bench.resolve(&seen, &decision).await, Ok(()));
         all_lost(bench, &owner).await;
     }

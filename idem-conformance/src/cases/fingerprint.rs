@@ -64,15 +64,13 @@ pub(super) async fn fingerprint_of_another_request_takes_nothing_over(bench: &Be
 }
 
 pub(super) async fn fingerprint_of_another_request_is_not_in_doubt(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, _) = bench.charging(Repeat::Never).await;
     bench.elapse(LEASE + MARGIN).await;
     is_refused(bench, &id).await;
 }
 
 pub(super) async fn fingerprint_of_another_request_sees_no_answer(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.complete(&owner, &answer("secret")).await.expect("complete");
+    let (id, _) = bench.completed("secret").await;
     is_refused(bench, &id).await;
 }
 
@@ -84,9 +82,7 @@ pub(super) async fn fingerprint_of_another_request_retries_nothing(bench: &Bench
 }
 
 pub(super) async fn fingerprint_counts_even_for_the_owner(bench: &Bench) {
-    let id = bench.id();
-    let first = request(&id);
-    let _owner = bench.take_by(&first).await;
+    let (id, first, _owner) = bench.fresh_with_request().await;
     let mut forged = ClaimRequest::new(id.clone(), body("second"), LEASE, RETENTION).expect("valid spans");
     forged.attempt = first.attempt;
     let outcome = bench.claim(&Arc::new(forged)).await;
@@ -106,8 +102,7 @@ pub(super) async fn fingerprint_refusals_write_nothing(bench: &Bench) {
 
 pub(super) async fn fingerprint_of_an_expired_record_is_not_compared(bench: &Bench) {
     for unlike in [body("second"), Fingerprints::new(of_version(200, 1))] {
-        let (id, owner) = bench.fresh().await;
-        bench.complete(&owner, &answer("first")).await.expect("complete");
+        let (id, _) = bench.completed("first").await;
         bench.elapse(RETENTION + LEASE + MARGIN).await;
         let claim = bench.take_by(&request_of(&id, unlike.clone())).await;
         assert_eq!((claim.origin(), claim.fingerprint()), (Origin::Expired, unlike.current()));
@@ -179,8 +174,7 @@ pub(super) async fn fingerprint_of_the_winner_decides(bench: &Bench) {
 
 pub(super) async fn fingerprint_is_compared_by_the_write(bench: &Bench) {
     for _ in bench.rounds(60) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         let replies = bench
             .race(&[
                 Step::Claim(request(&id)),

@@ -5,19 +5,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem_core::{
-    error::StoreErrorKind,
-    store::{ClaimOutcome, ClaimRequest, MAX_SPAN, MIN_LEASE, Origin, Repeat, State},
-};
+use idem_core::store::{ClaimOutcome, ClaimRequest, MAX_SPAN, MIN_LEASE, Origin, Repeat, State};
 
 use super::claim::one_winner;
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, body, point, request},
     step::{Reply, Step},
     trail::Trail,
 };
-
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
 
 pub(super) async fn lease_live_is_not_taken_over(bench: &Bench) {
     let (id, claim) = bench.fresh().await;
@@ -37,8 +32,7 @@ pub(super) async fn lease_over_is_taken_over(bench: &Bench) {
 
 pub(super) async fn lease_takeover_has_one_winner(bench: &Bench) {
     for round in bench.rounds(40) {
-        let (id, claim) = bench.fresh().await;
-        bench.release_lease(&claim).await;
+        let (id, _) = bench.abandoned().await;
         one_winner(bench, &id, if round == 0 { 32 } else { 12 }, Origin::TakenOver).await;
         assert_eq!(bench.record(&id).await.map(|record| record.token), Some(2), "one takeover");
     }
@@ -80,8 +74,7 @@ pub(super) async fn lease_takeover_hands_over_the_point(bench: &Bench) {
 
 pub(super) async fn lease_takeover_hands_over_what_its_write_saw(bench: &Bench) {
     for _ in bench.rounds(100) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "late"), Repeat::Always);
         bench.race(&[mark, Step::Claim(request(&id))]).await;
     }
@@ -89,8 +82,7 @@ pub(super) async fn lease_takeover_hands_over_what_its_write_saw(bench: &Bench) 
 
 pub(super) async fn lease_takeover_stops_at_a_mark(bench: &Bench) {
     for _ in bench.rounds(100) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         let mark = Step::Checkpoint(Arc::clone(&owner), point(1, "charging"), Repeat::Never);
         let replies = bench.race(&[mark, Step::Claim(request(&id))]).await;
         let marked = matches!(replies[0], Reply::Write(Ok(())));
@@ -157,8 +149,7 @@ pub(super) async fn lease_renewal_never_shortens(bench: &Bench) {
 }
 
 pub(super) async fn lease_renewal_touches_nothing_else(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.charging(Repeat::Never).await;
     bench.elapse(MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.renew(&owner, LEASE * 3).await.expect("renew");
@@ -202,8 +193,7 @@ pub(super) async fn lease_of_an_ended_record_cannot_be_renewed(bench: &Bench) {
 
 pub(super) async fn lease_renewal_races_a_takeover(bench: &Bench) {
     for _ in bench.rounds(100) {
-        let (id, owner) = bench.fresh().await;
-        bench.release_lease(&owner).await;
+        let (id, owner) = bench.abandoned().await;
         let replies = bench.race(&[Step::Renew(owner, LEASE), Step::Claim(request(&id))]).await;
         let renewed = matches!(replies[0], Reply::Write(Ok(())));
         assert_ne!(renewed, replies[1].claim().is_some(), "one of them has the key");
@@ -224,7 +214,7 @@ pub(super) async fn lease_takes_the_shortest_and_the_longest(bench: &Bench) {
 pub(super) async fn lease_refuses_absurd_renewals(bench: &Bench) {
     let owner = bench.take(&bench.id()).await;
     for lease in [Duration::MAX, MAX_SPAN + Duration::from_millis(1), Duration::from_nanos(1)] {
-        assert_eq!(bench.renew(&owner, lease).await, Err(StoreErrorKind::Invalid), "{lease:?}");
+        assert_eq!(bench.renew(&owner, lease).await, INVALID, "{lease:?}");
     }
 }
 

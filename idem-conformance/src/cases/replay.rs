@@ -126,8 +126,7 @@ pub(super) async fn replay_keeps_the_status(bench: &Bench) {
 }
 
 pub(super) async fn replay_is_of_the_owner_that_ended_it(bench: &Bench) {
-    let (id, old) = bench.fresh().await;
-    bench.release_lease(&old).await;
+    let (id, old) = bench.abandoned().await;
     let new = bench.take(&id).await;
     assert!(bench.complete(&old, &answer("old")).await.is_err());
     bench.complete(&new, &answer("new")).await.expect("complete");

@@ -99,8 +99,7 @@ pub(super) async fn request_of_an_expired_record_is_replaced(bench: &Bench) {
 }
 
 pub(super) async fn request_of_an_expired_answer_is_not_missed(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.complete(&owner, &answer("done")).await.expect("complete");
+    let (id, _) = bench.completed("done").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     let next = asked("charges", b"\0\xff");
     assert_eq!(bench.take_by(&request_with(&id, next.clone())).await.origin(), Origin::Expired);

@@ -1,47 +1,21 @@
 //! Decisions on operations in doubt. A decision names the record as the operator saw it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use idem_core::{
     KeyId, StoredResponse,
     admin::{Decided, Decision, LoggedDecision},
-    error::StoreErrorKind,
-    store::{
-        Claim, ClaimOutcome, ClaimRequest, MAX_SPAN, OperationId, Origin, Record, RecoveryPoint, Repeat,
-        RepeatUntil, State,
-    },
+    store::{ClaimOutcome, MAX_SPAN, OperationId, Origin, Record, RecoveryPoint, Repeat, RepeatUntil, State},
 };
 
-use super::fence::all_lost;
+use super::{
+    fence::all_lost,
+    scene::{Doubt, decisions, doubt},
+};
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, key, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, key, point},
     step::{Reply, Step},
 };
-
-const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
-const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
-
-/// An operation in doubt.
-struct Doubt {
-    id: KeyId,
-    request: Arc<ClaimRequest>,
-    owner: Arc<Claim>,
-    seen: Record,
-}
-
-async fn doubt(bench: &Bench) -> Doubt {
-    let id = bench.id();
-    let request = request(&id);
-    let owner = bench.take_by(&request).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-    bench.release_lease(&owner).await;
-    let seen = bench.record(&id).await.expect("there is a record");
-    Doubt { id, request, owner, seen }
-}
-
-fn decisions() -> [Decision; 3] {
-    [Decision::Complete(answer("charged")), Decision::NotDone, Decision::Resume(point(2, "charged"))]
-}
 
 pub(super) async fn resolve_completes(bench: &Bench) {
     let Doubt { id, seen, .. } = doubt(bench).await;
@@ -132,8 +106,7 @@ pub(super) async fn resolve_is_never_taken_for_an_owners_step(bench: &Bench) {
     assert_eq!(bench.resolve(&seen, &same).await, LOST);
 
     // The next owner works: the next version and the next token, but no checkpoint.
-    let (id, owner) = bench.fresh().await;
-    bench.release_lease(&owner).await;
+    let (id, _) = bench.abandoned().await;
     let seen = bench.record(&id).await.expect("there is a record");
     let _next = bench.take(&id).await;
     assert_eq!(bench.resolve(&seen, &Decision::NotDone).await, LOST);
@@ -168,22 +141,14 @@ pub(super) async fn resolve_settles_every_operation_whose_lease_is_over(bench: &
     }
 
     // A live lease; a live lease although the time of the mark is over; an ended operation.
-    let live = bench.id();
-    let _owner = bench.take(&live).await;
-    let marked = bench.id();
-    let owner = bench.take(&marked).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-    let completed = bench.id();
-    let owner = bench.take(&completed).await;
-    bench.complete(&owner, &answer("done")).await.expect("complete");
+    let (live, _owner) = bench.fresh().await;
+    let (marked, _) = bench.charging(Repeat::Never).await;
+    let (completed, _) = bench.completed("done").await;
     // The operation was in doubt until its slow owner completed it.
-    let settled = bench.id();
-    let owner = bench.take(&settled).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (settled, owner) = bench.charging(Repeat::Never).await;
     bench.release_lease(&owner).await;
     bench.complete(&owner, &answer("slow")).await.expect("complete");
-    let failed = bench.id();
-    let owner = bench.take(&failed).await;
+    let (failed, owner) = bench.fresh().await;
     bench.release(&owner).await.expect("release");
     for id in [live, marked, completed, settled, failed] {
         let seen = bench.record(&id).await.expect("there is a record");

@@ -1,6 +1,12 @@
 //! Records, each with a call that changes it. Other cases lose, delay or drop these calls.
 
-use idem_core::{KeyId, admin::Decision, store::Repeat};
+use std::sync::Arc;
+
+use idem_core::{
+    KeyId,
+    admin::Decision,
+    store::{Claim, ClaimRequest, Record, Repeat},
+};
 
 use crate::{
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, point, request},
@@ -99,6 +105,26 @@ pub(super) async fn arrange_at(bench: &Bench, scene: Scene, id: KeyId) -> Step {
         Scene::Resumed => decide(Decision::Resume(point(2, "charged"))).await,
         Scene::Sweep => Step::Sweep(id),
     }
+}
+
+/// An operation in doubt.
+pub(super) struct Doubt {
+    pub(super) id: KeyId,
+    pub(super) request: Arc<ClaimRequest>,
+    pub(super) owner: Arc<Claim>,
+    pub(super) seen: Record,
+}
+
+pub(super) async fn doubt(bench: &Bench) -> Doubt {
+    let (id, request, owner) = bench.fresh_with_request().await;
+    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    bench.release_lease(&owner).await;
+    let seen = bench.record(&id).await.expect("there is a record");
+    Doubt { id, request, owner, seen }
+}
+
+pub(super) fn decisions() -> [Decision; 3] {
+    [Decision::Complete(answer("charged")), Decision::NotDone, Decision::Resume(point(2, "charged"))]
 }
 
 /// Cases that run the same check for each of their scenes.

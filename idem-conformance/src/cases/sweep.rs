@@ -16,8 +16,7 @@ use crate::{
 async fn completed(bench: &Bench, count: usize) -> Vec<KeyId> {
     let mut ids = Vec::new();
     for _ in 0..count {
-        let (id, claim) = bench.fresh().await;
-        bench.complete(&claim, &answer("done")).await.expect("complete");
+        let (id, _) = bench.completed("done").await;
         ids.push(id);
     }
     ids
@@ -37,8 +36,7 @@ async fn sweep(bench: &Bench, limit: u32) -> u64 {
 
 pub(super) async fn sweep_deletes_what_outlived_its_retention(bench: &Bench) {
     let mut ids = completed(bench, 2).await;
-    let released = bench.id();
-    let claim = bench.take(&released).await;
+    let (released, claim) = bench.fresh().await;
     bench.release(&claim).await.expect("release");
     ids.push(released);
     bench.elapse(RETENTION + LEASE + MARGIN).await;
@@ -50,8 +48,7 @@ pub(super) async fn sweep_deletes_what_outlived_its_retention(bench: &Bench) {
 
 pub(super) async fn sweep_keeps_what_is_retained(bench: &Bench) {
     let ids = completed(bench, 2).await;
-    let released = bench.id();
-    let claim = bench.take(&released).await;
+    let (released, claim) = bench.fresh().await;
     bench.release(&claim).await.expect("release");
     bench.elapse(RETENTION.saturating_sub(MARGIN)).await;
     assert_eq!(sweep(bench, 100).await, 0);
@@ -79,8 +76,7 @@ pub(super) async fn sweep_never_takes_what_is_in_progress(bench: &Bench) {
 }
 
 pub(super) async fn sweep_never_takes_what_is_in_doubt(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (id, _) = bench.charging(Repeat::Never).await;
     bench.elapse(RETENTION * 4000).await;
     assert_eq!(sweep(bench, 100).await, 0);
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. }));
@@ -135,8 +131,7 @@ pub(super) async fn sweep_by_many_counts_each_once(bench: &Bench) {
 
 pub(super) async fn sweep_keeps_what_is_claimed_meanwhile(bench: &Bench) {
     for _ in bench.rounds(40) {
-        let (id, claim) = bench.fresh().await;
-        bench.complete(&claim, &answer("old")).await.expect("complete");
+        let (id, _) = bench.completed("old").await;
         bench.elapse(RETENTION + LEASE + MARGIN).await;
         let replies = bench.race(&[Step::Sweep(id.clone()), Step::Claim(request(&id))]).await;
         let claimed = replies[1].claim().expect("an expired key can be claimed");
