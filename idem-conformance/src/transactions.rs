@@ -28,7 +28,10 @@ use takeover::{
     transaction_outlasts_its_lease, transaction_that_stalls_frees_the_key,
 };
 pub use twist::Twist;
-use twist::{transaction_keeps_every_message, transaction_that_fails_leaves_nothing};
+use twist::{
+    transaction_keeps_a_stored_message, transaction_keeps_every_message,
+    transaction_that_fails_leaves_nothing,
+};
 
 /// A store whose transactions can carry an operation together with rows and messages of an application.
 #[async_trait]
@@ -138,6 +141,7 @@ suite::group! { ($) transactions, Transactions, Stage::<H>::set;
     transaction_that_stalls_frees_the_key "a silent transaction or step holds its key no longer than its lease"
     transaction_that_fails_leaves_nothing "a transaction or step of which any part fails commits nothing, and says so"
     transaction_keeps_every_message "each message of each step and transaction is committed under an id of its own"
+    transaction_keeps_a_stored_message "a message whose id exists changes nothing, and its transaction commits"
     transaction_keeps_its_answer "a transaction keeps its answer for the whole retention, counted from its end"
     step_outlasts_its_lease "if the lease ends during a step, only one owner commits its rows"
     step_leaves_row_and_message "a step commits its row and its message, and the operation goes on"

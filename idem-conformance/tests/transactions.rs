@@ -62,6 +62,8 @@ enum Defect {
     NoRetention,
     /// After a step, the work may always be repeated.
     StepRepeatsAlways,
+    /// A message whose id exists fails its transaction.
+    RefusesAKnownId,
 }
 
 /// Each defect, with the case that must detect it.
@@ -86,7 +88,7 @@ const FAILS: &str = "transaction_that_fails_leaves_nothing";
 const REPLACED: &[&str] = &["transaction_of_a_replaced_owner_is_lost", "step_of_a_replaced_owner_is_lost"];
 
 /// Defects that only these cases detect, with words of their message.
-const SUBTLE: [(Defect, &[&str], &str); 13] = [
+const SUBTLE: [(Defect, &[&str], &str); 15] = [
     (Defect::NoLock, &["transaction_outlasts_its_lease"], "booked twice or lost: lock the record"),
     (Defect::StepWithoutLock, &["step_outlasts_its_lease"], "booked twice or lost: lock the record"),
     (Defect::FenceOfToken, REPLACED, "the successor is OfANewOperation"),
@@ -98,6 +100,8 @@ const SUBTLE: [(Defect, &[&str], &str); 13] = [
     (Defect::Misses(Twist::RecordFails), &[FAILS], "committed alone"),
     (Defect::Misses(Twist::CommitFails), &[FAILS], "CommitFails"),
     (Defect::Misses(Twist::TwoMoreMessages), &["transaction_keeps_every_message"], "share an id"),
+    (Defect::Misses(Twist::StableId), &["transaction_keeps_a_stored_message"], "replaced or added again"),
+    (Defect::RefusesAKnownId, &["transaction_keeps_a_stored_message"], "an id that exists must not fail"),
     (Defect::NoRetention, &["transaction_keeps_its_answer"], "kept for only"),
     (Defect::StepRepeatsAlways, &["step_keeps_an_open_effect"], "ignored its `Repeat`"),
 ];
@@ -223,6 +227,8 @@ impl FakeApp {
         }
         let step = if self.has(Defect::IdsWithoutStep) { "" } else { step };
         let of = if self.has(Defect::DrawnIds) { OperationId::random() } else { claim.fence().operation };
+        let stable = self.twist.lock().await.take_if(|it| *it == Twist::StableId);
+        let of = stable.map_or(of, |_| OperationId::from_bytes([0; 16]));
         let more = self.twist.lock().await.take_if(|it| *it == Twist::TwoMoreMessages);
         let numbers: &[u8] = match more {
             Some(twist) if self.has(Defect::Misses(twist)) => &[0, 1, 0],
@@ -233,6 +239,17 @@ impl FakeApp {
         let messages = if self.has(Defect::MessageLost) { Vec::new() } else { ids };
         let mut pending = Written { rows: 1, messages };
         let mut written = self.written.lock().await;
+        if stable.is_some() && pending.messages.iter().any(|id| written.messages.contains(id)) {
+            match self.defect {
+                Some(Defect::RefusesAKnownId) => {
+                    return Err(StoreError::new(StoreErrorKind::Unavailable, "emit"));
+                }
+                Some(Defect::Misses(Twist::StableId)) => {
+                    written.messages.retain(|id| !pending.messages.contains(id))
+                }
+                _ => pending.messages.clear(),
+            }
+        }
         if self.has(Defect::RowBeside) || self.has(Defect::StepBeside) && !step.is_empty() {
             written.rows += take(&mut pending.rows);
         }

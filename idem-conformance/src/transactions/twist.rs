@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use idem_core::Operation;
+use idem_core::{Operation, Policy};
 
 use super::{Emitted, Place, Play, Stage, Transactions, executed, run};
 use crate::trail::Trail;
@@ -26,6 +26,8 @@ pub enum Twist {
     CommitFails,
     /// The work adds its message two more times, in one call if the store has that, and tells all ids.
     TwoMoreMessages,
+    /// The work gives its message a [stable id](idem_core::outbox::Message::stable_id).
+    StableId,
 }
 
 async fn arrange(harness: &impl Transactions, twist: Twist) -> bool {
@@ -68,4 +70,19 @@ pub(super) async fn transaction_keeps_every_message(stage: &Stage<impl Transacti
     let ids = emitted.ids();
     assert_eq!(ids.iter().collect::<HashSet<_>>().len(), count, "messages share an id or have none: {ids:?}");
     assert_eq!(stage.harness.written().await.messages, ids, "messages are lost or out of order");
+}
+
+pub(super) async fn transaction_keeps_a_stored_message(stage: &Stage<impl Transactions>) {
+    let emitted = Emitted::default();
+    // The second message shows whether the first one keeps its place.
+    for is_stable in [true, false, true] {
+        if is_stable && !arrange(&*stage.harness, Twist::StableId).await {
+            return;
+        }
+        let ran = stage.tx(Play { emitted: emitted.clone(), ..Play::through() }).await;
+        assert!(executed(&ran), "an id that exists must not fail the transaction: {ran:?}");
+        stage.harness.elapse(2 * Policy::RETENTION).await;
+    }
+    let stored = stage.harness.written().await.messages;
+    assert_eq!(Some(&*stored), emitted.ids().get(..2), "a stored message is replaced or added again");
 }

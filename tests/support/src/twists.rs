@@ -11,6 +11,7 @@ macro_rules! emit {
                 $play.emitted.tell(&id);
             }
         }
+        let message = if $twist == Some(Twist::StableId) { message.stable_id() } else { message };
         let id = $tx.emit(message).await;
         if $twist != Some(Twist::DatabaseRollsBack) {
             $play.emitted.tell(&id?);
