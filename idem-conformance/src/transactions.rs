@@ -298,9 +298,12 @@ async fn transaction_keeps_its_answer(stage: &Stage<impl Transactions>) {
         Ok(harness.tx(operation, Play::through()).await?)
     })
     .await;
-    // A store may refuse an owner whose lease is over.
-    let ran = if executed(&ran) { ran } else { stage.tx(Play::through()).await };
-    assert!(executed(&ran), "{ran:?}");
+    // A store may refuse an owner whose lease is over, and its run may leave a renewed one behind.
+    if !executed(&ran) {
+        stage.harness.elapse(Policy::LEASE).await;
+        let retry = stage.tx(Play::through()).await;
+        assert!(executed(&retry), "{retry:?}");
+    }
     let record = stage.record().await;
     let ended = record.state.ended_at().expect("the transaction has not ended the operation");
     let kept = record.expires_at.duration_since(ended).unwrap_or_default();

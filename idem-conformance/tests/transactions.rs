@@ -17,7 +17,11 @@ use idem_core::{
 };
 use idem_memory::{ManualClock, MemoryStore};
 use idem_test_support::panics::message;
-use tokio::{sync::Mutex, task_local};
+use tokio::{
+    sync::{Mutex, RwLock},
+    task::yield_now,
+    task_local,
+};
 
 /// The defects of the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,6 +54,8 @@ enum Defect {
     NoLock,
     /// The same for a step.
     StepWithoutLock,
+    /// Like `NoLock`, but a transaction renews the lease when it begins.
+    RenewsWithoutLock,
     /// The fence is only the token.
     FenceOfToken,
     /// The fence is only the operation id.
@@ -88,9 +94,10 @@ const FAILS: &str = "transaction_that_fails_leaves_nothing";
 const REPLACED: &[&str] = &["transaction_of_a_replaced_owner_is_lost", "step_of_a_replaced_owner_is_lost"];
 
 /// Defects that only these cases detect, with words of their message.
-const SUBTLE: [(Defect, &[&str], &str); 15] = [
+const SUBTLE: [(Defect, &[&str], &str); 16] = [
     (Defect::NoLock, &["transaction_outlasts_its_lease"], "booked twice or lost: lock the record"),
     (Defect::StepWithoutLock, &["step_outlasts_its_lease"], "booked twice or lost: lock the record"),
+    (Defect::RenewsWithoutLock, &["transaction_outlasts_its_lease"], "lease ends AfterBegin"),
     (Defect::FenceOfToken, REPLACED, "the successor is OfANewOperation"),
     (Defect::FenceOfOperation, REPLACED, "the successor is StillWorking"),
     (Defect::StallsForEver, &["transaction_that_stalls_frees_the_key"], "limit its idle time"),
@@ -165,6 +172,8 @@ struct FakeApp {
     /// Whether the next commit is done if its answer is lost.
     lost: Arc<Mutex<Option<bool>>>,
     twist: Arc<Mutex<Option<Twist>>>,
+    /// Each transaction shares it while it waits.
+    open: Arc<RwLock<()>>,
 }
 
 #[async_trait]
@@ -179,6 +188,7 @@ impl Harness for FakeApp {
             written: Arc::default(),
             lost: Arc::default(),
             twist: Arc::default(),
+            open: Arc::default(),
         }
     }
 
@@ -191,6 +201,11 @@ impl Harness for FakeApp {
     }
 
     async fn elapse(&self, by: Duration) {
+        // Like a harness that loads all data, moves its times, and writes it back once it gets the locks.
+        let loaded = self.written().await;
+        let _locked = self.open.write().await;
+        yield_now().await;
+        *self.written.lock().await = loaded;
         self.clock.advance(by);
     }
 }
@@ -198,6 +213,11 @@ impl Harness for FakeApp {
 impl FakeApp {
     fn has(&self, defect: Defect) -> bool {
         self.defect == Some(defect)
+    }
+
+    async fn stay_open(&self, until: impl Future<Output = ()> + Send) {
+        let _open = self.open.read().await;
+        until.await;
     }
 
     async fn owns(&self, claim: &Claim) -> Result<bool, StoreError> {
@@ -222,7 +242,7 @@ impl FakeApp {
         if !self.owns(claim).await? && !self.has(defect) {
             return Err(StoreError::new(StoreErrorKind::ClaimLost, "begin"));
         }
-        if self.has(Defect::StallsForEver) {
+        if self.has(Defect::StallsForEver) || self.has(Defect::RenewsWithoutLock) {
             self.keys.renew(claim, Policy::LEASE).await?;
         }
         let step = if self.has(Defect::IdsWithoutStep) { "" } else { step };
@@ -264,7 +284,7 @@ impl FakeApp {
         &self,
         claim: &Claim,
         mut pending: Written,
-        defects: [Defect; 2],
+        defects: &[Defect],
         record: impl Future<Output = Result<(), StoreError>> + Send,
     ) -> Result<(), StoreError> {
         let (twist, refused) =
@@ -310,7 +330,7 @@ impl Transactions for FakeApp {
             Ok(pending) => pending,
             Err(error) => return Err(carried.failed(error)),
         };
-        play.meanwhile.await;
+        self.stay_open(play.meanwhile).await;
         if play.gives_up {
             return Err(carried.failed(StoreError::new(StoreErrorKind::Unavailable, "commit")));
         }
@@ -318,7 +338,9 @@ impl Transactions for FakeApp {
             let retention =
                 if database.has(Defect::NoRetention) { Duration::ZERO } else { Policy::RETENTION };
             let end = database.keys.complete(&claim, &kept, retention);
-            database.commit(&claim, pending, [Defect::NoFence, Defect::NoLock], end).await
+            database
+                .commit(&claim, pending, &[Defect::NoFence, Defect::NoLock, Defect::RenewsWithoutLock], end)
+                .await
         };
         carried.complete(Play::answer(), commit).await
     }
@@ -334,7 +356,7 @@ impl Transactions for FakeApp {
             Ok(pending) => pending,
             Err(error) => return Err(step.failed(error)),
         };
-        play.meanwhile.await;
+        self.stay_open(play.meanwhile).await;
         if play.gives_up {
             return Err(step.not_done("given up".into()));
         }
@@ -345,7 +367,7 @@ impl Transactions for FakeApp {
                 let forgets = database.has(Defect::StepUnrecorded);
                 if forgets { Ok(()) } else { database.keys.checkpoint(&claim, &point, repeat).await }
             };
-            database.commit(&claim, pending, [Defect::FenceUnread, Defect::StepWithoutLock], note).await
+            database.commit(&claim, pending, &[Defect::FenceUnread, Defect::StepWithoutLock], note).await
         };
         step.checkpoint(rows, commit).await
     }
@@ -365,6 +387,6 @@ impl Transactions for FakeApp {
 
     /// A missing lock has to show without this hook.
     fn limits_stalls(&self) -> bool {
-        !self.has(Defect::NoLock) && !self.has(Defect::StepWithoutLock)
+        !matches!(self.defect, Some(Defect::NoLock | Defect::StepWithoutLock | Defect::RenewsWithoutLock))
     }
 }

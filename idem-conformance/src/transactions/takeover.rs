@@ -1,9 +1,15 @@
 //! A second owner comes before or during the transaction of the first.
 
-use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
-use futures_util::FutureExt as _;
-use idem_core::{Operation, Policy, engine::Answer, store::ClaimOutcome};
+use idem_core::{
+    Operation, Policy,
+    engine::Answer,
+    store::{Claim, ClaimOutcome, Origin},
+};
 use tokio::{
     sync::oneshot,
     time::{sleep, timeout},
@@ -118,21 +124,26 @@ impl<H: Transactions> Stage<H> {
             let _ = begun.send(());
             let _ = held.send(timeout(patience, has_won).await.is_err());
         });
-        let end_lease = async |now| {
-            if now == ends {
-                self.harness.elapse(Policy::LEASE).await;
+        let (other, owner) = (self.harness.second().await, OnceLock::new());
+        let before_begin = async {
+            if ends == LeaseEnds::BeforeBegin {
+                return self.harness.elapse(Policy::LEASE).await;
             }
+            let record = self.record().await;
+            owner.get_or_init(|| Claim::new(key(), record.fence(), record.fingerprint, Origin::New));
         };
         let rival = async {
             let _ = has_begun.await;
-            // A harness that moves the stored times may fail at the owner's lock.
-            let _ = AssertUnwindSafe(end_lease(LeaseEnds::AfterBegin)).catch_unwind().await;
+            // Not `elapse`, which need not be atomic and could undo the commit. The owner's lock may refuse this.
+            if let Some(owner) = owner.get() {
+                let _ = other.renew(owner, Duration::ZERO).await;
+            }
             while !won.is_closed() && !executed(&another.play(place, Play::through()).await) {
                 sleep(MOMENT / 10).await;
             }
             drop(won);
         };
-        let _ = tokio::join!(self.play_after(end_lease(LeaseEnds::BeforeBegin), place, play), rival);
+        let _ = tokio::join!(self.play_after(before_begin, place, play), rival);
         self.ends_once(place, before, "lock the record, or roll back if the last write misses the fence")
             .await;
         has_held.await == Ok(true)
