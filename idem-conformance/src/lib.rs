@@ -44,8 +44,9 @@
 //! that clock with real time, if the harness [has a real clock](Harness::has_real_clock).
 //!
 //! A case says so on standard error if it is skipped for lack of a hook, or still runs after 20 seconds. It
-//! fails after 2 minutes. A failure gives the name, the promise and what was seen, followed by the last input
-//! and the store's last error with its causes:
+//! fails after 2 minutes, unless the store blocks its thread: then you have to stop the test. A failure gives
+//! the name, the promise and what was seen, followed by the last input and the store's last errors with their
+//! causes:
 //!
 //! ```text
 //! lease_takeover_has_one_winner: of many callers that find the lease over exactly one takes the record over

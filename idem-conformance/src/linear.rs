@@ -8,9 +8,8 @@ mod show;
 #[cfg(test)]
 mod tests;
 
-use std::{fmt, ops::Range, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
-use futures_util::FutureExt;
 use idem_core::store::Record;
 use plan::{Answers, Plan};
 use play::{Op, play};
@@ -19,12 +18,16 @@ use proptest::{
     test_runner::TestRunner,
 };
 use search::{Closest, Seen, Verdict, search};
-use tokio::{runtime::Builder, time::timeout};
 
-use crate::{Harness, Tally, bench::Bench, judge::Window, seed, suite::message};
+use crate::{
+    Harness, Tally,
+    bench::Bench,
+    judge::Window,
+    seed,
+    suite::{guarded, runtime},
+    trail::Trail,
+};
 
-/// A call that takes longer than this counts as stuck.
-const PATIENCE: Duration = Duration::from_mins(2);
 /// The number of histories that share a store. Each leaves a few records, and time passes for all of them.
 const SHARE: usize = 100;
 /// The limit of steps for one search. Of 5,000 histories of the memory store none took more than 164 steps.
@@ -62,25 +65,18 @@ pub fn run<H: Harness>(histories: u64) -> Tally {
 /// # Panics
 /// Panics inside a runtime.
 pub fn check<H: Harness>(seeds: Range<u64>) -> Result<Tally, Unexplained> {
-    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime");
-    runtime.block_on(async {
+    runtime().block_on(async {
         let mut bench = Bench::start::<H>().await;
         let mut tally = Tally::default();
         for (number, seed) in seeds.enumerate() {
             if number > 0 && number % SHARE == 0 {
                 bench = Bench::start::<H>().await;
             }
-            let history = AssertUnwindSafe(history(&bench, seed)).catch_unwind();
-            let why = match timeout(PATIENCE, history).await {
-                Ok(Ok(Ok(found))) => {
-                    tally.add(found);
-                    continue;
-                }
-                Ok(Ok(Err(why))) => why,
-                Ok(Err(panic)) => format!("a panic: {}", message(&*panic)),
-                Err(_) => format!("not answered within {PATIENCE:?}"),
-            };
-            return Err(Unexplained { seed, why });
+            let trail = Trail::of("linear");
+            match guarded(&trail, Box::pin(history(&bench, seed))).await.flatten() {
+                Ok(found) => tally.add(found),
+                Err(why) => return Err(Unexplained { seed, why: why + &trail.errors() }),
+            }
         }
         Ok(tally)
     })

@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::FutureExt;
+use tokio::runtime::{Builder, Runtime};
 
 use crate::{
     Case, Harness,
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// A case that takes longer than this counts as stuck, for example because a lock is never released.
-const PATIENCE: Duration = Duration::from_mins(2);
+pub(crate) const PATIENCE: Duration = Duration::from_mins(2);
 /// A case that takes longer than this says where it is.
 const SLOW: Duration = Duration::from_secs(20);
 
@@ -56,13 +57,18 @@ pub(crate) async fn judge(name: &str, promise: &str, trial: impl Future<Output =
             watched.say(&format!("still running after {SLOW:?}{}", watched.lines()));
         }
     });
-    let trial = TRAIL.scope(Arc::clone(&trail), Box::pin(trial));
-    let failure = match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
-        Ok(Ok(())) => return,
-        Ok(Err(panic)) => message(&*panic),
-        Err(_) => format!("not answered within {PATIENCE:?}"),
-    };
-    panic!("{name}: {promise}\n  {failure}{}", trail.lines());
+    if let Err(failure) = guarded(&trail, Box::pin(trial)).await {
+        panic!("{name}: {promise}\n  {failure}{}", trail.lines());
+    }
+}
+
+/// Runs a case, a walk or a history. The error is the message of its panic, or says that it is stuck.
+pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
+    let trial = TRAIL.scope(Arc::clone(trail), trial);
+    match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
+        Ok(ended) => ended.map_err(|panic| message(&*panic)),
+        Err(_) => Err(format!("not answered within {PATIENCE:?}")),
+    }
 }
 
 /// The message of a panic.
@@ -73,14 +79,13 @@ pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
 
 /// Runs one case in a runtime of its own. [`suite!`](crate::suite) calls it in each test.
 #[doc(hidden)]
-#[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
 pub fn run_alone(case: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_multi_thread()
-        .worker_threads(2)
-        .enable_all()
-        .build()
-        .expect("a runtime")
-        .block_on(case);
+    runtime().block_on(case);
+}
+
+#[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
+pub(crate) fn runtime() -> Runtime {
+    Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime")
 }
 
 /// Makes one `#[test]` of every case, against the store of this [`Harness`].

@@ -1,11 +1,14 @@
 //! What a case has last asked of its store, for the message of its failure.
 
 use std::{
+    collections::BTreeMap,
     error::Error,
     io::{self, Write as _},
     iter::successors,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
+
+use idem_core::error::StoreError;
 
 tokio::task_local! {
     pub(crate) static TRAIL: Arc<Trail>;
@@ -15,7 +18,8 @@ tokio::task_local! {
 pub(crate) struct Trail {
     case: String,
     input: Mutex<String>,
-    error: Mutex<String>,
+    /// The last one of each kind, so that an expected refusal does not hide a failure.
+    errors: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Trail {
@@ -32,13 +36,17 @@ impl Trail {
         *lock(&self.input) = format!("\n  last input: {input}");
     }
 
-    pub(crate) fn error(&self, error: &dyn Error) {
-        let causes: Vec<_> = successors(Some(error), |&it| it.source()).map(ToString::to_string).collect();
-        *lock(&self.error) = format!("\n  last error of the store: {}", causes.join(": "));
+    pub(crate) fn error(&self, error: &StoreError) {
+        let kind = error.kind().name();
+        lock(&self.errors).insert(kind, format!("\n  last error of the kind {kind}: {}", causes(error)));
+    }
+
+    pub(crate) fn errors(&self) -> String {
+        lock(&self.errors).values().cloned().collect()
     }
 
     pub(crate) fn lines(&self) -> String {
-        format!("{}{}", lock(&self.input), lock(&self.error))
+        format!("{}{}", lock(&self.input), self.errors())
     }
 
     /// Not `eprintln!`, whose output the test runner shows only after a failure.
@@ -47,7 +55,13 @@ impl Trail {
     }
 }
 
-fn lock(line: &Mutex<String>) -> MutexGuard<'_, String> {
+/// The text of an error, followed by those of its sources.
+pub(crate) fn causes(error: &dyn Error) -> String {
+    let causes: Vec<_> = successors(Some(error), |&it| it.source()).map(ToString::to_string).collect();
+    causes.join(": ")
+}
+
+fn lock<T>(line: &Mutex<T>) -> MutexGuard<'_, T> {
     line.lock().unwrap_or_else(PoisonError::into_inner)
 }
 

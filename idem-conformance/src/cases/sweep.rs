@@ -8,7 +8,7 @@ use idem_core::{
 };
 
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, key, point, request},
+    bench::{Bench, LEASE, MARGIN, RETENTION, answer, key, request},
     step::{Reply, Step},
 };
 

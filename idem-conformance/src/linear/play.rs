@@ -16,6 +16,7 @@ use crate::{
     Delayed, Faulty,
     fault::same_claim,
     step::{Reply, Step},
+    trail::{TRAIL, Trail},
 };
 
 /// One call of a history. Its start and end are counters, not times: a call that returned at 7 was over before another call began
@@ -47,7 +48,7 @@ pub(super) async fn play(
         let store = Arc::clone(&handles[number % 2]);
         let caller =
             Caller { number, id: id.clone(), store: Faulty::new(store), shared: Arc::clone(&shared) };
-        tasks.spawn(caller.play(moves));
+        tasks.spawn(TRAIL.scope(Trail::current(), caller.play(moves)));
     }
     let mut history: Vec<_> = tasks.join_all().await.into_iter().flatten().collect();
     for handle in handles {

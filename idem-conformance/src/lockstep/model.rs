@@ -24,6 +24,7 @@ use crate::{
     Harness,
     judge::{Window, agree, between},
     step::{Random, Reply, Step},
+    trail::causes,
 };
 
 /// The store's clock may have advanced this much more than this process measured.
@@ -66,7 +67,7 @@ impl Model {
         let request = ClaimRequest::new(pace.clone(), same, MAX_SPAN, Duration::ZERO)
             .map_err(|error| error.to_string())?;
         let seen = Instant::now();
-        let outcome = handles[0].claim(&request).await.map_err(|error| error.to_string())?;
+        let outcome = handles[0].claim(&request).await.map_err(|error| causes(&error))?;
         let ClaimOutcome::Claimed(claim) = outcome else {
             return Err(format!("the store is not empty: {outcome:?}"));
         };
@@ -194,7 +195,7 @@ impl Model {
 
     async fn sweep_once(&mut self, limit: u32, store: &dyn Admin) -> Result<&'static str, String> {
         let now = self.clock.shown;
-        let swept = store.sweep(limit).await.map_err(|error| error.to_string())?;
+        let swept = store.sweep(limit).await.map_err(|error| causes(&error))?;
         let expired: Vec<_> =
             self.world.records.values().filter(|record| record.is_expired(now)).cloned().collect();
         let due = expired.len().min(limit as usize);
@@ -212,7 +213,7 @@ impl Model {
     }
 
     async fn stuck(&mut self, limit: u32, store: &dyn Admin) -> Result<&'static str, String> {
-        let listed = store.stuck(limit).await.map_err(|error| error.to_string())?;
+        let listed = store.stuck(limit).await.map_err(|error| causes(&error))?;
         let Window { before, after, .. } = self.clock.window();
         let due = self.world.records.values().filter(|record| record.is_stuck(before));
         let due = Stuck::longest(due.map(|record| Stuck::of(record, before)).collect(), limit);
@@ -257,7 +258,7 @@ impl Model {
 }
 
 async fn look(store: &dyn Admin, id: &KeyId) -> Result<Option<Record>, String> {
-    store.find(id).await.map_err(|error| format!("find answers {error}"))
+    store.find(id).await.map_err(|error| format!("find answers {}", causes(&error)))
 }
 
 /// The time of the store's clock during this call, if the record that the call wrote shows it.

@@ -1,20 +1,18 @@
 //! One walk, and the search for a shorter walk after a failure.
 
-use std::{cell::RefCell, panic::AssertUnwindSafe, sync::atomic::Ordering, time::Duration};
+use std::{cell::RefCell, sync::atomic::Ordering, time::Duration};
 
-use futures_util::FutureExt;
 use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
 use proptest_state_machine::ReferenceStateMachine;
-use tokio::{
-    runtime::{Builder, Runtime},
-    time::{Instant, timeout},
-};
+use tokio::{runtime::Runtime, time::Instant};
 
 use super::{Difference, act::Move, draw::ModelWalk, model::Model};
-use crate::{Harness, Tally, seed, suite::message};
+use crate::{
+    Harness, Tally, seed,
+    suite::{guarded, runtime},
+    trail::Trail,
+};
 
-/// A walk that takes longer than this counts as stuck.
-const PATIENCE: Duration = Duration::from_mins(2);
 /// The longest time for making a failed walk shorter and simpler.
 const CUTTING: Duration = Duration::from_mins(2);
 
@@ -34,8 +32,7 @@ struct Failure {
 
 impl<H: Harness> Walker<H> {
     pub(super) fn new() -> Self {
-        let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
-        Self { runtime: runtime.expect("a runtime"), kept: RefCell::new(None) }
+        Self { runtime: runtime(), kept: RefCell::new(None) }
     }
 
     /// The walk of this seed. After a failure, many more and ever shorter walks.
@@ -90,20 +87,20 @@ impl<H: Harness> Walker<H> {
     /// Makes the calls. `called` gets each call before it is made.
     fn walk(&self, moves: &[Move], called: impl Fn()) -> Result<Tally, Failure> {
         let (mut calls, mut tally) = (Vec::new(), Tally::default());
-        let kept = self.kept.take();
-        let walked = AssertUnwindSafe(go(kept, moves, called, &mut calls, &mut tally)).catch_unwind();
-        let why = match self.runtime.block_on(async { timeout(PATIENCE, walked).await }) {
-            Ok(Ok((kept, walked))) => {
-                self.kept.replace(Some(kept));
-                match walked {
-                    Ok(()) => return Ok(tally),
-                    Err(why) => why,
-                }
-            }
-            Ok(Err(panic)) => format!("a panic: {}", message(&*panic)),
-            Err(_) => format!("not answered within {PATIENCE:?}"),
+        let trail = Trail::of("lockstep");
+        let walk = async {
+            let harness = match self.kept.take() {
+                Some(kept) => kept.emptied().await,
+                None => H::start().await,
+            };
+            let walked = go(&harness, moves, called, &mut calls, &mut tally).await;
+            self.kept.replace(Some(harness));
+            walked
         };
-        Err(Failure { calls, why })
+        match self.runtime.block_on(guarded(&trail, Box::pin(walk))).flatten() {
+            Ok(()) => Ok(tally),
+            Err(why) => Err(Failure { calls, why: why + &trail.errors() }),
+        }
     }
 }
 
@@ -115,21 +112,6 @@ impl<H> Drop for Walker<H> {
 }
 
 async fn go<H: Harness>(
-    kept: Option<H>,
-    moves: &[Move],
-    called: impl Fn(),
-    calls: &mut Vec<String>,
-    tally: &mut Tally,
-) -> (H, Result<(), String>) {
-    let harness = match kept {
-        Some(kept) => kept.emptied().await,
-        None => H::start().await,
-    };
-    let walked = go_on(&harness, moves, called, calls, tally).await;
-    (harness, walked)
-}
-
-async fn go_on<H: Harness>(
     harness: &H,
     moves: &[Move],
     called: impl Fn(),

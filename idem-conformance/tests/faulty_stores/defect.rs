@@ -19,7 +19,8 @@ macro_rules! defects {
             }
 
             /// Whether a walk cannot detect the defect. Such a defect shows only in calls at the same time, dropped calls, many
-            /// callers, notices, recovery points that differ only in their names, or points that only an engine writes.
+            /// callers, notices, long scopes, recovery points that differ only in their names,
+            /// or points that only an engine writes.
             pub(crate) const fn escapes_a_walk(self) -> bool {
                 matches!(
                     self,
@@ -45,6 +46,7 @@ macro_rules! defects {
                         | Self::WedgedByDrop
                         | Self::WaitersHoldConnections
                         | Self::NoticeDeletes
+                        | Self::ScopeCut
                         | Self::LogsRepeats
                         | Self::LogsRefusals
                         | Self::LogGoesWithRecord
@@ -53,7 +55,7 @@ macro_rules! defects {
 
             /// Whether two calls at the same time can show the defect, in any state.
             pub(crate) const fn shows_in_histories(self) -> bool {
-                self.escapes_a_walk() && !matches!(self, Self::SwapsByVersion | Self::WedgedByDrop | Self::WaitersHoldConnections | Self::NoticeDeletes | Self::CheckpointIgnoresName | Self::ResolveForgetsEffects | Self::LogsRepeats | Self::LogsRefusals | Self::LogGoesWithRecord)
+                self.escapes_a_walk() && !matches!(self, Self::ScopeCut | Self::SwapsByVersion | Self::WedgedByDrop | Self::WaitersHoldConnections | Self::NoticeDeletes | Self::CheckpointIgnoresName | Self::ResolveForgetsEffects | Self::LogsRepeats | Self::LogsRefusals | Self::LogGoesWithRecord)
             }
 
             /// The cases whose promise the defect breaks. Each of them must reject the store.
@@ -73,6 +75,8 @@ defects! {
     KeyTrimmed "trims keys" [claim_compares_keys_byte_for_byte]
     ScopeAndKeyJoined "joins scope and key without a separator" [claim_compares_keys_byte_for_byte]
     KeyCut "keeps only 64 characters of a key" [claim_takes_the_longest_names]
+    ScopeCut "compares only 700 characters of a scope" [claim_takes_the_longest_names]
+    ScopeFoldsCase "compares scopes without regard to case" [claim_compares_keys_byte_for_byte]
     HeadersInMap "keeps headers in a map" [replay_keeps_headers_as_they_were]
     HeadersAsText "keeps header values as UTF-8" [replay_keeps_headers_as_they_were]
     BodyAsText "keeps bodies as UTF-8" [replay_keeps_every_byte_of_the_body]

@@ -11,12 +11,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem_conformance::{Harness, async_trait, run_case};
+use idem_conformance::{Harness, async_trait, linear, lockstep, run_case};
 use idem_core::{
     KeyStore as _,
     admin::Admin,
     error::{StoreError, StoreErrorKind},
-    store::{ClaimOutcome, ClaimRequest},
+    store::{ClaimOutcome, ClaimRequest, MAX_SPAN},
 };
 use idem_memory::{ManualClock, MemoryStore};
 use idem_test_support::{Hook, Hooked, panics::message};
@@ -29,6 +29,8 @@ enum Trap {
     Clock(fn(Duration) -> Duration),
     Refuses,
     Hangs,
+    /// Fails each claim but those with which a check reads the clock.
+    Breaks,
 }
 
 tokio::task_local! {
@@ -54,6 +56,10 @@ impl Hook for Server {
             Trap::Clock(shows) => {
                 let now = self.began + shows(self.began.elapsed().unwrap());
                 self.clock.advance(now.duration_since(self.clock.now()).unwrap());
+            }
+            Trap::Breaks if request.lease == MAX_SPAN => {}
+            Trap::Breaks => {
+                return Err(StoreError::new(StoreErrorKind::Corrupt, "claim").with_source("bad page"));
             }
             _ if request.id.scope().as_str() != "conformance" => {}
             Trap::Refuses => {
@@ -124,6 +130,20 @@ async fn a_failure_shows_the_cause_of_the_stores_error() {
     }
 }
 
+#[test]
+fn a_walk_shows_the_cause_of_the_stores_error() {
+    let why = TRAP.sync_scope(Trap::Breaks, || lockstep::check::<Server>(0..10, 20)).unwrap_err();
+    assert!(why.calls() > 0 && why.to_string().contains(": bad page"), "{why}");
+}
+
+#[test]
+fn a_history_shows_the_cause_of_the_stores_error() {
+    let check = |seed| TRAP.sync_scope(Trap::Breaks, || linear::check::<Server>(seed..seed + 1));
+    let all: Vec<_> = (0..40).filter_map(|seed| Some(check(seed).err()?.to_string())).collect();
+    assert!(all.iter().any(|why| why.contains("caller 0")), "none failed after its preparation: {all:#?}");
+    assert!(all.iter().all(|why| why.contains(": bad page")), "{all:#?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_case_that_hangs_ends_with_its_name_and_its_call() {
     let why = report(Trap::Hangs, "claim_first_takes_the_key").await;
@@ -136,6 +156,8 @@ fn a_failure_shows_the_input_and_the_rule() {
         (Defect::KeyFoldsCase, r#"the key "KEY" (3 bytes) in the scope "t""#),
         (Defect::KeyTrimmed, r#"the key "key " (4 bytes)"#),
         (Defect::KeyCut, "in the scope \"ssss"),
+        (Defect::ScopeCut, "(1023 bytes)"),
+        (Defect::ScopeFoldsCase, r#"in the scope "T""#),
         (Defect::AnsweredBeforeWritten, "uncommitted"),
     ] {
         let Verdict::Rejected(why) = trial::run(wrong(defect), defect.killers()[0]) else {

@@ -113,6 +113,8 @@ impl Shared {
             Some(Defect::KeyFoldsCase) => format!("{scope}\0{}", key.to_ascii_lowercase()),
             Some(Defect::KeyTrimmed) => format!("{scope}\0{}", key.trim()),
             Some(Defect::KeyCut) => format!("{scope}\0{}", key.get(..64).unwrap_or(key)),
+            Some(Defect::ScopeCut) => format!("{scope:.700}\0{key}"),
+            Some(Defect::ScopeFoldsCase) => format!("{}\0{key}", scope.to_ascii_lowercase()),
             Some(Defect::ScopeAndKeyJoined) => format!("{scope}{key}"),
             _ => format!("{scope}\0{key}"),
         }

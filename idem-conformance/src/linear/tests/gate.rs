@@ -149,7 +149,8 @@ async fn meet(
     let answers = Answers { claim: owner.cloned(), found: before.0.clone() };
     let (handles, id) = ([Arc::clone(&store), store], id());
     let played = play(&handles, &id, answers, callers.into());
-    let ops = timeout(PATIENCE, played).await.expect("both calls come to the gate");
+    let ops =
+        tokio::time::timeout(crate::suite::PATIENCE, played).await.expect("both calls come to the gate");
     assert_eq!(ops.len(), 4, "two calls, and a look over each handle");
     explain(before.0.as_ref(), &ops, window())
 }
