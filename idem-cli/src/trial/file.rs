@@ -37,6 +37,10 @@ impl Harness for File {
         self.0.store()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn second(&self) -> Arc<dyn Admin> {
         self.0.second().await
     }

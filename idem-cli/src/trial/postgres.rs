@@ -52,6 +52,10 @@ impl Harness for Trial {
         Arc::new(self.store.clone())
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn second(&self) -> Arc<dyn Admin> {
         self.store()
     }

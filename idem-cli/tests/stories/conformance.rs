@@ -11,6 +11,7 @@ fn all_promises_hold(said: &Said) {
         said.error
     );
     assert_eq!(said.error.lines().filter(|line| line.starts_with("ok ")).count(), all);
+    assert!(!said.error.contains("skipped, since"), "{}", said.error);
 }
 
 #[tokio::test]

@@ -62,6 +62,10 @@ impl<H: Harness, F: Fault> Harness for Layered<H, F> {
         Arc::clone(&self.handles[0])
     }
 
+    fn has_real_clock(&self) -> bool {
+        self.inner.has_real_clock()
+    }
+
     async fn second(&self) -> Arc<dyn Admin> {
         Arc::clone(&self.handles[1])
     }

@@ -19,6 +19,10 @@ impl Harness for Postgres {
         self.0.store()
     }
 
+    fn has_real_clock(&self) -> bool {
+        true
+    }
+
     async fn second(&self) -> Arc<dyn Admin> {
         self.0.second().await
     }
