@@ -266,7 +266,13 @@ async fn reach(database: &Database) -> Result<(Hosts, PgConnectOptions), BoxErro
         return Err(Invalid::new("--demo", "left out, because this command is about real tables").into());
     }
     // An empty URL leaves all to libpq's variables, such as `PGHOST`.
-    let hosts: Hosts = database.url.as_deref().unwrap_or("postgres://").parse()?;
+    let url = database.url.as_deref().unwrap_or("postgres://");
+    // Postgres goes by many schemes, such as `pg`, so only those of other databases are refused.
+    let others = ["mysql", "mariadb", "mssql", "sqlserver", "oracle", "mongodb", "redis"];
+    if others.iter().any(|other| url.to_ascii_lowercase().starts_with(other)) {
+        return Err(Invalid::new("--database", "a URL that begins with sqlite:// or postgres://").into());
+    }
+    let hosts: Hosts = url.parse()?;
     // A search is a slow statement, and its SQL is of no use in the terminal.
     let hosts = hosts.map_options(|options| options.application_name("idem").disable_statement_logging());
     let options = hosts.primary().await?;
