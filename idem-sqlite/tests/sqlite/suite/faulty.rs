@@ -1,6 +1,7 @@
-//! The suites of the outbox and the inbox name each defect that is planted in a SQLite store.
+//! The suites name each defect that is planted in a SQLite store.
 
 use std::{
+    mem::take,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -17,11 +18,13 @@ use idem_core::{
     outbox::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_support::panics::message;
+use idem_test_support::{panics::message, rounds};
 use uuid::Uuid;
 
 use super::Sqlite;
-use Defect::{Added, Changed, FailsWithoutToken, IgnoresPauses, Inbox, KeepsItsExpiry, RetriesThePublished};
+use Defect::{
+    Added, Changed, FailsWithoutToken, Inbox, KeepsItsExpiry, PassesThePaused, Record, RetriesThePublished,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Defect {
@@ -31,8 +34,11 @@ enum Defect {
     Changed(&'static str, &'static str),
     /// The expressions that the inbox takes for its key.
     Inbox(&'static str),
+    /// An assignment to a record after each write.
+    Record(&'static str),
     FailsWithoutToken,
-    IgnoresPauses,
+    /// A paused message is left out, but not those behind it.
+    PassesThePaused,
     /// A message that is emitted again is still deleted at the end of its `keep`.
     KeepsItsExpiry,
     RetriesThePublished,
@@ -60,12 +66,28 @@ const DEFECTS: &[(Defect, &str, &str)] = &[
     ),
     (KeepsItsExpiry, "outbox_sweep_leaves_the_unpublished", "lost that is emitted again"),
     (FailsWithoutToken, "outbox_fences_a_late_failure", "ignores the token"),
-    (IgnoresPauses, "outbox_paused_topic_stops_its_key", "before the paused one"),
+    (PassesThePaused, "outbox_paused_topic_stops_its_key", "before the paused one"),
     (RetriesThePublished, "outbox_changes_only_named_messages", "none was dead"),
     (Inbox("lower(consumer), event"), "inbox_compares_bytes", r#"the consumer "A" (1 bytes) is lost"#),
     (Inbox("consumer, rtrim(event)"), "inbox_compares_bytes", r#"the event "a ""#),
     (Inbox("consumer, substr(event, 1, 191)"), "inbox_compares_bytes", "(255 bytes) for the consumer"),
     (Inbox("consumer || ':' || event"), "inbox_compares_bytes", r#"the event ":c""#),
+    (
+        Record("response_body = substr(response_body, 1, 65535)"),
+        "replay_takes_a_large_body",
+        "body_bytes: 65535",
+    ),
+    (Record("scope = substr(scope, 1, 255)"), "claim_takes_the_longest_names", "(1024 bytes)"),
+    (
+        Record("scope = replace(scope, '\u{1f4b6}', '?')"),
+        "claim_takes_the_longest_names",
+        r#"the scope "\u{1f4b6}"#,
+    ),
+    (
+        Record("expires_at = min(expires_at, 2147483647000000)"),
+        "lease_takes_the_shortest_and_the_longest",
+        "expires_at is",
+    ),
 ];
 
 tokio::task_local! {
@@ -76,6 +98,8 @@ async fn failure(defect: Defect, case: &'static str) -> Option<String> {
     let run = DEFECT.scope(defect, async move {
         if matches!(defect, Inbox(_)) {
             inbox::run_case::<Faulty>(case).await;
+        } else if matches!(defect, Record(_)) {
+            idem_conformance::run_case::<Faulty>(case).await;
         } else {
             outbox::run_case::<Faulty>(case).await;
         }
@@ -85,10 +109,29 @@ async fn failure(defect: Defect, case: &'static str) -> Option<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_defect_is_named_by_its_case() {
+    let mut unnamed = Vec::new();
     for &(defect, case, words) in DEFECTS {
         let why = failure(defect, case).await;
-        assert!(why.as_ref().is_some_and(|why| why.contains(words)), "{defect:?}: {why:?}");
+        if !why.as_ref().is_some_and(|why| why.contains(words)) {
+            unnamed.push((defect, why));
+        }
     }
+    assert_eq!(unnamed, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_case_has_a_defect_that_only_it_rejects() {
+    // This one takes longer than all others together.
+    let left_out = rounds(Some("outbox_failing_topic_stops_no_other"), None);
+    let (mut first_of_each, mut also) = (DEFECTS.to_vec(), Vec::new());
+    first_of_each.dedup_by_key(|(_, case, _)| *case);
+    for (defect, own, _) in first_of_each {
+        let group = [outbox::CASES, inbox::CASES].into_iter().filter(|all| all.iter().any(|it| it.0 == own));
+        for &(case, _) in group.flatten().filter(|it| it.0 != own && Some(it.0) != left_out) {
+            also.extend(failure(defect, case).await.map(|_| (defect, case)));
+        }
+    }
+    assert_eq!(also, []);
 }
 
 struct Faulty(Sqlite, Outbox);
@@ -107,8 +150,16 @@ impl Harness for Faulty {
             Added(set) => trigger("INSERT", set, "true"),
             Changed(set, condition) => trigger("UPDATE", set, condition),
             KeepsItsExpiry => trigger("UPDATE", "expires_at = old.expires_at", "expires_at ISNULL") + EXPIRE,
+            Record(set) => ["INSERT", "UPDATE"]
+                .map(|write| {
+                    format!(
+                        "CREATE TRIGGER defect_{write} AFTER {write} ON idempotency_key
+                 BEGIN UPDATE idempotency_key SET {set} WHERE id = new.id; END;"
+                    )
+                })
+                .concat(),
             Inbox(key) => format!("CREATE UNIQUE INDEX defect ON idempotency_key_inbox ({key})"),
-            FailsWithoutToken | IgnoresPauses | RetriesThePublished => String::new(),
+            FailsWithoutToken | PassesThePaused | RetriesThePublished => String::new(),
         };
         sqlite.rig.sql(&sql).await;
         let outbox = Outbox { store: sqlite.outbox_store(), defect, last_token: Arc::default() };
@@ -164,10 +215,13 @@ impl OutboxStore for Outbox {
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         *self.last_token.lock().unwrap() = request.token;
         let mut request = request.clone();
-        if self.defect == IgnoresPauses {
-            request.paused_topics.clear();
+        let paused =
+            if self.defect == PassesThePaused { take(&mut request.paused_topics) } else { Vec::new() };
+        let mut batch = self.store.claim_messages(&request, cursor).await?;
+        if let Some(batch) = &mut batch {
+            batch.retain(|it| !paused.iter().any(|topic| topic == it.message().topic()));
         }
-        self.store.claim_messages(&request, cursor).await
+        Ok(batch)
     }
 
     async fn mark_published(
