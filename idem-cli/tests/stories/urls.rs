@@ -128,7 +128,7 @@ async fn a_url_of_psql_works_or_gets_an_error_that_names_its_option() {
         ),
         ("postgres://postgres@localhost:PORT/DB&password=hush".to_owned(), Some(false), Some("`?`")),
         ("mysql://postgres:hush@localhost:PORT/DB".to_owned(), None, Some("sqlite:// or postgres://")),
-        ("MariaDB+x://postgres:hush@localhost:PORT/DB".to_owned(), None, Some("sqlite:// or postgres://")),
+        ("Mariadb+x://postgres:hush@localhost:PORT/DB".to_owned(), None, Some("sqlite:// or postgres://")),
         ("pg://postgres@localhost:PORT/DB".to_owned(), None, None),
         (url("sslmode=requir"), Some(false), Some("sslmode")),
         (with("PGSSLMODE=verify_full", ""), Some(false), Some("sslmode")),
