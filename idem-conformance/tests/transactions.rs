@@ -265,7 +265,7 @@ impl FakeApp {
                     return Err(StoreError::new(StoreErrorKind::Unavailable, "emit"));
                 }
                 Some(Defect::Misses(Twist::StableId)) => {
-                    written.messages.retain(|id| !pending.messages.contains(id))
+                    written.messages.retain(|id| !pending.messages.contains(id));
                 }
                 _ => pending.messages.clear(),
             }

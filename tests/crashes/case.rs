@@ -75,9 +75,9 @@ pub(crate) fn statements(kind: Kind) -> Vec<&'static str> {
     [&["claim"], &step[..], effect, &tx[..]].concat()
 }
 
-/// Whether the statement is more than a question about the server, which the store asks once for each connection.
+/// Whether the statement is more than a question about the server, which the store asks when it connects.
 pub(crate) fn is_of_the_operation(sql: &str) -> bool {
-    !sql.trim_start().starts_with("SELECT current_")
+    !sql.trim_start().starts_with("SELECT current_") && !sql.contains("rolconnlimit")
 }
 
 pub(crate) struct Case {

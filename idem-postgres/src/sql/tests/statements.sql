@@ -1655,7 +1655,9 @@ SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) 
 -- role_of_store as text
 WITH r AS MATERIALIZED (
   SELECT CASE WHEN NOT has_schema_privilege(($1::text::TEXT), 'USAGE') THEN current_setting('role')
-              WHEN NOT has_any_column_privilege(($2::text::TEXT), ($3::text::TEXT)) THEN current_setting('role') END AS theirs)
+              WHEN NOT has_any_column_privilege(($2::text::TEXT), ($3::text::TEXT)) THEN current_setting('role')
+              WHEN row_security_active(($2::text::TEXT)) AND has_any_column_privilege(session_user, ($2::text::TEXT), ($3::text::TEXT))
+                THEN current_setting('role') END AS theirs)
 SELECT to_json(answer.*)::text AS value FROM (SELECT theirs, CASE WHEN theirs IS NOT NULL THEN set_config('role', NULL, true) END AS ours FROM r) answer
 ;
 
