@@ -54,9 +54,9 @@ async fn a_transaction_that_gets_no_new_connection_takes_one_that_comes_free() {
     let server = Postgres::builder().start().await;
     let (database, url) = hosted(&server).await;
     // No timeout ends the wait.
-    let long = Duration::from_mins(5);
-    let (pool, settings) = (PostgresStore::pool_options(), Settings::new().call_timeout(long).unwrap());
-    let store = PostgresStore::connect_with(url.parse().unwrap(), pool.acquire_timeout(long), settings);
+    let patience = Duration::from_mins(5);
+    let (pool, settings) = (PostgresStore::pool_options(), Settings::new().call_timeout(patience).unwrap());
+    let store = PostgresStore::connect_with(url.parse().unwrap(), pool.acquire_timeout(patience), settings);
     let store = store.await.unwrap();
     store.migrate().await.unwrap();
     order(store.clone(), "first").await;
