@@ -7,6 +7,7 @@
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 #![allow(unexpected_cfgs, reason = "only the package in benches/peer has the feature")]
 
+mod limit;
 mod link;
 mod load;
 mod ours;
@@ -80,6 +81,12 @@ async fn measure(plan: Plan) {
     let is_asked = |table: &str| env::args().any(|argument| argument == table);
     if is_asked("encryption") || plan.each.is_zero() {
         Box::pin(encryption(&plan, direct.clone(), &pool)).await;
+        if !plan.each.is_zero() {
+            return;
+        }
+    }
+    if is_asked("limit") || plan.each.is_zero() {
+        Box::pin(limit::measure(&plan, &server)).await;
         if !plan.each.is_zero() {
             return;
         }

@@ -23,9 +23,13 @@ const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
 /// The README's handler, whose body is the same for both stores.
 macro_rules! charge {
-    ($store:ty) => {
-        async |mut op: Operation, State(store): State<$store>, Json(item): Json<String>| {
-            let charge: String = op.effect("charge", KEYED, async |key| Ok(format!("ch_{key}"))).await?;
+    ($store:ty $(, $provider:expr)?) => {
+        move |mut op: Operation, State(store): State<$store>, Json(item): Json<String>| async move {
+            let call = async |key| {
+                $(tokio::time::sleep_until(tokio::time::Instant::now() + $provider).await;)?
+                Ok(format!("ch_{key}"))
+            };
+            let charge: String = op.effect("charge", KEYED, call).await?;
             let mut tx = store.begin(op).await?;
             sqlx::query(crate::ORDER).bind(&item).bind(&charge).execute(&mut *tx).await?;
             Ok::<Reply, Problem>(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
@@ -58,6 +62,12 @@ pub(crate) async fn on_sqlite(folder: &Path) -> Router {
     sqlx::raw_sql(crate::ORDERS).execute(store.pool()).await.expect("a table");
     let idem = layer(store.clone());
     with_once(&idem).route("/charges", post(idem.resumable(charge!(SqliteStore)))).with_state(store)
+}
+
+/// The README's handler with a provider that takes this long.
+pub(crate) fn with_provider(store: PostgresStore, takes: Duration) -> Router {
+    let charge = layer(store.clone()).resumable(charge!(PostgresStore, takes));
+    Router::new().route("/charges", post(charge)).with_state(store)
 }
 
 fn routers(store: &PostgresStore) -> [Router; 2] {
