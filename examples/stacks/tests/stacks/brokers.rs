@@ -93,9 +93,21 @@ impl Shop {
         sqlx09::query_scalar(sql).fetch_one(self.store.pool()).await.unwrap()
     }
 
+    /// Fails on a stall, and not on a slow machine.
     async fn reach(&self, rows: &str, count: i64) {
-        while self.count(rows).await < count {
-            sleep(Duration::from_millis(20)).await;
+        let mut seen = 0;
+        while seen < count {
+            let more = async {
+                loop {
+                    sleep(Duration::from_millis(20)).await;
+                    let now = self.count(rows).await;
+                    if now > seen {
+                        return now;
+                    }
+                }
+            };
+            let more = timeout(HANGS_AFTER, more).await;
+            seen = more.unwrap_or_else(|_| panic!("stalled at {seen} of {count}: {rows}"));
         }
     }
 
@@ -142,12 +154,12 @@ impl Shop {
         let failing = async {
             for part in [1, 2] {
                 self.reach(PUBLISHED, MESSAGES * part / 4).await;
-                fail().await;
+                timeout(HANGS_AFTER, fail()).await.unwrap();
             }
             self.reach(PUBLISHED, MESSAGES).await;
             self.reach("parcels", MESSAGES).await;
         };
-        tokio::select! { () = consuming => {}, ended = timeout(HANGS_AFTER, failing) => ended.unwrap() }
+        tokio::select! { () = consuming => {}, () = failing => {} }
         worker.stop(Duration::from_secs(5)).await;
         let whole = "parcels p JOIN idempotency_key_outbox m ON m.payload = p.number::text::bytea
             JOIN idempotency_key k ON k.key = m.id::text";
@@ -379,10 +391,12 @@ async fn a_quorum_queue_loses_nothing_while_the_database_is_down_for_two_minutes
         shop.proxy.cut_all();
         sleep(Duration::from_mins(2)).await;
         shop.proxy.refuse(false);
+        shop.reach("parcels", MESSAGES - 1).await;
         shop.reach(&format!("parcels WHERE number = {}", MESSAGES - 1), 1).await;
-        assert_eq!(dead_letter(&channel).await, REFUSED.to_string().as_bytes());
+        let letter = timeout(HANGS_AFTER, dead_letter(&channel)).await.unwrap();
+        assert_eq!(letter, REFUSED.to_string().as_bytes());
     };
-    tokio::select! { () = consuming => {}, ended = timeout(HANGS_AFTER, failing) => ended.unwrap() }
+    tokio::select! { () = consuming => {}, () = failing => {} }
     assert!(ends > 0, "the outage has not exceeded the broker's `consumer_timeout`");
     assert_eq!(shop.parcels().await, Vec::from_iter((0..MESSAGES).filter(|n| *n != REFUSED)));
     assert_eq!(inspect(&channel, "aside").await.message_count(), 0);
