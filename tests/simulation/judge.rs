@@ -158,6 +158,13 @@ impl<'a> Deeds<'a> {
         !self.charges.is_empty() || !self.rows.is_empty()
     }
 
+    /// A whole handler notes a decline outside the store, and a reconciliation that asks the provider still
+    /// finds it not done.
+    fn belie_not_done(&self, entry: Entry) -> bool {
+        let counts = |row: &&Row| entry != Entry::WholeHandler || !row.what.starts_with("declined ");
+        !self.charges.is_empty() || self.rows.iter().any(counts)
+    }
+
     fn ends(&self) -> Vec<&str> {
         self.rows.iter().filter(|row| row.step().is_none()).map(|row| &*row.what).collect()
     }
@@ -190,7 +197,9 @@ impl Judge {
         }
         for key in facts.keys.keys().copied().collect::<Vec<_>>() {
             let deeds = Deeds::of(facts, rows, key);
-            let verdicts = [self.of_deeds(facts, key, &deeds), of_answers(facts, key, &deeds)].concat();
+            let entry = self.story.purchases[key.purchase].entry;
+            let verdicts =
+                [self.of_deeds(facts, key, &deeds), of_answers(facts, key, entry, &deeds)].concat();
             self.record(facts, key, verdicts);
         }
     }
@@ -255,10 +264,8 @@ impl Judge {
     ) {
         let condition = shown.map(Case::condition);
         let words = shown.map_or("unknown", Case::words);
-        let (mut verdicts, deeds) = (Verdicts::new(), Deeds::of(facts, rows, key));
-        // A whole handler has no fence for its own rows, so one that thaws after a finding may still note a decline.
-        let is_whole = self.story.purchases[key.purchase].entry == Entry::WholeHandler;
-        let is_any = if is_whole { !deeds.charges.is_empty() } else { deeds.is_any() };
+        let mut verdicts = Verdicts::new();
+        let is_any = Deeds::of(facts, rows, key).belie_not_done(self.story.purchases[key.purchase].entry);
         let symptom = match (state, condition) {
             // The command then says that the retention is over.
             ("unknown" | "expired", _) if shown.is_some_and(|case| case.record.is_expired(case.now)) => None,
@@ -328,9 +335,9 @@ impl Judge {
     }
 }
 
-fn of_answers(facts: &Facts, key: Key, deeds: &Deeds<'_>) -> Verdicts {
+fn of_answers(facts: &Facts, key: Key, entry: Entry, deeds: &Deeds<'_>) -> Verdicts {
     let (history, ends, mut verdicts) = (&facts.keys[&key], deeds.ends(), Verdicts::new());
-    if history.relies_on_not_done && deeds.is_any() {
+    if history.relies_on_not_done && deeds.belie_not_done(entry) {
         verdicts.push((Symptom::DoneAfterNotDone, "has done something after \"not done\"".to_owned()));
     }
     for number in ends.iter().filter_map(|what| what.strip_prefix("declined ")?.parse::<u8>().ok()) {

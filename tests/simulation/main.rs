@@ -76,6 +76,11 @@ fn a_result_in_one_process_gives_the_plain_handler_of_another_no_new_tries() {
     survey(Backend::Sqlite, [2_035_608, 2_036_976], 1);
 }
 
+#[test]
+fn a_whole_handler_that_was_only_declined_may_be_found_not_done() {
+    survey(Backend::Sqlite, [3_047_140], 1);
+}
+
 /// For plants/run, which has switched a fault on.
 #[test]
 #[ignore = "tests/verification/run plants"]
