@@ -237,11 +237,23 @@ impl Bench {
         (id, owner)
     }
 
+    /// A fresh key whose owner has released it for a retry.
+    pub(crate) async fn released(&self) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.release(&owner).await.expect("release");
+        (id, owner)
+    }
+
+    /// A fresh key whose owner has written this checkpoint.
+    pub(crate) async fn checkpointed(&self, point: &RecoveryPoint, repeat: Repeat) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.checkpoint(&owner, point, repeat).await.expect("checkpoint");
+        (id, owner)
+    }
+
     /// A fresh key whose owner has written checkpoint 1, named `charging`.
     pub(crate) async fn charging(&self, repeat: Repeat) -> (KeyId, Arc<Claim>) {
-        let (id, owner) = self.fresh().await;
-        self.checkpoint(&owner, &point(1, "charging"), repeat).await.expect("checkpoint");
-        (id, owner)
+        self.checkpointed(&point(1, "charging"), repeat).await
     }
 
     /// A fresh key whose owner has completed it with this text.
@@ -302,6 +314,12 @@ impl Bench {
     /// Releases the lease without an end: the lease is over at once.
     pub(crate) async fn release_lease(&self, claim: &Arc<Claim>) {
         assert_eq!(self.renew(claim, Duration::ZERO).await, Ok(()), "the lease is released");
+    }
+
+    /// Writes checkpoint 1 of a charge that must never be repeated, and releases the lease.
+    pub(crate) async fn leave_in_doubt(&self, claim: &Arc<Claim>) {
+        self.checkpoint(claim, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+        self.release_lease(claim).await;
     }
 }
 

@@ -29,10 +29,8 @@ pub(super) async fn admin_find_of_nothing_is_nothing(bench: &Bench) {
 }
 
 pub(super) async fn admin_find_changes_nothing(bench: &Bench) {
-    let (stale, expired) = (bench.id(), bench.id());
-    let _owner = bench.take(&stale).await;
-    let owner = bench.take(&expired).await;
-    bench.complete(&owner, &answer("done")).await.expect("complete");
+    let (stale, _) = bench.fresh().await;
+    let (expired, _) = bench.completed("done").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     for id in [stale, expired] {
         let before = bench.record(&id).await;
@@ -133,13 +131,10 @@ pub(super) async fn admin_stuck_tells_what_is_in_doubt(bench: &Bench) {
 }
 
 pub(super) async fn admin_stuck_leaves_out_the_rest(bench: &Bench) {
-    let completed = bench.take(&bench.id()).await;
-    bench.complete(&completed, &answer("done")).await.expect("complete");
-    let released = bench.take(&bench.id()).await;
-    bench.release(&released).await.expect("release");
+    bench.completed("done").await;
+    bench.released().await;
     bench.elapse(LEASE + MARGIN).await;
-    let live = bench.take(&bench.id()).await;
-    bench.checkpoint(&live, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    bench.charging(Repeat::Never).await;
     assert_eq!(stuck(bench, 10).await, []);
 }
 

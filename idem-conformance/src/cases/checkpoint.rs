@@ -63,8 +63,7 @@ pub(super) async fn checkpoint_numbers_may_skip(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_again_is_taken_for_itself(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(1, "step"), Repeat::Never).await;
     let before = bench.record(&id).await;
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await, Ok(()));
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await, Ok(()));
@@ -72,8 +71,7 @@ pub(super) async fn checkpoint_again_is_taken_for_itself(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_number_is_used_once(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(2, "step"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(2, "step"), Repeat::Never).await;
     let before = bench.record(&id).await;
     let data = RecoveryPoint::new(2, "step", "other data").expect("a valid recovery point");
     let name =
@@ -85,9 +83,8 @@ pub(super) async fn checkpoint_number_is_used_once(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_late_undoes_nothing(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
     let mark = point(1, "charging");
-    bench.checkpoint(&owner, &mark, Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&mark, Repeat::Never).await;
     bench.checkpoint(&owner, &point(2, "charged"), Repeat::Always).await.expect("checkpoint");
     let before = bench.record(&id).await;
     assert_eq!(bench.checkpoint(&owner, &mark, Repeat::Never).await, INVALID);
@@ -95,8 +92,7 @@ pub(super) async fn checkpoint_late_undoes_nothing(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_numbers_run_over_all_owners(bench: &Bench) {
-    let (id, first) = bench.fresh().await;
-    bench.checkpoint(&first, &point(3, "step"), Repeat::Always).await.expect("checkpoint");
+    let (id, first) = bench.checkpointed(&point(3, "step"), Repeat::Always).await;
     bench.release_lease(&first).await;
     let second = bench.take(&id).await;
     assert_eq!(bench.checkpoint(&second, &point(1, "again"), Repeat::Always).await, INVALID);
@@ -108,14 +104,12 @@ pub(super) async fn checkpoint_numbers_run_over_all_owners(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_after_the_end_is_lost(bench: &Bench) {
-    let (_, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await.expect("checkpoint");
+    let (_, owner) = bench.checkpointed(&point(1, "step"), Repeat::Always).await;
     bench.complete(&owner, &answer("done")).await.expect("complete");
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await, LOST);
     assert_eq!(bench.checkpoint(&owner, &point(2, "step"), Repeat::Never).await, LOST);
 
-    let (_, owner) = bench.fresh().await;
-    bench.release(&owner).await.expect("release");
+    let (_, owner) = bench.released().await;
     assert_eq!(bench.checkpoint(&owner, &point(1, "step"), Repeat::Never).await, LOST);
 }
 
@@ -144,8 +138,7 @@ pub(super) async fn checkpoint_until_now_is_over_now(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "one"), Repeat::Until(LEASE * 5)).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(1, "one"), Repeat::Until(LEASE * 5)).await;
     let first = repeat_until(bench, &id).await;
     bench.checkpoint(&owner, &point(2, "two"), Repeat::Until(LEASE * 9)).await.expect("checkpoint");
     assert_eq!(repeat_until(bench, &id).await, first, "a later end does not count");

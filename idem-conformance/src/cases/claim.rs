@@ -12,7 +12,7 @@ use idem_core::{
 };
 use tokio::task::JoinSet;
 
-use super::scene::{Scene, arrange};
+use super::scene::{Scene, arrange, completed};
 use crate::{
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, key, point, request, request_of},
     step::{Reply, Step},
@@ -209,8 +209,7 @@ pub(super) async fn claim_storm_is_answered(bench: &Bench) {
 }
 
 pub(super) async fn claim_of_an_expired_record_starts_anew(bench: &Bench) {
-    let (id, claim) = bench.fresh().await;
-    bench.checkpoint(&claim, &point(7, "charged"), Repeat::Never).await.expect("checkpoint");
+    let (id, claim) = bench.checkpointed(&point(7, "charged"), Repeat::Never).await;
     bench.complete(&claim, &answer("old")).await.expect("complete");
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     let old = bench.record(&id).await;
@@ -224,10 +223,8 @@ pub(super) async fn claim_of_an_expired_record_starts_anew(bench: &Bench) {
     assert_eq!(record.version, old.map_or(1, |old| old.version + 1));
     assert_eq!((record.repeat_until, record.created_at), (RepeatUntil::Always, record.claimed_at));
 
-    let id = bench.id();
     // The same holds for an expired failed record, and for its last owner.
-    let first = bench.take(&id).await;
-    bench.release_lease(&first).await;
+    let (id, _) = bench.abandoned().await;
     let second = bench.take(&id).await;
     bench.release(&second).await.expect("release");
     bench.elapse(RETENTION + LEASE + MARGIN).await;
@@ -236,11 +233,7 @@ pub(super) async fn claim_of_an_expired_record_starts_anew(bench: &Bench) {
 }
 
 pub(super) async fn claim_of_an_expired_record_has_one_winner(bench: &Bench) {
-    let mut ids = Vec::new();
-    for _ in 0..25 {
-        let (id, _) = bench.completed("old").await;
-        ids.push(id);
-    }
+    let ids = completed(bench, 25, "old").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     for id in ids {
         one_winner(bench, &id, 16, Origin::Expired).await;

@@ -44,8 +44,7 @@ pub(super) async fn complete_again_keeps_the_first(bench: &Bench) {
 }
 
 pub(super) async fn complete_after_a_release_is_lost(bench: &Bench) {
-    let owner = bench.take(&bench.id()).await;
-    bench.release(&owner).await.expect("release");
+    let (_, owner) = bench.released().await;
     assert_eq!(bench.complete(&owner, &answer("late")).await, LOST);
 }
 
@@ -110,8 +109,7 @@ pub(super) async fn complete_for_no_time_is_over_at_once(bench: &Bench) {
 }
 
 pub(super) async fn complete_keeps_the_rest_of_the_record(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(2, "charged"), Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(2, "charged"), Repeat::Never).await;
     bench.elapse(MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.complete(&owner, &answer("done")).await.expect("complete");

@@ -23,16 +23,14 @@ pub(super) async fn failure_frees_the_key_at_once(bench: &Bench) {
 
 pub(super) async fn failure_retry_has_one_winner(bench: &Bench) {
     for round in bench.rounds(40) {
-        let (id, claim) = bench.fresh().await;
-        bench.release(&claim).await.expect("release");
+        let (id, _) = bench.released().await;
         one_winner(bench, &id, if round == 0 { 32 } else { 12 }, Origin::Retried).await;
         assert_eq!(bench.record(&id).await.map(|record| record.token), Some(2), "one retry");
     }
 }
 
 pub(super) async fn failure_keeps_the_recovery_point(bench: &Bench) {
-    let (id, first) = bench.fresh().await;
-    bench.checkpoint(&first, &point(2, "half"), Repeat::Always).await.expect("checkpoint");
+    let (id, first) = bench.checkpointed(&point(2, "half"), Repeat::Always).await;
     bench.release(&first).await.expect("release");
     let retry = bench.take(&id).await;
     assert_eq!((retry.checkpoint(), retry.point()), (2, Some(&point(2, "half"))));
@@ -55,8 +53,7 @@ pub(super) async fn failure_keeps_the_rest_of_the_record(bench: &Bench) {
 }
 
 pub(super) async fn failure_again_is_the_same(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.release(&owner).await.expect("release");
+    let (id, owner) = bench.released().await;
     bench.elapse(MARGIN).await;
     let before = bench.record(&id).await;
     assert_eq!(bench.release(&owner).await, Ok(()));
@@ -70,8 +67,7 @@ pub(super) async fn failure_after_completion_is_lost(bench: &Bench) {
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::Completed(_)));
 
     // The effect that was open at the end does not matter any more: the operation has ended.
-    let owner = bench.take(&bench.id()).await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
+    let (_, owner) = bench.charging(Repeat::Never).await;
     bench.complete(&owner, &answer("done")).await.expect("complete");
     assert_eq!(bench.release(&owner).await, LOST);
 }
@@ -119,8 +115,7 @@ pub(super) async fn failure_is_kept_from_its_end(bench: &Bench) {
 
 pub(super) async fn failure_for_no_time_frees_the_key(bench: &Bench) {
     for same in [body("first"), body("corrected")] {
-        let (id, owner) = bench.fresh().await;
-        bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await.expect("checkpoint");
+        let (id, owner) = bench.checkpointed(&point(1, "step"), Repeat::Always).await;
         for _ in 0..2 {
             let release = Step::Release(Arc::clone(&owner), Duration::ZERO);
             assert_eq!(bench.write(release).await, Ok(()), "once, and once more as a repetition");

@@ -46,8 +46,7 @@ pub(super) async fn fence_after_a_takeover_is_lost(bench: &Bench) {
 }
 
 pub(super) async fn fence_after_a_retry_is_lost(bench: &Bench) {
-    let (id, first) = bench.fresh().await;
-    bench.release(&first).await.expect("release");
+    let (id, first) = bench.released().await;
     let second = bench.take(&id).await;
     all_lost(bench, &first).await;
     bench.release(&second).await.expect("release");
@@ -65,8 +64,7 @@ pub(super) async fn fence_of_an_earlier_operation_is_lost(bench: &Bench) {
 }
 
 pub(super) async fn fence_after_a_sweep_is_lost(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.release(&owner).await.expect("release");
+    let (id, owner) = bench.released().await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     assert_eq!(bench.store.sweep(10).await.ok(), Some(1));
     all_lost(bench, &owner).await;

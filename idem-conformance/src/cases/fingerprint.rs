@@ -10,7 +10,7 @@ use idem_core::{
 };
 
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, point, request, request_of},
+    bench::{Bench, LEASE, MARGIN, RETENTION, answer, body, request, request_of},
     step::{Reply, Step},
 };
 
@@ -35,18 +35,12 @@ async fn cannot_tell(bench: &Bench, id: &KeyId) {
 
 /// A key in each state in which its record is still valid.
 async fn every_state(bench: &Bench) -> [KeyId; 5] {
-    let live = bench.id();
-    let (stale, doubt, completed, failed) = (bench.id(), bench.id(), bench.id(), bench.id());
-    let claim = bench.take(&stale).await;
-    bench.release_lease(&claim).await;
-    let claim = bench.take(&doubt).await;
-    bench.checkpoint(&claim, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-    bench.release_lease(&claim).await;
-    let claim = bench.take(&completed).await;
-    bench.complete(&claim, &answer("secret")).await.expect("complete");
-    let claim = bench.take(&failed).await;
-    bench.release(&claim).await.expect("release");
-    bench.take(&live).await;
+    let (stale, _) = bench.abandoned().await;
+    let (doubt, owner) = bench.fresh().await;
+    bench.leave_in_doubt(&owner).await;
+    let (completed, _) = bench.completed("secret").await;
+    let (failed, _) = bench.released().await;
+    let (live, _) = bench.fresh().await;
     [live, stale, doubt, completed, failed]
 }
 
@@ -75,8 +69,7 @@ pub(super) async fn fingerprint_of_another_request_sees_no_answer(bench: &Bench)
 }
 
 pub(super) async fn fingerprint_of_another_request_retries_nothing(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.release(&owner).await.expect("release");
+    let (id, _) = bench.released().await;
     is_refused(bench, &id).await;
     assert_eq!(bench.take(&id).await.origin(), Origin::Retried, "the first request still can");
 }

@@ -39,8 +39,7 @@ pub(super) async fn lease_takeover_has_one_winner(bench: &Bench) {
 }
 
 pub(super) async fn lease_takeover_keeps_the_operation(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(3, "charging"), Repeat::Until(LEASE * 10)).await.expect("checkpoint");
+    let (id, _) = bench.checkpointed(&point(3, "charging"), Repeat::Until(LEASE * 10)).await;
     bench.elapse(LEASE + MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.take(&id).await;
@@ -164,8 +163,7 @@ pub(super) async fn lease_renewal_touches_nothing_else(bench: &Bench) {
 }
 
 pub(super) async fn lease_renewed_with_zero_is_released(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "half"), Repeat::Always).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(1, "half"), Repeat::Always).await;
     bench.release_lease(&owner).await;
     assert_eq!(bench.record(&id).await.map(|record| record.state), Some(State::InProgress));
     let next = bench.take(&id).await;
@@ -180,13 +178,11 @@ pub(super) async fn lease_over_can_be_renewed_by_its_owner(bench: &Bench) {
 }
 
 pub(super) async fn lease_of_an_ended_record_cannot_be_renewed(bench: &Bench) {
-    let owner = bench.take(&bench.id()).await;
-    bench.complete(&owner, &answer("done")).await.expect("complete");
+    let (_, owner) = bench.completed("done").await;
     assert_eq!(bench.renew(&owner, LEASE).await, LOST);
     assert_eq!(bench.renew(&owner, Duration::ZERO).await, LOST);
 
-    let owner = bench.take(&bench.id()).await;
-    bench.release(&owner).await.expect("release");
+    let (_, owner) = bench.released().await;
     assert_eq!(bench.renew(&owner, LEASE).await, LOST);
     assert_eq!(bench.renew(&owner, Duration::ZERO).await, LOST);
 }

@@ -77,8 +77,7 @@ pub(super) async fn request_is_not_taken_from_the_refused(bench: &Bench) {
     let (id, owner, asked) = owned(bench).await;
     let busy = bench.claim(&other(&id)).await;
     assert!(matches!(busy, Ok(ClaimOutcome::InProgress { .. })), "{busy:?}");
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-    bench.release_lease(&owner).await;
+    bench.leave_in_doubt(&owner).await;
     let doubt = bench.claim(&other(&id)).await;
     assert!(matches!(doubt, Ok(ClaimOutcome::InDoubt { .. })), "{doubt:?}");
     assert_eq!(stored(bench, &id).await, Some(asked));
@@ -137,8 +136,7 @@ pub(super) async fn request_goes_with_a_decided_answer(bench: &Bench) {
         (Decision::Resume(point(2, "charged")), true),
     ] {
         let (id, owner, asked) = owned(bench).await;
-        bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-        bench.release_lease(&owner).await;
+        bench.leave_in_doubt(&owner).await;
         let seen = record(bench, &id).await;
         assert_eq!(bench.resolve(&seen, &decision).await, Ok(()));
         assert_eq!(stored(bench, &id).await, Some(asked).filter(|_| stays), "{decision:?}");

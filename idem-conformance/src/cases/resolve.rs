@@ -39,9 +39,8 @@ pub(super) async fn resolve_fails_and_the_next_starts_anew(bench: &Bench) {
 pub(super) async fn resolve_forgets_no_recorded_effect(bench: &Bench) {
     // The engine writes such a point: the refund is done, and the fax may have been sent.
     const NOTED: &str = r#"{"v":1,"effects":[{"name":"refund","result":7},{"name":"fax","open":"never"}]}"#;
-    let (id, owner) = bench.fresh().await;
     let half_done = RecoveryPoint::new(1, "fax", NOTED).expect("a valid recovery point");
-    bench.checkpoint(&owner, &half_done, Repeat::Never).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&half_done, Repeat::Never).await;
     bench.release_lease(&owner).await;
     let seen = bench.record(&id).await.expect("there is a record");
     assert_eq!(bench.resolve(&seen, &Decision::NotDone).await, INVALID, "the next run would refund again");
@@ -112,8 +111,7 @@ pub(super) async fn resolve_is_never_taken_for_an_owners_step(bench: &Bench) {
     assert_eq!(bench.resolve(&seen, &Decision::NotDone).await, LOST);
 
     // The next owner completes with the same answer: the next token, but a later version.
-    let (id, owner) = bench.fresh().await;
-    bench.checkpoint(&owner, &point(1, "step"), Repeat::Always).await.expect("checkpoint");
+    let (id, owner) = bench.checkpointed(&point(1, "step"), Repeat::Always).await;
     bench.release_lease(&owner).await;
     let seen = bench.record(&id).await.expect("there is a record");
     let next = bench.take(&id).await;
@@ -131,8 +129,7 @@ pub(super) async fn resolve_settles_every_operation_whose_lease_is_over(bench: &
     // Not in doubt: the next claim could take the operation over, now or for some time.
     for repeat in [Repeat::Always, Repeat::Until(LEASE * 9)] {
         for decision in decisions() {
-            let (id, owner) = bench.fresh().await;
-            bench.checkpoint(&owner, &point(1, "step"), repeat).await.expect("checkpoint");
+            let (id, owner) = bench.checkpointed(&point(1, "step"), repeat).await;
             bench.release_lease(&owner).await;
             let seen = bench.record(&id).await.expect("there is a record");
             assert_eq!(bench.resolve(&seen, &decision).await, Ok(()), "{decision:?}");
@@ -148,8 +145,7 @@ pub(super) async fn resolve_settles_every_operation_whose_lease_is_over(bench: &
     let (settled, owner) = bench.charging(Repeat::Never).await;
     bench.release_lease(&owner).await;
     bench.complete(&owner, &answer("slow")).await.expect("complete");
-    let (failed, owner) = bench.fresh().await;
-    bench.release(&owner).await.expect("release");
+    let (failed, _) = bench.released().await;
     for id in [live, marked, completed, settled, failed] {
         let seen = bench.record(&id).await.expect("there is a record");
         let resume = Decision::Resume(point(seen.checkpoint + 1, "decided"));
@@ -200,15 +196,11 @@ pub(super) async fn resolve_fences_off_the_old_owner(bench: &Bench) {
         bench.resolve(&seen, &decision).await.expect("resolve");
         all_lost(bench, &owner).await;
         let again = Step::Claim(request).call(&*bench.store).await;
-        let fits = match (&decision, &again) {
-            (Decision::Complete(_), Reply::Claim(Ok(ClaimOutcome::Completed(_)))) => true,
-            (Decision::NotDone, reply) => {
-                reply.claim().is_some_and(|claim| claim.origin() == Origin::Retried)
-            }
-            (Decision::Resume(_), reply) => {
-                reply.claim().is_some_and(|claim| claim.origin() == Origin::TakenOver)
-            }
-            (Decision::Complete(_), _) => false,
+        let origin = again.claim().map(idem_core::store::Claim::origin);
+        let fits = match decision {
+            Decision::Complete(_) => matches!(again, Reply::Claim(Ok(ClaimOutcome::Completed(_)))),
+            Decision::NotDone => origin == Some(Origin::Retried),
+            Decision::Resume(_) => origin == Some(Origin::TakenOver),
         };
         assert!(fits, "the old owner's claim, sent again after {decision:?}, was answered with {again:?}");
     }
@@ -290,8 +282,7 @@ pub(super) async fn resolve_log_outlives_the_record(bench: &Bench) {
     let mut operations = Vec::new();
     for sweeps in [false, true, true] {
         let owner = bench.take(&id).await;
-        bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-        bench.release_lease(&owner).await;
+        bench.leave_in_doubt(&owner).await;
         let seen = bench.record(&id).await.expect("there is a record");
         assert_eq!(bench.resolve(&seen, &Decision::NotDone).await, Ok(()));
         operations.push(seen.operation);

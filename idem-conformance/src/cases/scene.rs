@@ -76,17 +76,8 @@ pub(super) async fn arrange_at(bench: &Bench, scene: Scene, id: KeyId) -> Step {
         }
         Scene::Retry => bench.release(&owner).await.expect("release"),
         Scene::Takeover => bench.release_lease(&owner).await,
-        Scene::Completed | Scene::Failed | Scene::Resumed => {
-            bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-            bench.release_lease(&owner).await;
-        }
-        Scene::First
-        | Scene::Again
-        | Scene::Renewal
-        | Scene::ReleaseLease
-        | Scene::Mark
-        | Scene::Completion
-        | Scene::Release => {}
+        Scene::Completed | Scene::Failed | Scene::Resumed => bench.leave_in_doubt(&owner).await,
+        _ => {}
     }
     let decide = async |decision| {
         let seen = bench.record(&id).await.expect("there is a record");
@@ -107,6 +98,16 @@ pub(super) async fn arrange_at(bench: &Bench, scene: Scene, id: KeyId) -> Step {
     }
 }
 
+/// Completes `count` fresh keys with this text.
+pub(super) async fn completed(bench: &Bench, count: usize, text: &str) -> Vec<KeyId> {
+    let mut ids = Vec::new();
+    for _ in 0..count {
+        let (id, _) = bench.completed(text).await;
+        ids.push(id);
+    }
+    ids
+}
+
 /// An operation in doubt.
 pub(super) struct Doubt {
     pub(super) id: KeyId,
@@ -117,8 +118,7 @@ pub(super) struct Doubt {
 
 pub(super) async fn doubt(bench: &Bench) -> Doubt {
     let (id, request, owner) = bench.fresh_with_request().await;
-    bench.checkpoint(&owner, &point(1, "charging"), Repeat::Never).await.expect("checkpoint");
-    bench.release_lease(&owner).await;
+    bench.leave_in_doubt(&owner).await;
     let seen = bench.record(&id).await.expect("there is a record");
     Doubt { id, request, owner, seen }
 }

@@ -7,20 +7,11 @@ use idem_core::{
     store::{ClaimOutcome, Origin, Repeat},
 };
 
+use super::scene::completed;
 use crate::{
     bench::{Bench, LEASE, MARGIN, RETENTION, answer, key, request},
     step::{Reply, Step},
 };
-
-/// Completes `count` fresh keys.
-async fn completed(bench: &Bench, count: usize) -> Vec<KeyId> {
-    let mut ids = Vec::new();
-    for _ in 0..count {
-        let (id, _) = bench.completed("done").await;
-        ids.push(id);
-    }
-    ids
-}
 
 async fn left(bench: &Bench, ids: &[KeyId]) -> usize {
     let mut left = 0;
@@ -35,9 +26,8 @@ async fn sweep(bench: &Bench, limit: u32) -> u64 {
 }
 
 pub(super) async fn sweep_deletes_what_outlived_its_retention(bench: &Bench) {
-    let mut ids = completed(bench, 2).await;
-    let (released, claim) = bench.fresh().await;
-    bench.release(&claim).await.expect("release");
+    let mut ids = completed(bench, 2, "done").await;
+    let (released, _) = bench.released().await;
     ids.push(released);
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     assert_eq!(sweep(bench, 100).await, 3);
@@ -47,9 +37,8 @@ pub(super) async fn sweep_deletes_what_outlived_its_retention(bench: &Bench) {
 }
 
 pub(super) async fn sweep_keeps_what_is_retained(bench: &Bench) {
-    let ids = completed(bench, 2).await;
-    let (released, claim) = bench.fresh().await;
-    bench.release(&claim).await.expect("release");
+    let ids = completed(bench, 2, "done").await;
+    let (released, _) = bench.released().await;
     bench.elapse(RETENTION.saturating_sub(MARGIN)).await;
     assert_eq!(sweep(bench, 100).await, 0);
     assert!(matches!(bench.ask(&ids[0]).await, ClaimOutcome::Completed(_)));
@@ -83,7 +72,7 @@ pub(super) async fn sweep_never_takes_what_is_in_doubt(bench: &Bench) {
 }
 
 pub(super) async fn sweep_deletes_at_most_its_limit(bench: &Bench) {
-    let mut ids = completed(bench, 4).await;
+    let mut ids = completed(bench, 4, "done").await;
     for number in 0..3 {
         // A record is identified by scope and key, so the same key in other scopes gives three more records.
         let id = key(&format!("scope {number}"), ids[0].key().as_str());
@@ -102,9 +91,9 @@ pub(super) async fn sweep_deletes_at_most_its_limit(bench: &Bench) {
 pub(super) async fn sweep_skips_live_records(bench: &Bench) {
     // Records in progress come first and last. A sweep that stops at one of them would delete nothing.
     let before = bench.take(&bench.id()).await;
-    let old = completed(bench, 3).await;
+    let old = completed(bench, 3, "done").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
-    let young = completed(bench, 3).await;
+    let young = completed(bench, 3, "done").await;
     let after = bench.take(&bench.id()).await;
     assert_eq!(sweep(bench, 3).await, 3);
     assert_eq!((left(bench, &old).await, left(bench, &young).await), (0, 3));
@@ -114,7 +103,7 @@ pub(super) async fn sweep_skips_live_records(bench: &Bench) {
 }
 
 pub(super) async fn sweep_by_many_counts_each_once(bench: &Bench) {
-    let ids = completed(bench, 40).await;
+    let ids = completed(bench, 40, "done").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     let mut swept = 0;
     while left(bench, &ids).await > 0 {
@@ -141,8 +130,7 @@ pub(super) async fn sweep_keeps_what_is_claimed_meanwhile(bench: &Bench) {
 
 pub(super) async fn sweep_and_a_late_write_do_not_meet(bench: &Bench) {
     for _ in bench.rounds(20) {
-        let (id, claim) = bench.fresh().await;
-        bench.release(&claim).await.expect("release");
+        let (id, claim) = bench.released().await;
         bench.elapse(RETENTION + LEASE + MARGIN).await;
         let late: StoredResponse = answer("late");
         bench.race(&[Step::Sweep(id.clone()), Step::Complete(Arc::clone(&claim), late, RETENTION)]).await;
@@ -153,7 +141,7 @@ pub(super) async fn sweep_and_a_late_write_do_not_meet(bench: &Bench) {
 
 pub(super) async fn sweep_of_nothing_deletes_nothing(bench: &Bench) {
     assert_eq!(sweep(bench, 100).await, 0);
-    let ids = completed(bench, 1).await;
+    let ids = completed(bench, 1, "done").await;
     bench.elapse(RETENTION + LEASE + MARGIN).await;
     assert_eq!(sweep(bench, 0).await, 0);
     assert_eq!(left(bench, &ids).await, 1);

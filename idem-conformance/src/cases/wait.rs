@@ -1,22 +1,14 @@
 //! Duplicates that ask again until the owner is done.
 
-use std::sync::Arc;
-
 use idem_core::{
     KeyId,
-    store::{Claim, ClaimOutcome, Repeat},
+    store::{ClaimOutcome, Repeat},
 };
 
 use crate::bench::{Bench, LEASE, MARGIN, answer, point, request};
 
 /// Far more than the connections of a store.
 const CROWD: usize = 64;
-
-/// A fresh key and its owner.
-async fn owned(bench: &Bench) -> (KeyId, Arc<Claim>) {
-    let (id, owner) = bench.fresh().await;
-    (id, owner)
-}
 
 /// Another caller asks for the key and has to wait.
 async fn told_to_wait(bench: &Bench, id: &KeyId) {
@@ -25,7 +17,7 @@ async fn told_to_wait(bench: &Bench, id: &KeyId) {
 }
 
 pub(super) async fn wait_takes_nothing_from_the_owner(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     for _ in 0..CROWD {
         told_to_wait(bench, &id).await;
     }
@@ -35,7 +27,7 @@ pub(super) async fn wait_takes_nothing_from_the_owner(bench: &Bench) {
 }
 
 pub(super) async fn wait_ends_with_the_answer(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     told_to_wait(bench, &id).await;
     told_to_wait(bench, &id).await;
     assert_eq!(bench.complete(&owner, &answer("done")).await, Ok(()));
@@ -46,7 +38,7 @@ pub(super) async fn wait_ends_with_the_answer(bench: &Bench) {
 }
 
 pub(super) async fn wait_ends_with_a_takeover(bench: &Bench) {
-    let (id, owner) = owned(bench).await;
+    let (id, owner) = bench.fresh().await;
     told_to_wait(bench, &id).await;
     bench.elapse(LEASE + MARGIN).await;
     let outcome = bench.claim(&request(&id)).await;
