@@ -224,12 +224,8 @@ impl KeyStore for Faulty {
         repeat: Repeat,
     ) -> Result<(), StoreError> {
         let (claim, point) = (same_claim(claim), point.clone());
-        self.meet(
-            Call::Checkpoint,
-            |()| None,
-            |store| async move { store.checkpoint(&claim, &point, repeat).await },
-        )
-        .await
+        let write = |store: Arc<dyn Admin>| async move { store.checkpoint(&claim, &point, repeat).await };
+        self.meet(Call::Checkpoint, |()| None, write).await
     }
 
     async fn complete(
@@ -239,12 +235,8 @@ impl KeyStore for Faulty {
         retention: Duration,
     ) -> Result<(), StoreError> {
         let (claim, response) = (same_claim(claim), response.clone());
-        self.meet(
-            Call::Complete,
-            |()| None,
-            |store| async move { store.complete(&claim, &response, retention).await },
-        )
-        .await
+        let write = |store: Arc<dyn Admin>| async move { store.complete(&claim, &response, retention).await };
+        self.meet(Call::Complete, |()| None, write).await
     }
 
     async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {
@@ -291,12 +283,9 @@ impl Admin for Faulty {
         retention: Duration,
     ) -> Result<(), StoreError> {
         let (seen, decision, decided) = (seen.clone(), decision.clone(), decided.clone());
-        self.meet(
-            Call::Resolve,
-            |()| None,
-            |store| async move { store.resolve(&seen, &decision, &decided, retention).await },
-        )
-        .await
+        let write =
+            |store: Arc<dyn Admin>| async move { store.resolve(&seen, &decision, &decided, retention).await };
+        self.meet(Call::Resolve, |()| None, write).await
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {

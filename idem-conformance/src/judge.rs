@@ -112,24 +112,19 @@ pub(crate) fn agree(seen: &Reply, early: &Reply, late: &Reply, window: Window) -
         (Reply::Found(Ok(seen)), Reply::Found(Ok(early)), Reply::Found(Ok(late))) => {
             between(seen.as_deref(), early.as_deref(), late.as_deref()).is_ok()
         }
-        (Reply::Claim(_) | Reply::Looked(_) | Reply::Write(_) | Reply::Swept(_) | Reply::Found(_), _, _) => {
-            false
-        }
+        _ => false,
     }
 }
 
 fn same_outcome(seen: &ClaimOutcome, early: &ClaimOutcome, late: &ClaimOutcome, window: Window) -> bool {
     match (seen, early, late) {
         (ClaimOutcome::Claimed(seen), ClaimOutcome::Claimed(early), ClaimOutcome::Claimed(_)) => {
-            (seen.id(), seen.fence(), seen.fingerprint(), seen.origin(), seen.checkpoint(), seen.point())
-                == (
-                    early.id(),
-                    early.fence(),
-                    early.fingerprint(),
-                    early.origin(),
-                    early.checkpoint(),
-                    early.point(),
-                )
+            seen.id() == early.id()
+                && seen.fence() == early.fence()
+                && seen.fingerprint() == early.fingerprint()
+                && seen.origin() == early.origin()
+                && seen.checkpoint() == early.checkpoint()
+                && seen.point() == early.point()
         }
         (ClaimOutcome::Completed(seen), ClaimOutcome::Completed(early), ClaimOutcome::Completed(_)) => {
             seen == early
@@ -150,15 +145,7 @@ fn same_outcome(seen: &ClaimOutcome, early: &ClaimOutcome, late: &ClaimOutcome, 
             ClaimOutcome::InDoubt { since: late },
         ) => (early..=late).contains(&seen),
         (ClaimOutcome::Mismatch, ClaimOutcome::Mismatch, ClaimOutcome::Mismatch) => true,
-        (
-            ClaimOutcome::Claimed(_)
-            | ClaimOutcome::Completed(_)
-            | ClaimOutcome::InProgress { .. }
-            | ClaimOutcome::InDoubt { .. }
-            | ClaimOutcome::Mismatch,
-            _,
-            _,
-        ) => false,
+        _ => false,
     }
 }
 
@@ -232,17 +219,13 @@ impl Differences {
         late: Option<SystemTime>,
     ) {
         let text = match (seen, early, late) {
-            (None, None, None) => return,
-            (Some(seen), Some(early), Some(late)) => {
-                if (early..=late).contains(&seen) {
-                    return;
-                }
-                match (seen.duration_since(late), early.duration_since(seen)) {
-                    (Ok(by), _) if by > Duration::ZERO => format!("{field} is {by:?} too late"),
-                    (_, Ok(by)) => format!("{field} is {by:?} too early"),
-                    (_, Err(_)) => format!("{field} is off"),
-                }
+            (Some(seen), Some(_), Some(late)) if seen > late => {
+                format!("{field} is {:?} too late", seen.duration_since(late).unwrap_or_default())
             }
+            (Some(seen), Some(early), Some(_)) if seen < early => {
+                format!("{field} is {:?} too early", early.duration_since(seen).unwrap_or_default())
+            }
+            (Some(_), Some(_), Some(_)) | (None, None, None) => return,
             (seen, expected, _) => format!("{field} is {seen:?}, not {expected:?}"),
         };
         self.0.push(text);

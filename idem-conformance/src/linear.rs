@@ -51,10 +51,7 @@ const STEPS: usize = 100_000;
 pub fn run<H: Harness>(histories: u64) -> Tally {
     let first = seed::number("IDEM_LINEAR_SEED").unwrap_or(0);
     let histories = seed::number("IDEM_LINEAR_HISTORIES").unwrap_or(histories);
-    match check::<H>(first..first + histories) {
-        Ok(tally) => tally,
-        Err(unexplained) => panic!("{unexplained}"),
-    }
+    check::<H>(first..first + histories).unwrap_or_else(|unexplained| panic!("{unexplained}"))
 }
 
 /// Like [`run`], but with one history for each of these seeds.

@@ -32,10 +32,7 @@ use crate::{Harness, Tally, seed};
 pub fn run<H: Harness>(walks: u64, steps: usize) -> Tally {
     let first = seed::number("IDEM_LOCKSTEP_SEED").unwrap_or(0);
     let walks = seed::number("IDEM_LOCKSTEP_WALKS").unwrap_or(walks);
-    match check::<H>(first..first + walks, steps) {
-        Ok(tally) => tally,
-        Err(difference) => panic!("{difference}"),
-    }
+    check::<H>(first..first + walks, steps).unwrap_or_else(|difference| panic!("{difference}"))
 }
 
 /// Like [`run`], but with one walk for each of these seeds.

@@ -35,12 +35,8 @@ async fn done(harness: &impl Harness, id: KeyId, text: &'static str) -> Record {
         op.complete(StoredResponse::json(201, &format!("answer {text}"))?).await
     };
     let engine = Engine::new(harness.store());
-    drop(
-        engine
-            .run(id.clone(), Fingerprint::of(text).finish(), &Policy::default(), work)
-            .await
-            .expect("a run"),
-    );
+    let ran = engine.run(id.clone(), Fingerprint::of(text).finish(), &Policy::default(), work).await;
+    drop(ran.expect("a run"));
     harness.elapse(MARGIN).await;
     harness.store().find(&id).await.expect("a read").expect("a record")
 }

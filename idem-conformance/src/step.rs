@@ -205,16 +205,13 @@ impl Reply {
                 Origin::TakenOver => "taken over",
             },
             Self::Looked(Ok(None)) => "free",
-            Self::Looked(Ok(Some(ClaimOutcome::Claimed(_)))) => "claimed",
-            Self::Claim(Ok(ClaimOutcome::Completed(_)))
-            | Self::Looked(Ok(Some(ClaimOutcome::Completed(_)))) => "completed",
-            Self::Claim(Ok(ClaimOutcome::InProgress { .. }))
-            | Self::Looked(Ok(Some(ClaimOutcome::InProgress { .. }))) => "in progress",
-            Self::Claim(Ok(ClaimOutcome::InDoubt { .. }))
-            | Self::Looked(Ok(Some(ClaimOutcome::InDoubt { .. }))) => "in doubt",
-            Self::Claim(Ok(ClaimOutcome::Mismatch)) | Self::Looked(Ok(Some(ClaimOutcome::Mismatch))) => {
-                "mismatch"
-            }
+            Self::Claim(Ok(outcome)) | Self::Looked(Ok(Some(outcome))) => match outcome {
+                ClaimOutcome::Claimed(_) => "claimed",
+                ClaimOutcome::Completed(_) => "completed",
+                ClaimOutcome::InProgress { .. } => "in progress",
+                ClaimOutcome::InDoubt { .. } => "in doubt",
+                ClaimOutcome::Mismatch => "mismatch",
+            },
             Self::Write(Ok(())) if wrote => "written",
             Self::Write(Ok(())) | Self::Swept(Ok(_)) => "ok",
             Self::Found(Ok(None)) => "none",

@@ -124,12 +124,6 @@ pub struct Written {
     pub messages: Vec<String>,
 }
 
-impl Written {
-    fn counts(&self) -> (u64, usize) {
-        (self.rows, self.messages.len())
-    }
-}
-
 suite::group! { ($) transactions, Transactions, Stage::<H>::set;
     transaction_leaves_row_message_and_answer "a transaction that ends an operation commits row, message and answer together"
     transaction_that_is_rolled_back_leaves_nothing "a transaction that is rolled back leaves no row, no message and no answer"
@@ -254,7 +248,8 @@ impl<H: Transactions> Stage<H> {
     }
 
     async fn counts(&self) -> (u64, usize) {
-        self.harness.written().await.counts()
+        let written = self.harness.written().await;
+        (written.rows, written.messages.len())
     }
 
     async fn record(&self) -> Record {

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use idem_core::{
-    KeyId, StoredResponse,
+    KeyId,
     admin::Decision,
     store::{Claim, Record, Repeat},
 };
@@ -203,7 +203,11 @@ impl Act {
             }
             Self::Release(whose, retention) => claim(*whose).map(|claim| Step::Release(claim, *retention)),
             Self::Resolve(verdict) => latest.found.clone().map(|seen| {
-                let decision = verdict.about(&seen, answer(mark), mark);
+                let decision = match verdict {
+                    Verdict::Complete => Decision::Complete(answer(mark)),
+                    Verdict::NotDone => Decision::NotDone,
+                    Verdict::Resume => Decision::Resume(point(seen.checkpoint + 1, mark)),
+                };
                 Step::Resolve(Box::new(seen), decision, RETENTION)
             }),
             Self::Find => Some(Step::Find(id.clone())),
@@ -211,25 +215,9 @@ impl Act {
             Self::SameAgain => last.cloned(),
         };
         // A caller without a claim makes a claim instead. A caller that has seen no record reads one instead.
-        step.unwrap_or_else(|| match self {
-            Self::Resolve(_) | Self::SameAgain | Self::Find => Step::Find(id.clone()),
-            Self::Claim { .. }
-            | Self::Look
-            | Self::Renew(..)
-            | Self::Checkpoint(..)
-            | Self::Complete(..)
-            | Self::Release(..)
-            | Self::Sweep => Step::Claim(request_of(id, body("pay 10"))),
+        let reads = matches!(self, Self::Resolve(_) | Self::SameAgain);
+        step.unwrap_or_else(|| {
+            if reads { Step::Find(id.clone()) } else { Step::Claim(request_of(id, body("pay 10"))) }
         })
-    }
-}
-
-impl Verdict {
-    fn about(self, seen: &Record, answer: StoredResponse, mark: &str) -> Decision {
-        match self {
-            Self::Complete => Decision::Complete(answer),
-            Self::NotDone => Decision::NotDone,
-            Self::Resume => Decision::Resume(point(seen.checkpoint + 1, mark)),
-        }
     }
 }

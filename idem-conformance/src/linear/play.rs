@@ -80,8 +80,13 @@ impl Caller {
             let mark = format!("caller {}, call {number}", self.number);
             let last = ops.last().map(|op| &op.step);
             let step = act.step(&self.id, &mine, &self.shared.answers(), last, &mark);
-            if let Some(delayed) = self.plan(fault, &step) {
-                late.spawn(land(delayed, there + back));
+            match fault {
+                Fault::None => {}
+                Fault::LoseReply => self.store.lose_reply(step.method()),
+                Fault::LoseRequest => self.store.lose_request(step.method()),
+                Fault::Delay => {
+                    late.spawn(land(self.store.delay(step.method()), there + back));
+                }
             }
             let op = self.shared.call(self.number, step, &self.store, (there, back)).await;
             self.shared.answers().learn(&op);
@@ -90,16 +95,6 @@ impl Caller {
         }
         late.join_all().await;
         ops
-    }
-
-    fn plan(&self, fault: Fault, step: &Step) -> Option<Delayed> {
-        match fault {
-            Fault::None => {}
-            Fault::LoseReply => self.store.lose_reply(step.method()),
-            Fault::LoseRequest => self.store.lose_request(step.method()),
-            Fault::Delay => return Some(self.store.delay(step.method())),
-        }
-        None
     }
 }
 

@@ -195,17 +195,8 @@ fn is_fresh(origin: Origin) -> bool {
 }
 
 fn attempt(step: &Step) -> Option<AttemptId> {
-    match step {
-        Step::Claim(request) => Some(request.attempt),
-        Step::Look(_)
-        | Step::Renew(..)
-        | Step::Checkpoint(..)
-        | Step::Complete(..)
-        | Step::Release(..)
-        | Step::Resolve(..)
-        | Step::Find(_)
-        | Step::Sweep(_) => None,
-    }
+    let Step::Claim(request) = step else { return None };
+    Some(request.attempt)
 }
 
 /// A placeholder for an id that no reply has shown yet. No store draws this id.

@@ -7,7 +7,7 @@ use std::{
 };
 
 use idem_core::{
-    Fingerprint, KeyId, Scope,
+    Fingerprint, KeyId,
     admin::{Admin, Stuck},
     store::{
         AttemptId, ClaimOutcome, ClaimRequest, MAX_SPAN, OperationId, Origin, Record, Repeat, RepeatUntil,
@@ -22,6 +22,7 @@ use super::{
 };
 use crate::{
     Harness,
+    bench::key,
     judge::{Window, agree, between},
     step::{Random, Reply, Step},
     trail::causes,
@@ -61,8 +62,7 @@ impl Clock {
 
 impl Model {
     pub(super) async fn start(handles: [Arc<dyn Admin>; 2], understated: Duration) -> Result<Self, String> {
-        let id = |key: &str| Some(KeyId::new(Scope::new("lockstep").ok()?, key.parse().ok()?));
-        let pace = id("pace").ok_or("the walk has a wrong key")?;
+        let pace = key("lockstep", "pace");
         let same = Fingerprint::of("lockstep").finish();
         let request = ClaimRequest::new(pace.clone(), same, MAX_SPAN, Duration::ZERO)
             .map_err(|error| error.to_string())?;
@@ -251,7 +251,7 @@ impl Model {
     /// Compares every record.
     pub(super) async fn compare_all(&self) -> Result<(), String> {
         for (number, (id, record)) in self.world.records.iter().enumerate() {
-            same(look(&*self.handles[number % 2], id).await?.as_ref(), Some(record))?;
+            between(look(&*self.handles[number % 2], id).await?.as_ref(), Some(record), Some(record))?;
         }
         Ok(())
     }
@@ -299,8 +299,4 @@ fn age(record: &mut Record, by: Duration) {
         State::InProgress => {}
         State::Completed { ended_at, .. } | State::Failed { ended_at } => *ended_at -= by,
     }
-}
-
-fn same(found: Option<&Record>, expected: Option<&Record>) -> Result<(), String> {
-    between(found, expected, expected)
 }
