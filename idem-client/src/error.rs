@@ -1,6 +1,6 @@
 //! Errors that say what to do next.
 
-use std::{borrow::Cow, error, fmt};
+use std::{borrow::Cow, error};
 
 use idem_core::{
     BoxError, StoredResponse,
@@ -33,6 +33,8 @@ pub enum ErrorKind {
 }
 
 /// Why a request was not recorded, or has no response.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
@@ -62,29 +64,6 @@ impl Error {
     /// response could not be written.
     pub fn answer(&self) -> Option<&StoredResponse> {
         self.answer.as_deref()
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl fmt::Debug for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Error")
-            .field("kind", &self.kind)
-            .field("message", &self.message)
-            .field("answer", &self.answer)
-            .field("source", &self.source)
-            .finish()
-    }
-}
-
-impl error::Error for Error {
-    fn source(&self) -> Option<&(dyn error::Error + 'static)> {
-        self.source.as_deref().map(|source| source as _)
     }
 }
 
