@@ -18,20 +18,12 @@ const ATTEMPT: HeaderName = HeaderName::from_static("idempotency-attempt");
 const REDIRECTS: usize = 4;
 
 impl Core {
-    /// Sends the request once, within the time limit of an attempt.
-    ///
-    /// # Errors
-    /// The outer error says that the codec failed and nothing was sent. The inner error says that there is no answer.
-    pub(super) async fn attempt(
-        &self,
-        intent: &Entry,
-        is_fresh: bool,
-    ) -> Result<Result<Response<Bytes>, SendError>, Error> {
-        let draft = self.codec.reveal(intent.draft.clone()).await.map_err(codec_failed)?;
-        Ok(self.exchange(intent, &draft, is_fresh).await)
+    /// The request of the intent, as it is sent.
+    pub(super) async fn reveal(&self, intent: &Entry) -> Result<Draft, Error> {
+        self.codec.reveal(intent.draft.clone()).await.map_err(codec_failed)
     }
 
-    /// Sends this request with the key of the intent.
+    /// Sends this request once with the key of the intent, within the time limit of an attempt.
     pub(super) async fn exchange(
         &self,
         intent: &Entry,

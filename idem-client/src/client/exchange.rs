@@ -41,7 +41,8 @@ impl Core {
                 Acquired::Refused(entry, doubt) => return Ok(unknown(entry, doubt, None)),
             };
             lock.entry().clone_into(&mut *intent);
-            let outcome = self.attempt(&intent, call.wants_fresh_connection).await?;
+            let outcome =
+                self.exchange(&intent, &self.reveal(&intent).await?, call.wants_fresh_connection).await;
             let step = call.judge(self, &lock, &outcome);
             let host = self.host_of(&intent.draft.uri);
             if retry::is_undone(seen(&outcome), host) {

@@ -50,11 +50,8 @@ impl Intents {
             };
             let found = found?.map(|entry| self.core.with_rules(entry));
             if let Some(entry) = found.filter(is_meant) {
-                return Ok(Some(Intent {
-                    entry: entry.into(),
-                    doubt: self.too_old.then_some(Doubt::TooOld),
-                    last_answer: None,
-                }));
+                let doubt = self.too_old.then_some(Doubt::TooOld);
+                return Ok(Some(Intent { doubt, ..Intent::of(entry) }));
             }
         }
     }

@@ -61,7 +61,7 @@ impl Core {
 
     /// The intent that already has this name, if it is the same request.
     async fn same(&self, there: Entry, draft: &Draft) -> Result<Intent, Error> {
-        let mut first = self.codec.reveal(there.draft.clone()).await.map_err(codec_failed)?;
+        let mut first = self.reveal(&there).await?;
         first.uri = self.moved(first.uri);
         let has_other_key = draft.key.as_ref().is_some_and(|key| *key != there.key);
         if let Some(part) = first.difference(draft).or_else(|| has_other_key.then(|| "key".to_owned())) {

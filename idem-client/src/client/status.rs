@@ -6,7 +6,7 @@ use http::{HeaderName, Method, Uri};
 use idem_core::{KeyStatus, StoredResponse, error::Invalid};
 use serde::Deserialize;
 
-use super::{Client, Core, attempt::codec_failed, exchange::unknown};
+use super::{Client, Core, exchange::unknown};
 use crate::{
     Doubt, Error, ErrorKind, Intent, Sent,
     answer::{message, stored},
@@ -78,7 +78,7 @@ impl Client {
 
 impl Core {
     async fn status(&self, intent: &Entry, method: Method, path: &str) -> Result<KeyStatus, Error> {
-        let mut draft = self.codec.reveal(intent.draft.clone()).await.map_err(codec_failed)?;
+        let mut draft = self.reveal(intent).await?;
         let mut uri = draft.uri.into_parts();
         uri.path_and_query = path.parse().ok().filter(|_| path.starts_with('/'));
         draft.uri = Uri::from_parts(uri)

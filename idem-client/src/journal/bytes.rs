@@ -58,21 +58,20 @@ impl Entry {
             (name.to_string(), Bytes::copy_from_slice(value.as_bytes()))
         };
         let format = if self.key_header.1.is_empty() { WITHOUT_HEADER } else { V1 };
-        encode(
-            format,
-            &EntryV1 {
-                name: self.name.clone(),
-                key: self.key.as_str().to_owned(),
-                key_header: line((&self.key_header.0, &self.key_header.1)),
-                method: draft.method.to_string(),
-                uri: draft.uri.to_string(),
-                headers: draft.headers.iter().map(line).collect(),
-                body: draft.body.clone(),
-                horizon: u64::try_from(self.horizon.as_millis()).unwrap_or(u64::MAX),
-                recorded_at: to_millis(self.recorded_at),
-                progress: ProgressV1::of(&self.progress),
-            },
-        )
+        let entry = EntryV1 {
+            name: self.name.clone(),
+            key: self.key.as_str().to_owned(),
+            key_header: line((&self.key_header.0, &self.key_header.1)),
+            method: draft.method.to_string(),
+            uri: draft.uri.to_string(),
+            headers: draft.headers.iter().map(line).collect(),
+            body: draft.body.clone(),
+            horizon: u64::try_from(self.horizon.as_millis()).unwrap_or(u64::MAX),
+            recorded_at: to_millis(self.recorded_at),
+            progress: ProgressV1::of(&self.progress),
+        };
+        #[expect(clippy::expect_used, reason = "it grows as it needs, and every length is known")]
+        postcard::to_extend(&entry, vec![format]).expect("an encoding")
     }
 
     /// The inverse of [`Entry::encode`].
@@ -138,11 +137,6 @@ impl ProgressV1 {
             answer: answer.transpose()?,
         })
     }
-}
-
-fn encode(format: u8, value: &impl Serialize) -> Vec<u8> {
-    #[expect(clippy::expect_used, reason = "it grows as it needs, and every length is known")]
-    postcard::to_extend(value, vec![format]).expect("an encoding")
 }
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {

@@ -43,11 +43,8 @@ impl Document {
 
 /// The value of a header that is `true` or `false`.
 pub(super) fn says(answer: &Response<Bytes>, name: &HeaderName) -> Option<bool> {
-    match answer.headers().get(name)?.as_bytes().trim_ascii() {
-        value if value.eq_ignore_ascii_case(b"true") => Some(true),
-        value if value.eq_ignore_ascii_case(b"false") => Some(false),
-        _ => None,
-    }
+    let value = answer.headers().get(name)?.to_str().ok()?;
+    value.trim_ascii().to_ascii_lowercase().parse().ok()
 }
 
 pub(super) fn is_html(answer: &Response<Bytes>) -> bool {

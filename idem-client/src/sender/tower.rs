@@ -42,17 +42,15 @@ where
         let mut service = self.0.clone();
         // A service that is not ready was not called.
         let ready = service.ready().await.map_err(|error| SendError::new(Failed::NotSent, error))?;
-        let answer = ready
-            .call(request.map(Full::new))
-            .await
-            .map_err(|error| SendError::new(Failed::Broken, error))?;
+        let answer = ready.call(request.map(Full::new)).await.map_err(broken)?;
         let (parts, body) = answer.into_parts();
-        let body = Limited::new(body, LARGEST_ANSWER)
-            .collect()
-            .await
-            .map_err(|error| SendError::new(Failed::Broken, error))?;
+        let body = Limited::new(body, LARGEST_ANSWER).collect().await.map_err(broken)?;
         Ok(Response::from_parts(parts, body.to_bytes()))
     }
+}
+
+fn broken(error: impl Into<BoxError>) -> SendError {
+    SendError::new(Failed::Broken, error)
 }
 
 impl<S> fmt::Debug for Tower<S> {
