@@ -175,7 +175,7 @@ impl Idempotency {
             key: KeyHeader::default(),
             fingerprint: FingerprintRule::default(),
             max_request: Self::MAX_REQUEST,
-            budget: Arc::default(),
+            budget: Arc::new(Budget::new(Budget::DEFAULT_LIMIT)),
             cors_warning: Arc::new(Once::new()),
             kept_headers: Vec::new(),
             style: Style::default(),

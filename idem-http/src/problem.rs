@@ -95,10 +95,6 @@ impl Problem {
         }
     }
 
-    pub(crate) fn of(self, rejection: Rejection) -> Self {
-        Self { rejection: Some(rejection), ..self }
-    }
-
     /// Creates a problem of type `about:blank`.
     pub fn new(status: StatusCode, title: impl Into<Cow<'static, str>>) -> Self {
         Self {
@@ -148,10 +144,6 @@ impl Problem {
     #[must_use]
     pub fn leave_key_free(self) -> Self {
         Self { frees_key: true, ..self }
-    }
-
-    pub(crate) fn with_status(self, status: StatusCode) -> Self {
-        Self { status, ..self }
     }
 
     /// Returns the status.

@@ -11,11 +11,8 @@ impl Rejection {
     /// Returns the problem document for the client.
     pub fn problem(&self) -> Problem {
         let (title, kind) = (self.name().replace('-', " "), format!("urn:idem:problem:{}", self.name()));
-        let problem = Problem::new(self.status(), title).kind(kind).detail(self.detail()).of(self.clone());
-        match self.wait() {
-            Some(wait) => problem.retry_after(wait),
-            None => problem,
-        }
+        let problem = Problem::new(self.status(), title).kind(kind).detail(self.detail());
+        Problem { retry_after: self.wait(), rejection: Some(self.clone()), ..problem }
     }
 
     /// Counts and logs the rejection, and returns the answer with this value in its extensions.
@@ -41,7 +38,7 @@ impl Rejection {
     fn styled<B: From<Bytes>>(&self, mut problem: Problem, style: &Style) -> Response<B> {
         counter!("idem_rejections_total", "cause" => self.name()).increment(1);
         if let (Self::Mismatch, Some(status)) = (self, style.mismatch) {
-            problem = problem.with_status(status);
+            problem.status = status;
         }
         let mut response = problem.response();
         if let Some(link) = &style.described_by {

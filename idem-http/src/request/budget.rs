@@ -30,13 +30,9 @@ pub(crate) struct Reservation {
 #[error("request bodies fill `max_buffered` ({0} bytes), or this scope's part of it; nothing ran")]
 pub(crate) struct Exhausted(usize);
 
-impl Default for Budget {
-    fn default() -> Self {
-        Self::new(256 << 20)
-    }
-}
-
 impl Budget {
+    pub(crate) const DEFAULT_LIMIT: usize = 256 << 20;
+
     pub(crate) fn new(limit: usize) -> Self {
         // Half of it must count as something.
         Self { limit: limit.max(2), used: Mutex::default() }

@@ -30,19 +30,16 @@ where
     }
     let deadline = Instant::now() + within.min(MAX_SPAN);
     let (mut read, mut size) = (VecDeque::new(), 0_usize);
-    loop {
+    let rest = loop {
         let frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx));
         let data = match timeout_at(deadline, frame).await {
-            Err(_too_slow) => return Buffered::Partial(ResponseBody::of(read, Rest::Body(body))),
+            Err(_too_slow) => break Rest::Body(body),
             Ok(None) if (size as u64) < announced => {
-                let broken = Rest::Broken("the body is shorter than it announced".into());
-                return Buffered::Partial(ResponseBody::of(read, broken));
+                break Rest::Broken("the body is shorter than it announced".into());
             }
             Ok(None) if read.len() < 2 => return Buffered::Whole(read.pop_front().unwrap_or_default()),
             Ok(None) => return Buffered::Whole(read.make_contiguous().concat().into()),
-            Ok(Some(Err(error))) => {
-                return Buffered::Partial(ResponseBody::of(read, Rest::Broken(error.into())));
-            }
+            Ok(Some(Err(error))) => break Rest::Broken(error.into()),
             Ok(Some(Ok(frame))) => frame.into_data(),
         };
         match data {
@@ -50,14 +47,14 @@ where
             Ok(data) if data.is_empty() => {
                 tokio::task::yield_now().await;
                 if Instant::now() >= deadline {
-                    return Buffered::Partial(ResponseBody::of(read, Rest::Body(body)));
+                    break Rest::Body(body);
                 }
             }
             Ok(data) => {
                 size = size.saturating_add(data.len());
                 read.push_back(data);
                 if size > limit {
-                    return Buffered::Partial(ResponseBody::of(read, Rest::Body(body)));
+                    break Rest::Body(body);
                 }
             }
             Err(frame) => {
@@ -67,7 +64,8 @@ where
                 }
             }
         }
-    }
+    };
+    Buffered::Partial(ResponseBody::of(read, rest))
 }
 
 #[cfg(test)]

@@ -23,13 +23,9 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
          the requests of open operations",
         status.as_u16()
     );
-    Some(block(operation, cause).await)
-}
-
-/// Lists the operation for operators, and returns the answer for its caller. The engine logs the cause.
-async fn block(operation: Operation, cause: String) -> Rejection {
+    // This lists the operation for operators. The engine logs the cause.
     operation.block(&cause).await;
-    Rejection::Misconfigured(cause.into())
+    Some(Rejection::Misconfigured(cause.into()))
 }
 
 /// Returns the answer to a request that an extractor has refused.
