@@ -1,12 +1,17 @@
 //! Where the hints are, and how the cache reads, writes, extends and removes them.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use idem_core::{
     BoxError, Fingerprint, KeyId,
     error::Invalid,
     store::{AttemptId, Claim, ClaimRequest, Fence, MIN_LEASE, Origin},
 };
+use redis::{FromRedisValue, ToRedisArgs};
 use tokio::time::Instant;
 
 use crate::{
@@ -15,13 +20,18 @@ use crate::{
     hint::{self, Hint, Seal},
     link::Link,
     script::{self, Script},
-    server::Server,
+    server::{Connection, Server},
 };
 
 /// A hint is believed for this long after the record confirmed it. Then one of its readers asks the record again.
 const GOOD_FOR: Duration = Duration::from_secs(1);
 /// An end keeps its place for this long, so that no late message of the same owner restores the hint.
 const END_STAYS: Duration = Duration::from_secs(5);
+
+static LOOK: LazyLock<Script> = LazyLock::new(|| Script::new(script::LOOK));
+static REPLACE: LazyLock<Script> = LazyLock::new(|| Script::new(script::REPLACE));
+static EXTEND: LazyLock<Script> = LazyLock::new(|| Script::new(script::EXTEND));
+static FORGET: LazyLock<Script> = LazyLock::new(|| Script::new(script::FORGET));
 
 /// The hints in a Redis. They connect on first use, and clones share the connection.
 ///
@@ -36,7 +46,6 @@ const END_STAYS: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub struct Hints {
     link: Arc<Link>,
-    scripts: Arc<Scripts>,
     prefix: Arc<str>,
     has_default_prefix: bool,
     call_timeout: Duration,
@@ -44,13 +53,6 @@ pub struct Hints {
     always: bool,
     after: Duration,
     deferred: Arc<Deferred>,
-}
-
-struct Scripts {
-    look: Script,
-    replace: Script,
-    extend: Script,
-    forget: Script,
 }
 
 /// The owner of a key, and the request that it runs.
@@ -101,15 +103,8 @@ impl Hints {
     }
 
     fn at(server: Server) -> Self {
-        let scripts = Scripts {
-            look: Script::new(script::LOOK),
-            replace: Script::new(script::REPLACE),
-            extend: Script::new(script::EXTEND),
-            forget: Script::new(script::FORGET),
-        };
         Self {
             link: Arc::new(Link::new(server)),
-            scripts: Arc::new(scripts),
             prefix: "idem".into(),
             has_default_prefix: true,
             call_timeout: Duration::from_millis(20),
@@ -209,11 +204,8 @@ impl Hints {
 
     /// Looks for a hint that another attempt runs this request.
     pub(crate) async fn look(&self, request: &ClaimRequest) -> Seen {
-        let name = hint::name(&self.prefix, &request.id);
-        let look =
-            async |mut connection| self.scripts.look.run(&mut connection, &name, millis(GOOD_FOR)).await;
         let answer: Option<Option<(Vec<u8>, i64, bool)>> =
-            self.link.call(&self.prefix, self.call_timeout, look).await;
+            self.run(&LOOK, &request.id, millis(GOOD_FOR)).await;
         let Some(found) = answer else { return Seen::Nothing };
         let busy = found.and_then(|(value, left, again)| {
             let hint = Hint::parse(&value)?;
@@ -266,21 +258,18 @@ impl Hints {
 
     async fn put(&self, owner: Owner) {
         let Some(life) = self.life(owner.lease, owner.sent) else { return };
-        let (name, seal) = (hint::name(&self.prefix, &owner.id), Seal::new(&owner.id, owner.same));
+        let seal = Seal::new(&owner.id, owner.same);
         let hint = Hint { fence: owner.fence, attempt: owner.attempt, seal };
         // The record confirmed this when the claim was sent, not now.
         let value = hint.value(millis(owner.lease.saturating_sub(self.call_timeout + GOOD_FOR)));
         if owner.is_first {
             let mut command = redis::cmd("SET");
-            command.arg(name).arg(value).arg("NX").arg("PX").arg(life);
-            let write = async move |mut connection| command.exec_async(&mut connection).await;
+            command.arg(hint::name(&self.prefix, &owner.id)).arg(value).arg("NX").arg("PX").arg(life);
+            let write = async move |mut connection: Connection| connection.query::<()>(&command).await;
             self.link.call(&self.prefix, self.call_timeout, write).await;
             return;
         }
-        let replace = async |mut connection| {
-            self.scripts.replace.run::<i64>(&mut connection, &name, (value, life)).await
-        };
-        self.link.call(&self.prefix, self.call_timeout, replace).await;
+        self.run::<i64>(&REPLACE, &owner.id, (value, life)).await;
     }
 
     /// Extends the hint of this claim after a renewal for `lease`, which was sent at `sent`.
@@ -289,12 +278,8 @@ impl Hints {
             // No hint is better than a hint that ends too long before its lease.
             return self.forget(claim.id(), claim.fence()).await;
         };
-        let name = hint::name(&self.prefix, claim.id());
-        let extend = async |mut connection| {
-            let args = (hint::running(claim.fence()), life, millis(GOOD_FOR));
-            self.scripts.extend.run::<i64>(&mut connection, &name, args).await
-        };
-        self.link.call(&self.prefix, self.call_timeout, extend).await;
+        let args = (hint::running(claim.fence()), life, millis(GOOD_FOR));
+        self.run::<i64>(&EXTEND, claim.id(), args).await;
     }
 
     /// Removes the hint of this owner, if there may be one.
@@ -312,11 +297,19 @@ impl Hints {
     }
 
     async fn end(&self, id: &KeyId, fence: Fence, stays: Duration) -> Option<bool> {
+        self.run(&FORGET, id, (hint::ended(fence), millis(stays))).await
+    }
+
+    /// Runs a script on the hint of this key; `None` if Redis is unavailable or the call fails.
+    async fn run<T: FromRedisValue + Send>(
+        &self,
+        script: &Script,
+        id: &KeyId,
+        args: impl ToRedisArgs + Send + Sync,
+    ) -> Option<T> {
         let name = hint::name(&self.prefix, id);
-        let forget = async |mut connection| {
-            self.scripts.forget.run(&mut connection, &name, (hint::ended(fence), millis(stays))).await
-        };
-        self.link.call(&self.prefix, self.call_timeout, forget).await
+        let run = async move |mut connection| script.run(&mut connection, &name, args).await;
+        self.link.call(&self.prefix, self.call_timeout, run).await
     }
 
     /// The time to live of a hint in ms; `None` if the lease gets no hint. The hint ends before the lease, even if it needed the

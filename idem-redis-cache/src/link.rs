@@ -83,7 +83,7 @@ impl Link {
                 let name = format!("{prefix}:probe:{}", AttemptId::random());
                 // A first hint is written without a script, and Redis 6.2 has stricter rules for that.
                 let set = redis::cmd("SET").arg((&name, 0, "NX", "PX", 1000)).clone();
-                let Ok(written) = timeout(call_timeout, set.exec_async(&mut connection)).await else {
+                let Ok(written) = timeout(call_timeout, connection.query::<()>(&set)).await else {
                     continue;
                 };
                 written?;

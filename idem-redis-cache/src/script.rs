@@ -27,9 +27,9 @@ impl Script {
             call.arg(script).arg(1).arg(name).arg(&args);
             call
         };
-        match call("EVALSHA", &*self.digest).query_async(connection).await {
+        match connection.query(&call("EVALSHA", &*self.digest)).await {
             Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
-                call("EVAL", self.text).query_async(connection).await
+                connection.query(&call("EVAL", self.text)).await
             }
             answer => answer,
         }

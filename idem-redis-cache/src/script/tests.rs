@@ -5,7 +5,7 @@ use idem_core::{
     store::{AttemptId, Fence, OperationId},
 };
 use idem_test_support::Redis;
-use redis::AsyncCommands as _;
+use redis::{AsyncCommands as _, aio::MultiplexedConnection};
 
 use super::*;
 use crate::{
@@ -22,7 +22,7 @@ const MINE: Fence = Fence { operation: OperationId::from_bytes([1; 16]), token: 
 
 /// One key in Redis.
 struct Place {
-    redis: Connection,
+    redis: MultiplexedConnection,
     name: String,
 }
 
@@ -34,7 +34,12 @@ impl Place {
     async fn on(server: &Redis) -> Self {
         let server = Server::one(&server.url()).expect("a URL");
         let redis = server.connect(std::time::Duration::from_secs(5)).await.expect("a Redis");
+        let Connection::One(redis) = redis else { panic!("it is a single server") };
         Self { redis, name: format!("place:{}", OperationId::random()) }
+    }
+
+    fn connection(&self) -> Connection {
+        Connection::One(self.redis.clone())
     }
 
     async fn put(&mut self, value: &str, life: i64) {
@@ -42,12 +47,12 @@ impl Place {
     }
 
     async fn run(&mut self, script: &'static str, args: impl ToRedisArgs + Send + Sync) -> i64 {
-        Script::new(script).run(&mut self.redis, &self.name, args).await.expect("it runs")
+        Script::new(script).run(&mut self.connection(), &self.name, args).await.expect("it runs")
     }
 
     async fn look(&mut self) -> bool {
         let seen: (Vec<u8>, i64, bool) =
-            Script::new(LOOK).run(&mut self.redis, &self.name, GOOD_FOR).await.expect("it looks");
+            Script::new(LOOK).run(&mut self.connection(), &self.name, GOOD_FOR).await.expect("it looks");
         seen.2
     }
 
