@@ -1,6 +1,6 @@
 //! Decides from an error of the driver whether the statement was done.
 
-use std::{borrow::Cow, io, sync::Arc};
+use std::{io, sync::Arc};
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
@@ -204,8 +204,7 @@ pub(crate) fn code_of(error: &sqlx::Error) -> Option<String> {
 
 /// The error for a first connection that could not be made.
 pub(crate) fn connecting(error: sqlx::Error) -> StoreError {
-    let code =
-        error.as_database_error().and_then(|answer| answer.code().map(Cow::into_owned)).unwrap_or_default();
+    let code = Refusal::of(&error).map(|refusal| refusal.code).unwrap_or_default();
     // Wrong credentials, a missing database or schema, and a malformed URL fail again the next time.
     let is_wrong = matches!(error, sqlx::Error::Configuration(_))
         || matches!(code.get(..2), Some("28" | "3D" | "3F"))
@@ -261,72 +260,45 @@ pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
     Failure::Is(kind, error)
 }
 
-/// Judges an answer of the server.
-pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> Failure {
-    match of_code(code, is_error) {
-        Verdict::Again => Failure::Again(error),
-        Verdict::Outdated => Failure::Outdated(error),
-        Verdict::Locked => Failure::Locked(error),
-        Verdict::Is(kind) => Failure::Is(kind, error),
-    }
-}
-
 /// The function in Postgres that reports a changed result of a prepared statement. Its SQLSTATE, 0A000, has other causes too.
 const CACHED_PLAN: &str = "RevalidateCachedQuery";
 
 /// The server is a standby or a demoted primary, or the session is read-only.
 const READ_ONLY: &str = "25006";
 
-/// The meaning of the server's answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Again,
-    Outdated,
-    Locked,
-    Is(StoreErrorKind),
-}
-
 fn is_error(severity: PgSeverity) -> bool {
-    match severity {
-        PgSeverity::Panic | PgSeverity::Fatal => false,
-        PgSeverity::Error
-        | PgSeverity::Warning
-        | PgSeverity::Notice
-        | PgSeverity::Debug
-        | PgSeverity::Info
-        | PgSeverity::Log => true,
-    }
+    !matches!(severity, PgSeverity::Panic | PgSeverity::Fatal)
 }
 
-/// Finds the verdict for an SQLSTATE or its class.
+/// Judges an answer of the server by its SQLSTATE or its class.
 ///
 /// A statement is one transaction. Severity ERROR means that it was aborted, even at its commit (a deferred constraint, a
 /// serialization failure). After the commit record is written, the server can stop, but it cannot answer ERROR. FATAL and PANIC
 /// end the connection and can come after that record, for example while the server waits for a standby.
-fn of_code(code: &str, error: bool) -> Verdict {
+pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> Failure {
     use StoreErrorKind::{Corrupt, Invalid, Unavailable, Unknown};
 
     match (code, code.get(..2)) {
-        _ if !error => Verdict::Is(Unknown),
+        _ if !is_error => Failure::Is(Unknown, error),
         // A pooler or proxy sends these when its own connection broke during the statement. The server itself sends them as
         // FATAL.
         (_, Some("08")) | ("40003" | "57P01" | "57P02" | "57P03" | "57P04" | "57P05", _) => {
-            Verdict::Is(Unknown)
+            Failure::Is(Unknown, error)
         }
-        ("40001" | "40P01", _) => Verdict::Again,
-        ("55P03", _) => Verdict::Locked,
+        ("40001" | "40P01", _) => Failure::Again(error),
+        ("55P03", _) => Failure::Locked(error),
         // A pooler or a DISCARD removed the prepared statement, or a statement of another client has its name. Or the connection
         // still leads to a server that is no primary any more.
-        ("26000" | "42P05" | READ_ONLY, _) => Verdict::Outdated,
+        ("26000" | "42P05" | READ_ONLY, _) => Failure::Outdated(error),
         // The database's encoding cannot hold the text, or the server does not support the statement. Citus
         // answers 22P04 to some that it runs in parts.
-        ("22021" | "22P05" | "0A000" | "22P04", _) => Verdict::Is(Invalid),
+        ("22021" | "22P05" | "0A000" | "22P04", _) => Failure::Is(Invalid, error),
         // Our own values are typed and bounded. So a stored value is out of range or has the wrong type, or a page is damaged.
-        (_, Some("22")) | ("XX001" | "XX002", _) => Verdict::Is(Corrupt),
+        (_, Some("22")) | ("XX001" | "XX002", _) => Failure::Is(Corrupt, error),
         // Violated checks, missing tables or rights, bad SQL, and values too large for an index fail again the next time.
-        (_, Some("23" | "28" | "3D" | "3F" | "42" | "54")) => Verdict::Is(Invalid),
+        (_, Some("23" | "28" | "3D" | "3F" | "42" | "54")) => Failure::Is(Invalid, error),
         // Missing resources, actions of operators, triggers, the state of the transaction, and the rest.
-        _ => Verdict::Is(Unavailable),
+        _ => Failure::Is(Unavailable, error),
     }
 }
 
@@ -354,41 +326,46 @@ mod tests {
 
     #[test]
     fn every_class_of_answer_says_whether_it_was_done() {
+        let error = || Arc::new(sqlx::Error::WorkerCrashed);
+        let shown = |failure: Failure| format!("{failure:?}");
         let rows = [
-            ("40001", Verdict::Again),
-            ("40P01", Verdict::Again),
-            ("26000", Verdict::Outdated),
-            ("42P05", Verdict::Outdated),
-            ("55P03", Verdict::Locked),
-            ("08006", Verdict::Is(Unknown)),
-            ("08P01", Verdict::Is(Unknown)),
-            ("40003", Verdict::Is(Unknown)),
-            ("57P01", Verdict::Is(Unknown)),
-            ("57P02", Verdict::Is(Unknown)),
-            ("57P03", Verdict::Is(Unknown)),
-            ("25006", Verdict::Outdated),
-            ("57014", Verdict::Is(Unavailable)),
-            ("53100", Verdict::Is(Unavailable)),
-            ("53300", Verdict::Is(Unavailable)),
-            ("25P02", Verdict::Is(Unavailable)),
-            ("P0001", Verdict::Is(Unavailable)),
-            ("XX000", Verdict::Is(Unavailable)),
-            ("", Verdict::Is(Unavailable)),
-            ("XX001", Verdict::Is(Corrupt)),
-            ("0A000", Verdict::Is(Invalid)),
-            ("22P04", Verdict::Is(Invalid)),
-            ("22003", Verdict::Is(Corrupt)),
-            ("22008", Verdict::Is(Corrupt)),
-            ("22021", Verdict::Is(Invalid)),
-            ("22P05", Verdict::Is(Invalid)),
-            ("23514", Verdict::Is(Invalid)),
-            ("42P01", Verdict::Is(Invalid)),
-            ("42501", Verdict::Is(Invalid)),
-            ("54000", Verdict::Is(Invalid)),
+            ("40001", Failure::Again(error())),
+            ("40P01", Failure::Again(error())),
+            ("26000", Failure::Outdated(error())),
+            ("42P05", Failure::Outdated(error())),
+            ("55P03", Failure::Locked(error())),
+            ("08006", Failure::Is(Unknown, error())),
+            ("08P01", Failure::Is(Unknown, error())),
+            ("40003", Failure::Is(Unknown, error())),
+            ("57P01", Failure::Is(Unknown, error())),
+            ("57P02", Failure::Is(Unknown, error())),
+            ("57P03", Failure::Is(Unknown, error())),
+            ("25006", Failure::Outdated(error())),
+            ("57014", Failure::Is(Unavailable, error())),
+            ("53100", Failure::Is(Unavailable, error())),
+            ("53300", Failure::Is(Unavailable, error())),
+            ("25P02", Failure::Is(Unavailable, error())),
+            ("P0001", Failure::Is(Unavailable, error())),
+            ("XX000", Failure::Is(Unavailable, error())),
+            ("", Failure::Is(Unavailable, error())),
+            ("XX001", Failure::Is(Corrupt, error())),
+            ("0A000", Failure::Is(Invalid, error())),
+            ("22P04", Failure::Is(Invalid, error())),
+            ("22003", Failure::Is(Corrupt, error())),
+            ("22008", Failure::Is(Corrupt, error())),
+            ("22021", Failure::Is(Invalid, error())),
+            ("22P05", Failure::Is(Invalid, error())),
+            ("23514", Failure::Is(Invalid, error())),
+            ("42P01", Failure::Is(Invalid, error())),
+            ("42501", Failure::Is(Invalid, error())),
+            ("54000", Failure::Is(Invalid, error())),
         ];
         for (code, expected) in rows {
-            assert_eq!(of_code(code, true), expected, "{code}");
-            assert_eq!(of_code(code, false), Verdict::Is(Unknown), "{code} as FATAL or PANIC");
+            assert_eq!(shown(answered(code, true, error())), shown(expected), "{code}");
+            assert!(
+                matches!(answered(code, false, error()), Failure::Is(Unknown, _)),
+                "{code} as FATAL or PANIC"
+            );
         }
     }
 
