@@ -63,7 +63,13 @@ impl Settings {
     /// # Errors
     /// [`Invalid`] unless it is 1 to 48 of `a-z 0-9 _` and does not start with a digit.
     pub fn table(mut self, table: &str) -> Result<Self, Invalid> {
-        self.table = identifier("table", table)?;
+        let starts_well = table.starts_with(|first: char| first.is_ascii_lowercase() || first == '_');
+        let all_well = table.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
+        if !starts_well || !all_well || table.len() > LONGEST_NAME {
+            let allowed = "1 to 48 of a-z, 0-9 and _, not starting with a digit";
+            return Err(Invalid::new("table", allowed).seen(table.len()));
+        }
+        table.clone_into(&mut self.table);
         Ok(self)
     }
 
@@ -175,15 +181,6 @@ pub(crate) const LOG: &str = "migration";
 
 /// Leaves room for the suffixes of further tables within Postgres' limit of 63 bytes.
 const LONGEST_NAME: usize = 48;
-
-fn identifier(field: &'static str, name: &str) -> Result<String, Invalid> {
-    let starts_well = name.starts_with(|first: char| first.is_ascii_lowercase() || first == '_');
-    let all_well = name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'));
-    if starts_well && all_well && name.len() <= LONGEST_NAME {
-        return Ok(name.to_owned());
-    }
-    Err(Invalid::new(field, "1 to 48 of a-z, 0-9 and _, not starting with a digit").seen(name.len()))
-}
 
 fn span(field: &'static str, span: Duration) -> Result<Duration, Invalid> {
     if (Duration::from_millis(1)..=Duration::from_hours(1)).contains(&span) {

@@ -36,6 +36,7 @@ impl Distribution {
 pub(crate) const INSTALLED: &str = "EXISTS (SELECT FROM pg_extension WHERE extname = 'citus') AS has_citus";
 
 /// What a store knows about the distribution of its keys.
+#[derive(Default)]
 pub(crate) struct Citus {
     question: String,
     /// The schemas in which the keys are distributed, each with whether it is by scope. The first connection
@@ -48,13 +49,7 @@ pub(crate) struct Citus {
 
 impl Citus {
     pub(crate) fn new(question: String) -> Self {
-        Self {
-            question,
-            seen: Mutex::default(),
-            schema: OnceLock::new(),
-            is_distributed: false.into(),
-            is_by_scope: false.into(),
-        }
+        Self { question, ..Self::default() }
     }
 
     pub(crate) fn is_distributed(&self) -> bool {

@@ -102,10 +102,8 @@ impl PostgresStore {
 
     /// Reads the versions, and refuses those that this code does not know.
     async fn applied(&self) -> Result<Applied, StoreError> {
-        let failed = |failure: Failure| failure.into_error("migrate");
-        let mut connection = self.sessions.connect().await.map_err(failed)?;
-        let applied = self.apply(&mut connection, &[]).await.map_err(failed)?.unwrap_or_default();
-        drop(connection.close().await);
+        let applied = self.try_to_migrate(&[]).await.map_err(|failure| failure.into_error("migrate"))?;
+        let applied = applied.unwrap_or_default();
         applied.known_to(VERSION).map(|()| applied)
     }
 
@@ -150,25 +148,17 @@ impl PostgresStore {
     async fn try_to_migrate(&self, migrations: &[Migration]) -> Result<Option<Applied>, Failure> {
         // The connection is used only once, since an error can leave a transaction open on it.
         let mut connection = self.sessions.connect().await?;
-        let applied = self.apply(&mut connection, migrations).await?;
-        drop(connection.close().await);
-        Ok(applied)
-    }
-
-    /// A migration may take any time, as long as the server shows its session.
-    async fn apply(
-        &self,
-        connection: &mut PgConnection,
-        migrations: &[Migration],
-    ) -> Result<Option<Applied>, Failure> {
         let until = Instant::now() + self.settings.call_timeout;
         let mut transaction = in_time(until, connection.begin_with(BEGIN)).await?;
         let row = in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND}")))).await?;
         let backend = Backend::of(&row).map_err(after_sending)?;
-        tokio::select! {
-            applied = migrate(transaction, &self.settings, migrations) => applied.map_err(after_sending),
-            () = Box::pin(self.sessions.server().gone(backend, true)) => Err(Failure::timed_out()),
-        }
+        // A migration may take any time, as long as the server shows its session.
+        let applied = tokio::select! {
+            applied = migrate(transaction, &self.settings, migrations) => applied.map_err(after_sending)?,
+            () = Box::pin(self.sessions.server().gone(backend, true)) => return Err(Failure::timed_out()),
+        };
+        drop(connection.close().await);
+        Ok(applied)
     }
 }
 
