@@ -20,10 +20,10 @@ mod standby;
 mod transaction;
 mod url;
 
-pub(crate) use bind::{Bind, Bound, Texts};
+pub(crate) use bind::{Bind, Bound, Texts, column};
 pub(crate) use call::{ATTEMPTS, Call, delete};
 pub use citus::Distribution;
-pub(crate) use columns::{Columns, bigint, micros, since_1970, stamp};
+pub(crate) use columns::{Columns, bigint, counted, micros, stamp};
 pub use driver::{DriverError, Transaction};
 pub(crate) use error::{Failure, after_sending, answered, code_of, connecting, in_time};
 pub(crate) use foreign::Foreign;

@@ -13,7 +13,7 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bind, Sessions},
+    connection::{Bind, Sessions, column},
     settings::Settings,
     sql::Statement,
 };
@@ -129,20 +129,14 @@ pub(crate) fn added<Q: Bind>(
     operation: Option<OperationId>,
     messages: &[(MessageId, Message)],
 ) -> Q {
-    let ids: Vec<Uuid> = messages.iter().map(|(id, _)| id.uuid()).collect();
-    let topics: Vec<&str> = messages.iter().map(|(_, it)| it.topic()).collect();
-    let order_keys: Vec<Option<&str>> = messages.iter().map(|(_, it)| it.order_key()).collect();
-    let content_types: Vec<&str> = messages.iter().map(|(_, it)| it.content_type()).collect();
-    let headers: Vec<Vec<u8>> = messages.iter().map(|(_, it)| it.encode_headers().to_vec()).collect();
-    let payloads: Vec<&[u8]> = messages.iter().map(|(_, it)| it.payload().as_ref()).collect();
     query
-        .bind(ids)
+        .bind(column(messages, |(id, _)| id.uuid()))
         .bind(operation.map(|it| Uuid::from_bytes(it.to_bytes())))
-        .bind(topics)
-        .bind(order_keys)
-        .bind(content_types)
-        .bind(headers)
-        .bind(payloads)
+        .bind(column(messages, |(_, it)| it.topic()))
+        .bind(column(messages, |(_, it)| it.order_key()))
+        .bind(column(messages, |(_, it)| it.content_type()))
+        .bind(column(messages, |(_, it)| it.encode_headers().to_vec()))
+        .bind(column(messages, |(_, it)| &it.payload()[..]))
 }
 
 /// Shows the name of the table.

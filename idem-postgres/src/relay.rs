@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
-    connection::{Bound, Columns, Kind, micros},
+    connection::{Bound, Columns, Kind, counted, micros},
     sql::Statement,
     store::Unencrypted,
 };
@@ -67,25 +67,8 @@ impl OutboxStore for Unencrypted {
         wake::notified(self, cursor.state()).await;
     }
 
-    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        self.0.outbox_depth().await
-    }
-
-    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        self.0.dead_letters(limit).await
-    }
-
-    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.0.emit_again(ids).await
-    }
-
-    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.0.retry_dead_letters(ids).await
-    }
-
-    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.0.discard_dead_letters(ids).await
-    }
+    idem_core::__forward!(self, self.0 => outbox_depth dead_letters emit_again retry_dead_letters
+        discard_dead_letters);
 }
 
 async fn settle(
@@ -97,5 +80,5 @@ async fn settle(
 ) -> Result<u64, StoreError> {
     let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
     let rows = store.call(Kind::Relay).answer(statement, |query| bind(query.bind(token).bind(&ids))).await?;
-    rows.first().map_or(Ok(0), |row| Columns::of(row, RELAY).count("settled"))
+    counted(&rows, Kind::Relay, "settled")
 }

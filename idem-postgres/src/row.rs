@@ -14,7 +14,7 @@ use idem_core::{
 };
 use uuid::Uuid;
 
-use crate::connection::{Columns, since_1970};
+use crate::connection::Columns;
 
 impl Columns<'_> {
     pub(crate) fn fence(&self) -> Result<Fence, StoreError> {
@@ -43,32 +43,24 @@ impl Columns<'_> {
         Ok(self.fresh_claim(id, origin)?.resumed_at(self.count("checkpoint")?, self.point()?))
     }
 
-    fn point(&self) -> Result<Option<RecoveryPoint>, StoreError> {
-        let parts: (Option<String>, Option<Vec<u8>>) =
-            (self.value("recovery_point")?, self.value("recovery_data")?);
-        match parts {
+    /// Reads a name and its data, which are null together.
+    fn named(&self, name: &'static str, data: &'static str) -> Result<Option<(String, Vec<u8>)>, StoreError> {
+        match (self.value(name)?, self.value(data)?) {
             (None, None) => Ok(None),
-            (Some(name), Some(data)) => RecoveryPoint::new(self.count("checkpoint")?, name, data)
-                .map(Some)
-                .map_err(|error| self.corrupt("recovery_point").with_source(error)),
-            (Some(_), None) | (None, Some(_)) => {
-                Err(self.corrupt("recovery_point without recovery_data, or the reverse"))
-            }
+            (Some(name), Some(data)) => Ok(Some((name, data))),
+            _ => Err(self.corrupt(&format!("{name} without {data}, or the reverse"))),
         }
     }
 
+    fn point(&self) -> Result<Option<RecoveryPoint>, StoreError> {
+        let Some((name, data)) = self.named("recovery_point", "recovery_data")? else { return Ok(None) };
+        let point = RecoveryPoint::new(self.count("checkpoint")?, name, data);
+        point.map(Some).map_err(|error| self.corrupt("recovery_point").with_source(error))
+    }
+
     fn request(&self) -> Result<Option<StoredRequest>, StoreError> {
-        let parts: (Option<String>, Option<Vec<u8>>) =
-            (self.value("request_route")?, self.value("request_data")?);
-        match parts {
-            (None, None) => Ok(None),
-            (Some(route), Some(data)) => StoredRequest::new(route, data)
-                .map(Some)
-                .map_err(|error| self.corrupt("request").with_source(error)),
-            (Some(_), None) | (None, Some(_)) => {
-                Err(self.corrupt("request_route without request_data, or the reverse"))
-            }
-        }
+        let Some((route, data)) = self.named("request_route", "request_data")? else { return Ok(None) };
+        StoredRequest::new(route, data).map(Some).map_err(|error| self.corrupt("request").with_source(error))
     }
 
     pub(crate) fn response(&self) -> Result<StoredResponse, StoreError> {
@@ -108,18 +100,12 @@ impl Columns<'_> {
 
     pub(crate) fn record(&self) -> Result<Record, StoreError> {
         let fence = self.fence()?;
-        let repeat_until =
-            match (self.value::<bool>("repeat_always")?, self.value::<Option<i64>>("repeat_until")?) {
-                (true, _) => RepeatUntil::Always,
-                (false, None) => RepeatUntil::Never,
-                (false, Some(micros)) => {
-                    RepeatUntil::At(since_1970(micros).ok_or_else(|| self.corrupt("repeat_until"))?)
-                }
-            };
-        let ended_at = match self.value::<Option<i64>>("ended_at")? {
-            Some(micros) => Some(since_1970(micros).ok_or_else(|| self.corrupt("ended_at"))?),
-            None => None,
+        let repeat_until = match (self.value::<bool>("repeat_always")?, self.optional_time("repeat_until")?) {
+            (true, _) => RepeatUntil::Always,
+            (false, None) => RepeatUntil::Never,
+            (false, Some(end)) => RepeatUntil::At(end),
         };
+        let ended_at = self.optional_time("ended_at")?;
         let state = match (self.value::<&str>("status")?, ended_at) {
             ("in_progress", None) => State::InProgress,
             ("completed", Some(ended_at)) => State::Completed { response: self.response()?, ended_at },

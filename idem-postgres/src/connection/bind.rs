@@ -8,6 +8,11 @@ use uuid::Uuid;
 /// A statement with its values.
 pub(crate) type Bound<'q> = Query<'q, Postgres, PgArguments>;
 
+/// One value of each row, to bind as an array.
+pub(crate) fn column<'q, R, T>(rows: &'q [R], value: impl Fn(&'q R) -> T) -> Vec<T> {
+    rows.iter().map(value).collect()
+}
+
 /// A statement that takes its values in order.
 pub(crate) trait Bind {
     fn bind<'t, T: Encode<'t, Postgres> + Type<Postgres> + ToText>(self, value: T) -> Self;

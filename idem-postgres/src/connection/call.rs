@@ -2,12 +2,12 @@
 
 use std::sync::OnceLock;
 
-use idem_core::error::StoreError;
+use idem_core::{KeyId, error::StoreError};
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
 use crate::{
-    connection::{Bound, Columns, Failure, Kind, Sessions, Turn},
+    connection::{Bound, Failure, Kind, Sessions, Turn, counted},
     sql::{Sql, Statement},
 };
 
@@ -41,6 +41,11 @@ impl<'s> Call<'s> {
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> impl Future<Output = Result<Vec<PgRow>, StoreError>> + Send {
         self.repeat(move || self.sessions.sql(statement), bind)
+    }
+
+    /// The same for a statement whose values are a scope and a key.
+    pub(crate) async fn about(&self, statement: Statement, id: &KeyId) -> Result<Vec<PgRow>, StoreError> {
+        self.answer(statement, |query| query.bind(id.scope().as_str()).bind(id.key().as_str())).await
     }
 
     /// The same for a question about the server, its catalogs or the migrations.
@@ -98,8 +103,5 @@ impl<'s> Call<'s> {
 pub(crate) async fn delete(sessions: &Sessions, statement: Statement, limit: u64) -> Result<u64, StoreError> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
     let rows = Call::start(sessions, Kind::Sweep).answer(statement, |query| query.bind(limit)).await?;
-    rows.first().map_or(Ok(0), |row| {
-        let swept: i64 = Columns::of(row, "sweep").value("swept")?;
-        Ok(swept.unsigned_abs())
-    })
+    counted(&rows, Kind::Sweep, "swept")
 }

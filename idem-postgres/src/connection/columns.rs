@@ -6,6 +6,8 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{Decode, Postgres, Row as _, Type, postgres::PgRow};
 use uuid::Uuid;
 
+use super::Kind;
+
 /// One row of an answer, read by name.
 pub(crate) struct Columns<'r> {
     row: &'r PgRow,
@@ -24,7 +26,7 @@ impl<'r> Columns<'r> {
         self.row.try_get(name).map_err(|error| self.corrupt(name).with_source(error))
     }
 
-    pub(crate) fn corrupt(&self, what: &'static str) -> StoreError {
+    pub(crate) fn corrupt(&self, what: &str) -> StoreError {
         // The operator finds the row by it.
         let reason = match self.row.try_get::<Uuid, _>("operation") {
             Ok(operation) => format!("{what}; operation={operation}"),
@@ -41,6 +43,10 @@ impl<'r> Columns<'r> {
         since_1970(self.value(name)?).ok_or_else(|| self.corrupt(name))
     }
 
+    pub(crate) fn optional_time(&self, name: &'static str) -> Result<Option<SystemTime>, StoreError> {
+        self.value::<Option<i64>>(name)?.map(|_| self.time(name)).transpose()
+    }
+
     /// A span in microseconds, and never zero.
     pub(crate) fn span(&self, name: &'static str) -> Result<Duration, StoreError> {
         Ok(self.elapsed(name)?.max(Duration::from_micros(1)))
@@ -52,7 +58,12 @@ impl<'r> Columns<'r> {
     }
 }
 
-pub(crate) fn since_1970(micros: i64) -> Option<SystemTime> {
+/// Reads a count from the first row. Without a row it is zero.
+pub(crate) fn counted(rows: &[PgRow], kind: Kind, name: &'static str) -> Result<u64, StoreError> {
+    rows.first().map_or(Ok(0), |row| Columns::of(row, kind.label()).count(name))
+}
+
+fn since_1970(micros: i64) -> Option<SystemTime> {
     let span = Duration::from_micros(micros.unsigned_abs());
     if micros < 0 {
         SystemTime::UNIX_EPOCH.checked_sub(span)

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::Row;
 use crate::{
-    connection::{Bound, Columns, Kind, bigint, micros},
+    connection::{Bound, Columns, Kind, bigint, column, micros},
     row::claim::{FirstMark, Found, judge},
     sql::Statement,
 };
@@ -178,12 +178,8 @@ impl Row for Seek {
         let attempts: HashMap<Uuid, usize> = rows.iter().map(|row| row.attempt).zip(0..).collect();
         for row in found {
             let columns = Columns::of(row, "claim");
-            let number = match columns.value::<Option<i64>>("n") {
-                Ok(Some(number)) => usize::try_from(number).ok().and_then(|number| number.checked_sub(1)),
-                _ => {
-                    columns.value("attempt").ok().and_then(|attempt| attempts.get::<Uuid>(&attempt).copied())
-                }
-            };
+            let number =
+                place(row).or_else(|| attempts.get::<Uuid>(&columns.value("attempt").ok()?).copied());
             if let Some(number) = number
                 && let (Some(asked), Some(answer)) = (rows.get(number), answers.get_mut(number))
             {
@@ -206,19 +202,17 @@ pub(super) fn fenced<'q>(
         .bind(rows.map(|(_, fence)| bigint(fence.token)).collect::<Vec<_>>())
 }
 
-pub(super) fn column<'q, R, T>(rows: &'q [R], value: impl Fn(&'q R) -> T) -> Vec<T> {
-    rows.iter().map(value).collect()
+/// The index of the call that a row answers. The statements count from 1.
+fn place(row: &PgRow) -> Option<usize> {
+    let number: Option<i64> = Columns::of(row, "group").value("n").ok()?;
+    usize::try_from(number? - 1).ok()
 }
 
 /// Reads the numbers of the rows that were written.
 fn written(rows: usize, found: &[PgRow]) -> Vec<Option<()>> {
     let mut answers = vec![None; rows];
     for row in found {
-        let number = Columns::of(row, "group")
-            .value::<i64>("n")
-            .ok()
-            .and_then(|number| usize::try_from(number - 1).ok());
-        if let Some(answer) = number.and_then(|number| answers.get_mut(number)) {
+        if let Some(answer) = place(row).and_then(|number| answers.get_mut(number)) {
             *answer = Some(());
         }
     }

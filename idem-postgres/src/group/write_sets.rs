@@ -16,13 +16,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{
-    rows::{column, fenced},
-    sharable::Verdicts,
-    writes::Writes,
-};
+use super::{rows::fenced, sharable::Verdicts, writes::Writes};
 use crate::{
-    connection::{Bound, Failure, Sessions, Tx, bigint, micros},
+    connection::{Bound, Failure, Sessions, Tx, bigint, column, micros},
     outbox::Outbox,
     sql::Statement,
 };

@@ -20,7 +20,7 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    connection::{Columns, Kind, bigint, delete, micros},
+    connection::{Columns, Kind, bigint, counted, delete, micros},
     keys::parts::Split,
     sql::Statement,
     store::{PostgresStore, Unencrypted},
@@ -80,24 +80,15 @@ impl Admin for Unencrypted {
             })
         };
         // A damaged row must not hide the others.
-        let readable = rows.iter().map(stuck).filter_map(|stuck| match stuck {
-            Ok(stuck) => Some(stuck),
-            Err(error) => {
-                counter!("idem_corrupt_total", "operation" => "stuck").increment(1);
-                error!(%error, "a stuck record cannot be read; correct it in SQL");
-                None
-            }
-        });
-        Ok(readable.collect())
+        let report = |error: &StoreError| {
+            counter!("idem_corrupt_total", "operation" => "stuck").increment(1);
+            error!(%error, "a stuck record cannot be read; correct it in SQL");
+        };
+        Ok(rows.iter().filter_map(|row| stuck(row).inspect_err(report).ok()).collect())
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = self
-            .call(Kind::Find)
-            .answer(Statement::Find, |query| {
-                query.bind(id.scope().as_str().to_owned()).bind(id.key().as_str().to_owned())
-            })
-            .await?;
+        let rows = self.call(Kind::Find).about(Statement::Find, id).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         self.whole_record(Kind::Find, Columns::of(row, "find").record()?).await
     }
@@ -152,12 +143,7 @@ impl Admin for Unencrypted {
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        let rows = self
-            .call(Kind::Decisions)
-            .answer(Statement::Decisions, |query| {
-                query.bind(id.scope().as_str().to_owned()).bind(id.key().as_str().to_owned())
-            })
-            .await?;
+        let rows = self.call(Kind::Decisions).about(Statement::Decisions, id).await?;
         rows.iter().map(|row| Columns::of(row, "decisions").decision()).collect()
     }
 
@@ -173,7 +159,7 @@ impl Admin for Unencrypted {
         let rows = call
             .answer(Statement::SweepDecisions, |query| query.bind(micros(older_than)).bind(i64::from(limit)))
             .await?;
-        rows.first().map_or(Ok(0), |row| Columns::of(row, "sweep_decisions").count("swept"))
+        counted(&rows, Kind::SweepDecisions, "swept")
     }
 
     /// Needs the privilege `DELETE` on the table of decisions. One statement reads the whole outbox, within

@@ -14,7 +14,7 @@ use idem_core::{
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Kind, bigint, since_1970, stamp},
+    connection::{Bound, Columns, Kind, bigint, stamp},
     keys::parts::Split,
     sql::Statement,
     store::PostgresStore,
@@ -111,7 +111,6 @@ impl PostgresStore {
 }
 
 pub(super) fn message(row: &Columns<'_>) -> Result<StoredMessage, StoreError> {
-    let at = |column| row.value::<Option<i64>>(column).map(|at| at.and_then(since_1970));
     let mut it = StoredMessage::default();
     it.id = row.value("id")?;
     it.position = row.value("seq")?;
@@ -125,9 +124,9 @@ pub(super) fn message(row: &Columns<'_>) -> Result<StoredMessage, StoreError> {
     it.due_at = row.time("due_at")?;
     it.token = row.value("token")?;
     it.tries = row.value("tries")?;
-    it.published_at = at("published_at")?;
-    it.expires_at = at("expires_at")?;
-    it.dead_at = at("dead_at")?;
+    it.published_at = row.optional_time("published_at")?;
+    it.expires_at = row.optional_time("expires_at")?;
+    it.dead_at = row.optional_time("dead_at")?;
     it.error = row.value("error")?;
     Ok(it)
 }

@@ -1,20 +1,18 @@
-//! The lists and counts of the console.
+//! The lists of the console.
 
-use std::{ops::Range, time::SystemTime};
+use std::time::SystemTime;
 
 use idem_core::{
-    admin::{Counts, Filter, Listing, copy::StoredMessage},
+    admin::{Filter, Listing},
     error::StoreError,
-    store::{OperationId, Record},
 };
 use serde_json::Value;
 use sqlx::postgres::PgRow;
 use tracing::error;
 use uuid::Uuid;
 
-use super::copy;
 use crate::{
-    connection::{Bound, Columns, Kind, stamp},
+    connection::{Bound, Columns, Kind, counted, stamp},
     sql::Statement,
     store::PostgresStore,
 };
@@ -24,10 +22,6 @@ const SMALL_SCOPE: i64 = 10_000;
 
 fn columns(row: &PgRow) -> Columns<'_> {
     Columns::of(row, Kind::Search.label())
-}
-
-fn number(rows: &[PgRow], column: &'static str) -> Result<u64, StoreError> {
-    rows.first().map_or(Ok(0), |row| Ok(columns(row).value::<i64>(column)?.unsigned_abs()))
 }
 
 impl PostgresStore {
@@ -52,14 +46,8 @@ impl PostgresStore {
             Some(last) => Some((columns(last).time("created_at")?, columns(last).operation_id()?)),
             None => window.map(Filter::at),
         };
-        let readable = |row| match columns(row).record() {
-            Ok(record) => Some(record),
-            Err(error) => {
-                error!(%error, "a record cannot be read; correct it in SQL");
-                None
-            }
-        };
-        let records: Vec<Record> = rows.iter().filter_map(readable).collect();
+        let report = |error: &StoreError| error!(%error, "a record cannot be read; correct it in SQL");
+        let records = rows.iter().filter_map(|row| columns(row).record().inspect_err(report).ok()).collect();
         listing.records = self.with_parts(records).await?;
         listing.records.retain(|record| filter.matches(record));
         Ok(listing)
@@ -74,7 +62,7 @@ impl PostgresStore {
         if let Some(scope) = &filter.scope {
             let bind = |query: Bound<'static>| query.bind(scope.as_str().to_owned()).bind(SMALL_SCOPE);
             let rows = call().answer(Statement::CountScope, bind).await?;
-            if number(&rows, "records")? < SMALL_SCOPE.unsigned_abs() {
+            if counted(&rows, Kind::Search, "records")? < SMALL_SCOPE.unsigned_abs() {
                 return Ok((Statement::ListInScope, None));
             }
         }
@@ -85,26 +73,5 @@ impl PostgresStore {
         };
         let rows = call().answer(Statement::ListWindow, bind).await?;
         Ok((Statement::ListNewest, rows.first().map(|row| columns(row).time("created_at")).transpose()?))
-    }
-
-    pub(super) async fn begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        let bind = |query: Bound<'static>| query.bind(stamp(span.start)).bind(stamp(span.end));
-        number(&self.call(Kind::Search).answer(Statement::CountBegun, bind).await?, "records")
-    }
-
-    pub(super) async fn states(&self, newest: u32) -> Result<Counts, StoreError> {
-        let call = self.call(Kind::Search);
-        let rows = call.answer(Statement::CountStates, |query| query.bind(i64::from(newest))).await?;
-        let mut counts = Counts::default();
-        (counts.running, counts.newest) = (number(&rows, "running")?, number(&rows, "newest")?);
-        (counts.completed, counts.failed) = (number(&rows, "completed")?, number(&rows, "failed")?);
-        Ok(counts)
-    }
-
-    pub(super) async fn emitted_by(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        let operation = Uuid::from_bytes(operation.to_bytes());
-        let bind = |query: Bound<'static>| query.bind(operation).bind(i64::from(Filter::WINDOW));
-        let rows = self.call(Kind::Search).answer(Statement::MessagesOf, bind).await?;
-        rows.iter().map(|row| copy::message(&columns(row))).collect()
     }
 }

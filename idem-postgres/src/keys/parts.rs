@@ -47,8 +47,7 @@ impl Split {
 
     /// Splits a point that a record cannot hold as it is.
     pub(crate) fn if_long(point: &RecoveryPoint) -> Option<Self> {
-        (point.data().len() > RecoveryPoint::MAX_DATA || head(Some(point)).is_some())
-            .then(|| Self::whole(point))
+        needs_parts(point).then(|| Self::whole(point))
     }
 
     /// Puts all data into one part. A digest stands for the token: so nothing is appended to the part, and two
@@ -57,6 +56,10 @@ impl Split {
         let digest = Sha256::digest(point.data()).first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         Self { head: header(digest | (1 << 63), point.data().len()), part: point.data().clone(), after: None }
     }
+}
+
+fn needs_parts(point: &RecoveryPoint) -> bool {
+    point.data().len() > RecoveryPoint::MAX_DATA || head(Some(point)).is_some()
 }
 
 fn header(token: u64, length: usize) -> Vec<u8> {
@@ -91,10 +94,7 @@ impl PostgresStore {
 
     /// Returns whether this point is written in parts.
     pub(crate) async fn splits(&self, kind: Kind, point: &RecoveryPoint) -> Result<bool, StoreError> {
-        if point.stable().end == 0
-            && point.data().len() <= RecoveryPoint::MAX_DATA
-            && head(Some(point)).is_none()
-        {
+        if point.stable().end == 0 && !needs_parts(point) {
             return Ok(false);
         }
         let has_parts = Box::pin(self.has_parts(kind)).await?;
@@ -135,10 +135,7 @@ impl PostgresStore {
     }
 
     async fn find_whole(&self, kind: Kind, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = self
-            .call(kind)
-            .answer(Statement::FindParts, |query| query.bind(id.scope().as_str()).bind(id.key().as_str()))
-            .await?;
+        let rows = self.call(kind).about(Statement::FindParts, id).await?;
         let Some(columns) = rows.first().map(|row| Columns::of(row, kind.label())) else { return Ok(None) };
         let mut record = columns.record()?;
         if let (Some(point), Some((length, rest))) = (&record.point, head(record.point.as_ref())) {

@@ -14,7 +14,8 @@ use tracing::error;
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Kind, micros},
+    connection::{Bound, Columns, Kind, counted, micros, stamp},
+    keys::copy,
     sql::Statement,
     store::{PostgresStore, Unencrypted},
 };
@@ -50,28 +51,32 @@ impl Search for Unencrypted {
         self.with_parts(readable(&rows, |row| Columns::of(row, "search").record())?).await
     }
 
-    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        self.0.latest_decisions().await
-    }
-
-    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        self.0.place().await
-    }
+    idem_core::__forward!(self, self.0 => latest_decisions place);
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
         self.list(filter).await
     }
 
     async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        self.begun(span).await
+        let bind = |query: Bound<'static>| query.bind(stamp(span.start)).bind(stamp(span.end));
+        counted(&self.call(Kind::Search).answer(Statement::CountBegun, bind).await?, Kind::Search, "records")
     }
 
     async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
-        self.states(newest).await
+        let call = self.call(Kind::Search);
+        let rows = call.answer(Statement::CountStates, |query| query.bind(i64::from(newest))).await?;
+        let number = |name| counted(&rows, Kind::Search, name);
+        let mut counts = Counts::default();
+        (counts.running, counts.newest) = (number("running")?, number("newest")?);
+        (counts.completed, counts.failed) = (number("completed")?, number("failed")?);
+        Ok(counts)
     }
 
     async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        self.emitted_by(operation).await
+        let operation = Uuid::from_bytes(operation.to_bytes());
+        let bind = |query: Bound<'static>| query.bind(operation).bind(i64::from(Filter::WINDOW));
+        let rows = self.call(Kind::Search).answer(Statement::MessagesOf, bind).await?;
+        rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
     }
 }
 

@@ -13,7 +13,7 @@ use tracing::warn;
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Columns, Kind, bigint, micros, stamp},
+    connection::{ATTEMPTS, Bound, Columns, Kind, bigint, counted, micros, stamp},
     sql::Statement,
     store::PostgresStore,
 };
@@ -64,8 +64,7 @@ impl PostgresStore {
         kind: Kind,
         id: &KeyId,
     ) -> Result<Option<(Record, SystemTime)>, StoreError> {
-        let bind = |query: Bound<'static>| query.bind(id.scope().as_str()).bind(id.key().as_str());
-        let rows = self.call(kind).answer(Statement::KeyStatus, bind).await?;
+        let rows = self.call(kind).about(Statement::KeyStatus, id).await?;
         let Some(row) = rows.first().map(|row| Columns::of(row, kind.label())) else { return Ok(None) };
         let (record, now) = (row.record()?, row.time("now")?);
         if !matches!(record.state, State::Failed { .. }) {
@@ -236,6 +235,6 @@ impl PostgresStore {
         };
         let statement = if has_parts { Statement::EntombParts } else { Statement::Entomb };
         let rows = self.call(kind).answer(statement, bind).await?;
-        rows.first().map_or(Ok(0), |row| Columns::of(row, kind.label()).count("replaced"))
+        counted(&rows, kind, "replaced")
     }
 }

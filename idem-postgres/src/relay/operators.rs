@@ -7,7 +7,7 @@ use uuid::Uuid;
 
 use crate::{
     DeadLetter, Depth, MessageId, PostgresStore,
-    connection::{Columns, Kind},
+    connection::{Columns, Kind, counted},
     sql::Statement,
 };
 
@@ -25,8 +25,8 @@ impl PostgresStore {
         let row = rows.first().map(|row| Columns::of(row, "outbox_depth"));
         row.map_or(Ok(Depth { waiting: 0, dead: 0, oldest: Duration::ZERO }), |row| {
             Ok(Depth {
-                waiting: row.value::<i64>("waiting")?.unsigned_abs(),
-                dead: row.value::<i64>("dead")?.unsigned_abs(),
+                waiting: row.count("waiting")?,
+                dead: row.count("dead")?,
                 oldest: row.elapsed("oldest")?,
             })
         })
@@ -84,7 +84,6 @@ impl PostgresStore {
     async fn change(&self, statement: Statement, kind: Kind, ids: &[MessageId]) -> Result<u64, StoreError> {
         let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
         let rows = self.call(kind).answer(statement, |query| query.bind(ids.clone())).await?;
-        rows.first()
-            .map_or(Ok(0), |row| Ok(Columns::of(row, kind.label()).value::<i64>("messages")?.unsigned_abs()))
+        counted(&rows, kind, "messages")
     }
 }
