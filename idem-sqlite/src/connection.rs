@@ -142,7 +142,7 @@ impl Database {
 
     /// Commits one statement, which gets the time. Returns the number of changed rows.
     pub(crate) async fn execute(&self, query: impl FnOnce(i64) -> Bound + Send) -> Result<u64, Failure> {
-        let mut write = self.write(self.deadline()).await?;
+        let mut write = self.write().await?;
         let changed = query(write.time()).execute(&mut *write).await?.rows_affected();
         write.end(self, changed > 0).await?;
         Ok(changed)

@@ -89,7 +89,7 @@ impl SqliteStore {
     }
 
     pub(crate) async fn import(&self, rows: &[Row]) -> Result<(), Failure> {
-        let mut write = self.database.write(self.database.deadline()).await?;
+        let mut write = self.database.write().await?;
         let ids = rows.iter().filter_map(|row| if let Row::Record(it) = row { Some(&it.id) } else { None });
         let mut held = Records::read(ids.collect(), &mut write).await?;
         for row in rows {

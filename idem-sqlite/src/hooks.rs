@@ -6,7 +6,7 @@ use idem_core::error::StoreError;
 
 use crate::{
     SqliteStore,
-    connection::{clock::micros, error::Failure},
+    connection::{clock::micros, error::told},
 };
 
 impl SqliteStore {
@@ -20,8 +20,6 @@ UPDATE idempotency_key SET claimed_at = claimed_at - $1, lease_until = lease_unt
 UPDATE idempotency_key_inbox SET received_at = received_at - $1, expires_at = expires_at - $1;
 UPDATE idempotency_key_outbox SET created_at = created_at - $1, due_at = due_at - $1,
   published_at = published_at - $1, expires_at = expires_at - $1, dead_at = dead_at - $1";
-        let moved: Result<u64, Failure> =
-            self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by))).await;
-        moved.map(drop).map_err(|failure| failure.of("elapse"))
+        told("elapse", self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by)))).await.map(drop)
     }
 }

@@ -91,7 +91,7 @@ impl KeyStore for Unencrypted {
             return Ok(status);
         }
         told("cancel_key", async {
-            let mut write = self.database.write(self.database.deadline()).await?;
+            let mut write = self.database.write().await?;
             let mut records = Records::read(vec![id], &mut write).await?;
             let record = records.for_status(id, &self.queue.leases, &mut write).await?;
             let now = clock::time(write.time());

@@ -199,16 +199,6 @@ impl Records {
         Ok(Some(record))
     }
 
-    /// Writes the changed records.
-    async fn write(self, tx: &mut SqliteConnection) -> Result<(), Failure> {
-        let changed: Vec<&Stored> = self.changed.iter().filter_map(|id| self.get(id).ok()?).collect();
-        for (sql, rows) in chunks(if self.has_replaced { &REPLACE } else { &WRITE }, &changed) {
-            let query = rows.iter().fold(sqlx::query(sql), |query, row| row.bind(query));
-            query.execute(&mut *tx).await?;
-        }
-        Ok(())
-    }
-
     /// Commits, unless there is nothing to sync.
     pub(crate) async fn end(self, write: Write, database: &Database) -> Result<(), Failure> {
         if self.changed.is_empty() {
@@ -226,7 +216,11 @@ impl Records {
             let query = record.bind(sqlx::query(AssertSqlSafe(Arc::clone(&WRITE_AND_COMMIT))));
             return write.commit_by(database, query, 1).await;
         }
-        self.write(&mut write).await?;
+        let changed: Vec<&Stored> = self.changed.iter().filter_map(|id| self.get(id).ok()?).collect();
+        for (sql, rows) in chunks(if self.has_replaced { &REPLACE } else { &WRITE }, &changed) {
+            let query = rows.iter().fold(sqlx::query(sql), |query, row| row.bind(query));
+            query.execute(&mut *write).await?;
+        }
         write.commit(database).await
     }
 }

@@ -32,7 +32,7 @@ impl SqliteStore {
         }
         let database = &self.database;
         told("migrate", async {
-            let mut write = database.lock(database.deadline()).await?;
+            let mut write = database.lock().await?;
             if Meta::read(&mut write).await?.is_none() {
                 sqlx::raw_sql(TABLES).execute(&mut *write).await?;
             }
@@ -104,7 +104,7 @@ impl SqliteStore {
                     );
                 }
             }
-            database.write(database.deadline()).await?.commit(database).await
+            database.write().await?.commit(database).await
         })
         .await
     }

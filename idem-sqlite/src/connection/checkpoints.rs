@@ -4,7 +4,6 @@
 //! work is on a thread, so that it outlives any runtime and can finish while the store is dropped.
 
 use std::{
-    io,
     sync::Arc,
     thread::{self, JoinHandle},
     time::Duration,
@@ -69,23 +68,20 @@ struct History {
 
 impl Checkpointer {
     pub(super) fn start(self) -> Result<Checkpoints, Failure> {
-        let starting = || -> io::Result<Checkpoints> {
-            let (stop, mut stopped) = mpsc::unbounded_channel();
-            let thread = thread::Builder::new().name("idem-checkpoints".to_owned()).spawn(move || {
-                match runtime::Builder::new_current_thread().enable_time().build() {
-                    Ok(runtime) => runtime.block_on(self.run(stopped)),
-                    Err(error) => {
-                        warn!(%error, "the store makes no checkpoints of its own");
-                        // The anchor has to stay open.
-                        while stopped.blocking_recv().is_some() {}
-                    }
+        let (stop, mut stopped) = mpsc::unbounded_channel();
+        let thread = thread::Builder::new().name("idem-checkpoints".to_owned()).spawn(move || {
+            match runtime::Builder::new_current_thread().enable_time().build() {
+                Ok(runtime) => runtime.block_on(self.run(stopped)),
+                Err(error) => {
+                    warn!(%error, "the store makes no checkpoints of its own");
+                    // The anchor has to stay open.
+                    while stopped.blocking_recv().is_some() {}
                 }
-            })?;
-            Ok(Checkpoints(Some((stop, thread))))
-        };
-        starting().map_err(|error| {
-            Failure::new(StoreErrorKind::Unavailable, format!("cannot start a thread: {error}"))
-        })
+            }
+        });
+        let failed =
+            |error| Failure::new(StoreErrorKind::Unavailable, format!("cannot start a thread: {error}"));
+        Ok(Checkpoints(Some((stop, thread.map_err(failed)?))))
     }
 
     async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request>) {

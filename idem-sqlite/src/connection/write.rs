@@ -108,8 +108,8 @@ pub(crate) struct Write {
 
 impl Database {
     /// Takes the write lock, and verifies file, tables and clock.
-    pub(crate) async fn write(&self, until: Instant) -> Result<Write, Failure> {
-        let (write, rows) = self.begin(until, Opening { begin: SYNCED, counts: true, read: None }).await?;
+    pub(crate) async fn write(&self) -> Result<Write, Failure> {
+        let (write, rows) = self.begin(Opening { begin: SYNCED, counts: true, read: None }).await?;
         Ok(self.verified(write, rows).await?.0)
     }
 
@@ -117,12 +117,11 @@ impl Database {
     /// the next sync or checkpoint.
     pub(crate) async fn write_after(
         &self,
-        until: Instant,
         read: FirstRead<'_>,
         needs_sync: bool,
     ) -> Result<(Write, FirstRows), Failure> {
         let begin = if needs_sync { SYNCED } else { UNSYNCED };
-        let (write, rows) = self.begin(until, Opening { begin, counts: true, read: Some(read) }).await?;
+        let (write, rows) = self.begin(Opening { begin, counts: true, read: Some(read) }).await?;
         self.verified(write, rows).await
     }
 
@@ -132,13 +131,13 @@ impl Database {
     }
 
     /// Takes the write lock, whether or not the tables exist.
-    pub(crate) async fn lock(&self, until: Instant) -> Result<Write, Failure> {
-        Ok(self.begin(until, Opening { begin: SYNCED, counts: false, read: None }).await?.0)
+    pub(crate) async fn lock(&self) -> Result<Write, Failure> {
+        Ok(self.begin(Opening { begin: SYNCED, counts: false, read: None }).await?.0)
     }
 
     /// A long wait is logged, since its caller may give up before the error comes.
-    async fn begin(&self, until: Instant, opening: Opening<'_>) -> Result<(Write, Vec<SqliteRow>), Failure> {
-        let mut locking = pin!(self.take_lock(until, opening));
+    async fn begin(&self, opening: Opening<'_>) -> Result<(Write, Vec<SqliteRow>), Failure> {
+        let mut locking = pin!(self.take_lock(opening));
         if let Ok(locked) = timeout(LONG_WAIT, &mut locking).await {
             return locked;
         }
@@ -148,11 +147,8 @@ impl Database {
         locking.await
     }
 
-    async fn take_lock(
-        &self,
-        until: Instant,
-        opening: Opening<'_>,
-    ) -> Result<(Write, Vec<SqliteRow>), Failure> {
+    async fn take_lock(&self, opening: Opening<'_>) -> Result<(Write, Vec<SqliteRow>), Failure> {
+        let until = self.deadline();
         let writer = timeout_at(until, Arc::clone(&self.writer).lock_owned()).await;
         let mut writer = writer.map_err(|_| Failure::busy())?;
         if writer.ended_at.elapsed() > POLL {

@@ -70,7 +70,7 @@ impl SqliteStore {
         let database = &self.database;
         let indexed = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = 'idempotency_key_answer'");
         let is_indexed = indexed.fetch_optional(&mut *database.read().await?).await?.is_some();
-        let mut write = database.write(database.deadline()).await?;
+        let mut write = database.write().await?;
         if !is_indexed {
             sqlx::raw_sql(INDEX).execute(&mut *write).await?;
         }
@@ -87,7 +87,7 @@ impl SqliteStore {
             after = if dry_run {
                 page(scope, &key, &mut erased, &mut *database.read().await?).await?.1
             } else {
-                let mut write = database.write(database.deadline()).await?;
+                let mut write = database.write().await?;
                 let (ids, last) = page(scope, &key, &mut erased, &mut write).await?;
                 entomb(&ids, None, &mut write).await?;
                 write.end(database, !ids.is_empty()).await?;

@@ -103,7 +103,7 @@ async fn lock(
 ) -> Result<(Write, FirstRows), Failure> {
     loop {
         let before = database.commits();
-        match patience.during(database.write_after(database.deadline(), first_read(id), true)).await {
+        match patience.during(database.write_after(first_read(id), true)).await {
             Err(failure)
                 if patience.tries_again(&failure.clone().of("begin"), database.commits() != before).await => {
             }

@@ -88,7 +88,7 @@ impl OutboxStore for Unencrypted {
             if due(clock::now(), 1).fetch_all(&mut *database.read().await?).await?.is_empty() {
                 return Ok(None);
             }
-            let mut write = database.write(database.deadline()).await?;
+            let mut write = database.write().await?;
             let now = write.time();
             let rows = due(now, request.limit).fetch_all(&mut *write).await?;
             let ids = rows.iter().map(id).collect::<Result<Vec<_>, _>>()?;
@@ -121,7 +121,7 @@ impl OutboxStore for Unencrypted {
 UPDATE idempotency_key_outbox
 SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2, NULL) WHERE id = $1 AND token = $3";
         told("relay", async {
-            let mut write = self.database.write(self.database.deadline()).await?;
+            let mut write = self.database.write().await?;
             let (now, mut marked) = (write.time(), Vec::new());
             for it in failed {
                 let query = sqlx::query(FAIL).bind(it.id.to_string()).bind(now).bind(token.to_string());

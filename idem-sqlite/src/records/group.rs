@@ -171,7 +171,7 @@ impl Server {
     /// Waits for the write lock without losing its place in line. Returns `None` if it stays busy.
     async fn lock(&mut self, first: &KeyId, needs_sync: bool) -> Result<Option<(Write, FirstRows)>, Failure> {
         let database = Arc::clone(&self.queue.database);
-        let mut locking = pin!(database.write_after(database.deadline(), first_read(first), needs_sync));
+        let mut locking = pin!(database.write_after(first_read(first), needs_sync));
         loop {
             match timeout(LOOK_EVERY, &mut locking).await {
                 Ok(Err(failure)) if failure.is_busy() => break,
