@@ -2,6 +2,7 @@
 
 pub(crate) mod canonical;
 pub(crate) mod checkpoint;
+pub(crate) mod digest;
 pub mod error;
 pub mod fingerprint;
 pub(crate) mod key;

@@ -4,7 +4,6 @@ use std::{fmt, slice};
 
 use bytes::Bytes;
 use serde::Serialize;
-use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
 use crate::{
@@ -12,7 +11,7 @@ use crate::{
     error::Invalid,
     store::{Claim, OperationId},
     trace_context::TraceContext,
-    values::keyring::Keyring,
+    values::{digest, keyring::Keyring},
 };
 
 /// The largest size of a message in bytes: its payload, header names and header values together.
@@ -248,14 +247,8 @@ impl MessageId {
     }
 
     fn derived(prefix: &[u8], parts: &[&[u8]]) -> Self {
-        let mut digest = Sha256::new_with_prefix(prefix);
-        for part in parts {
-            // The length comes first, so that two different lists of parts never give the same bytes.
-            digest.update((part.len() as u64).to_be_bytes());
-            digest.update(part);
-        }
-        let [first @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _]: [u8; 32] = digest.finalize().into();
-        Self(uuid::Builder::from_custom_bytes(first).into_uuid())
+        let bytes = digest::of_parts(prefix, parts);
+        Self(uuid::Builder::from_custom_bytes(bytes).into_uuid())
     }
 
     /// The id as the outbox table stores it.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::error::Invalid;
+use crate::{error::Invalid, values::digest};
 
 /// The account that a key belongs to, which the server derives from the authenticated caller.
 ///
@@ -177,14 +177,7 @@ impl fmt::Debug for KeyId {
 }
 
 fn short_digest(parts: &[&[u8]]) -> String {
-    let mut hash = Sha256::new();
-    for part in parts {
-        hash.update((part.len() as u64).to_be_bytes());
-        hash.update(part);
-    }
-    let mut digest = hex(&hash.finalize());
-    digest.truncate(8);
-    digest
+    hex(&digest::of_parts(b"", parts)[..4])
 }
 
 fn hex(bytes: &[u8]) -> String {

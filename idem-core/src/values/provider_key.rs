@@ -2,9 +2,7 @@
 
 use std::fmt;
 
-use sha2::{Digest as _, Sha256};
-
-use crate::{Fingerprint, KeyId};
+use crate::{Fingerprint, KeyId, values::digest};
 
 /// The idempotency key for the provider of an effect. Every repeat of the effect uses the same key.
 ///
@@ -20,17 +18,11 @@ pub struct ProviderKey {
 impl ProviderKey {
     /// `fingerprint` has to be the record's and not one that this process computed.
     pub(crate) fn new(id: &KeyId, fingerprint: Fingerprint, effect: &str, renewals: u32) -> Self {
-        let mut digest = Sha256::new_with_prefix(b"idem provider key 1");
         let (scope, key, fingerprint) = (id.scope().as_str(), id.key().as_str(), fingerprint.to_bytes());
         let number = renewals.to_be_bytes();
         let parts = [scope.as_bytes(), key.as_bytes(), &fingerprint, effect.as_bytes()];
-        for part in parts.into_iter().chain((renewals > 0).then_some(&number[..])) {
-            // The lengths ensure that two different lists of parts never give the same bytes.
-            digest.update((part.len() as u64).to_be_bytes());
-            digest.update(part);
-        }
-        let [first @ .., _, _, _, _, _, _, _, _, _, _, _, _, _, _, _, _]: [u8; 32] = digest.finalize().into();
-        Self { bytes: first, is_repeat: false }
+        let parts: Vec<_> = parts.into_iter().chain((renewals > 0).then_some(&number[..])).collect();
+        Self { bytes: digest::of_parts(b"idem provider key 1", &parts), is_repeat: false }
     }
 
     pub(crate) fn repeated(self, is_repeat: bool) -> Self {
