@@ -101,7 +101,7 @@ pub(crate) struct Listed {
 }
 
 /// The owner's view of the record.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Progress {
     pub(crate) journal: Journal,
@@ -186,21 +186,7 @@ impl Run {
             started: sent,
             permit: StdMutex::new(Some(permit)),
             calls: Arc::new(Semaphore::new(1)),
-            progress: Arc::new(Mutex::new(Progress {
-                journal,
-                early,
-                stage: Stage::Running,
-                kept: None,
-                objection: None,
-                dropped_transaction: false,
-                is_blocked: false,
-                has_asked: false,
-                met_calls: std::collections::HashSet::new(),
-                was_denied_call: false,
-                unmarked_calls: 0,
-                is_ending: false,
-                reopen: Vec::new(),
-            })),
+            progress: Arc::new(Mutex::new(Progress { journal, early, ..Progress::default() })),
         })
     }
 

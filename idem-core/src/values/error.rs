@@ -95,7 +95,7 @@ impl StoreErrorKind {
 /// An error of a store.
 ///
 /// The text is in lower case, says what to do, and contains no key, body or fingerprint, and not the text of the source.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub struct StoreError {
     kind: StoreErrorKind,
     operation: &'static str,
@@ -154,12 +154,6 @@ impl fmt::Display for StoreError {
     }
 }
 
-impl error::Error for StoreError {
-    fn source(&self) -> Option<&(dyn error::Error + 'static)> {
-        self.source.as_deref().map(|source| source as _)
-    }
-}
-
 /// The kind of an engine error, which tells the code that runs an operation what to do next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -187,7 +181,8 @@ pub enum ErrorKind {
 }
 
 /// An error of the engine or of an operation.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     kind: ErrorKind,
     message: Cow<'static, str>,
@@ -236,18 +231,6 @@ impl Error {
     pub fn downcast<E: error::Error + 'static>(mut self) -> Result<E, Self> {
         let Some(source) = self.source.take() else { return Err(self) };
         source.downcast().map(|own| *own).map_err(|source| self.with_source(source))
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl error::Error for Error {
-    fn source(&self) -> Option<&(dyn error::Error + 'static)> {
-        self.source.as_deref().map(|source| source as _)
     }
 }
 
