@@ -118,14 +118,14 @@ impl<E: Send + 'static> Begin<E> {
     async fn look(self) -> (Self, Result<Option<ClaimOutcome>, Error>) {
         let look = catch_panic("look", self.store.look(&self.request));
         let look = look.map(|seen| seen?.map(|outcome| outcome.readable("look")).transpose());
-        let seen = timeout(self.policy.settle_span(), look).await;
+        let seen = timeout(self.policy.settle_within, look).await;
         (self, seen.map_or_else(|_| Err(full()), |seen| Ok(seen?)))
     }
 
     /// Claims the key and starts the work in a task of its own.
     async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
         let asked = Instant::now();
-        let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_span(), false).await;
+        let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_within, false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {
             Ok((ClaimOutcome::Claimed(claim), sent)) => (claim, sent),

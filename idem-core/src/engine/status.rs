@@ -66,7 +66,7 @@ impl Engine {
         let policy = if is_job { policy.clone().or_retention(JOB_RETENTION) } else { policy.clone() };
         policy.check()?;
         let cancel = || self.store.cancel_key(id, policy.retention_span());
-        let status = settle(policy.settle_span(), "cancel_key", cancel).await?;
+        let status = settle(policy.settle_within, "cancel_key", cancel).await?;
         event::cancelled(id, status.name());
         readable(status, "cancel_key")
     }

@@ -27,10 +27,10 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
     // A repeat that begins the operation needs no mark.
     let Some(mark) = request.mark.take() else { return };
     let withdrawing = async move {
-        let last = Instant::now() + policy.max_execution_span();
+        let last = Instant::now() + policy.max_execution;
         let (claim, sent) = loop {
-            let next = Instant::now() + policy.settle_span();
-            match settle_claim(&*store, &request, policy.settle_span(), true).await {
+            let next = Instant::now() + policy.settle_within;
+            match settle_claim(&*store, &request, policy.settle_within, true).await {
                 Ok((ClaimOutcome::Claimed(claim), sent)) => break (claim, sent),
                 Err(error) if error.kind() == StoreErrorKind::Unknown && next < last => {
                     sleep_until(next).await;

@@ -18,7 +18,7 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn of(error: &(dyn StdError + 'static)) -> Self {
-        let ours = ours(error);
+        let ours = successors(Some(error), |&error| error.source()).find_map(|it| it.downcast_ref::<Error>());
         Self {
             kind: ours.map(Error::kind),
             effect: ours.and_then(Error::effect).map(Into::into),
@@ -56,10 +56,6 @@ impl Failure {
             .as_ref()
             .map_or_else(|| self.cause.clone(), |effect| format!("`{effect}`: {}", self.cause))
     }
-}
-
-fn ours<'a>(error: &'a (dyn StdError + 'static)) -> Option<&'a Error> {
-    successors(Some(error), |&error| error.source()).find_map(|error| error.downcast_ref())
 }
 
 /// An error and its sources in one text. Many errors quote their source, which is then left out.

@@ -233,7 +233,7 @@ impl Run {
                 return Err(self.uncalled(progress, name, first.is_some(), error).await);
             }
             // A slow mark uses up the window of a keyed effect. Other effects have no window.
-            if first == Some(Open::Never) || sent.elapsed() < self.policy.call_within_span() {
+            if first == Some(Open::Never) || sent.elapsed() < self.policy.call_within {
                 return Ok(());
             }
             repeat = Repeat::Again;

@@ -21,22 +21,17 @@ use crate::{
 /// the record.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    span: Duration,
     ends: watch::Sender<Option<Instant>>,
 }
 
 impl Lease {
     /// Creates the estimate. `sent` is the time when the claim was sent.
     pub(crate) fn granted(span: Duration, sent: Instant) -> Self {
-        Self { span, ends: watch::Sender::new(Some(end(span, sent))) }
+        Self { ends: watch::Sender::new(Some(end(span, sent))) }
     }
 
     /// Extends the lease after a renewal that was sent at `sent`.
-    pub(crate) fn renewed(&self, sent: Instant) {
-        self.extend(self.span, sent);
-    }
-
-    fn extend(&self, span: Duration, sent: Instant) {
+    pub(crate) fn extend(&self, span: Duration, sent: Instant) {
         self.ends.send_modify(|ends| *ends = ends.map(|ends| ends.max(end(span, sent))));
     }
 
@@ -76,7 +71,7 @@ impl Run {
     pub(crate) async fn renew_late_claim(&self) {
         let (span, waited) = (self.policy.lease_span(), self.started.elapsed());
         if waited >= span / 2 {
-            let (_progress, within) = (self.lock().await, self.policy.settle_span());
+            let (_progress, within) = (self.lock().await, self.policy.settle_within);
             // The renewal and the first mark may each wait as long again.
             self.renew_for(span + waited.min(within) * 2, Instant::now() + within, true).await;
         }
@@ -85,7 +80,7 @@ impl Run {
     /// Renews the lease until it is lost. Never returns, because the work may continue without a lease.
     pub(crate) async fn keep_lease(self: &Arc<Self>) -> Infallible {
         let span = self.policy.lease_span();
-        let last = Instant::now() + self.policy.max_execution_span();
+        let last = Instant::now() + self.policy.max_execution;
         let mut next = Instant::now() + span / 3;
         while let Some(ends) = self.lease.ends() {
             // The longer lease of a late claim needs no renewal yet.
@@ -110,7 +105,7 @@ impl Run {
                 // If the lease ended during a transaction, the row lock still protected it, and the store decides whether it can
                 // be renewed. The end of the run waits for this lock, so the renewal has a time limit.
                 let answered_by = if now < ends { ends } else { now + span / 12 };
-                let answered_by = answered_by.min(now + self.policy.settle_span());
+                let answered_by = answered_by.min(now + self.policy.settle_within);
                 let run = Arc::clone(self);
                 // The lock is held until the store has answered. A renewal that arrives after the end would keep the key busy.
                 let renewal = async move {
@@ -140,7 +135,7 @@ impl Run {
     pub(super) async fn renew_while_waiting(&self) {
         let span = self.policy.lease_span();
         if self.lease.ends_within(span * 2 / 3) {
-            self.renew_for(span, Instant::now() + self.policy.settle_span(), false).await;
+            self.renew_for(span, Instant::now() + self.policy.settle_within, false).await;
         }
     }
 

@@ -375,11 +375,8 @@ impl Operation {
         let run = Arc::clone(&self.run);
         let ending = async move {
             let mut progress = run.lock_running().await?;
-            let refused = match response.check_headers() {
-                Err(invalid) => Some(invalid.into()),
-                Ok(()) => run.check_own_end(&progress).err(),
-            };
-            if let Some(error) = refused {
+            let checked = response.check_headers().map_err(Error::from);
+            if let Err(error) = checked.and_then(|()| run.check_own_end(&progress)) {
                 progress.objection = Some(Objection::Invalid);
                 return Err(error);
             }

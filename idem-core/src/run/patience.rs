@@ -52,7 +52,7 @@ impl Run {
     {
         let mut was_unknown = false;
         loop {
-            let Err(error) = settle(self.policy.settle_span(), name, &call).await else { return Ok(()) };
+            let Err(error) = settle(self.policy.settle_within, name, &call).await else { return Ok(()) };
             was_unknown |= error.kind() == StoreErrorKind::Unknown;
             if is_owed && Box::pin(self.writes_again(&error)).await {
                 continue;
@@ -78,7 +78,7 @@ impl Run {
 
     fn may_outwait(&self, error: &StoreError) -> bool {
         matches!(error.kind(), StoreErrorKind::Unavailable | StoreErrorKind::Unknown)
-            && self.started.elapsed() < self.policy.max_execution_span()
+            && self.started.elapsed() < self.policy.max_execution
     }
 
     fn stall(&self, stall: Stall, error: Option<&StoreError>) {
@@ -146,7 +146,7 @@ impl Patience {
         if !self.is_owed || is_stuck || !run.may_outwait(error) || run.is_stopping.load(Ordering::Relaxed) {
             return false;
         }
-        if self.since.elapsed() >= run.policy.settle_span() {
+        if self.since.elapsed() >= run.policy.settle_within {
             run.stall(Stall::Transaction, Some(error));
         }
         sleep_until(Instant::now() + PAUSE).await;
@@ -162,7 +162,7 @@ impl Patience {
 
     /// Leaves an attempt the time that it takes by default, so that a short queue still ends in an answer.
     async fn stall_later(&self) -> Infallible {
-        sleep_until(self.since + self.run.policy.settle_span() * 2).await;
+        sleep_until(self.since + self.run.policy.settle_within * 2).await;
         self.run.stall(Stall::Transaction, None);
         pending().await
     }

@@ -45,7 +45,10 @@ impl StoredRequest {
         let (route, data) = (route.into(), data.into());
         // What sealing has added does not count.
         let plain = route.strip_prefix(SEALED).filter(|_| data.starts_with(MAGIC));
-        check_route(plain.unwrap_or(&route))?;
+        let name = plain.unwrap_or(&route);
+        if name.is_empty() || name.len() > Self::MAX_ROUTE || name.contains('\0') {
+            return Err(Invalid::new("route", "1 to 255 bytes of text without NUL").seen(name.len()));
+        }
         if data.len() > Self::MAX_DATA + plain.map_or(0, |_| OVERHEAD) {
             return Err(Invalid::new("request data", "at most 262144 bytes").seen(data.len()));
         }
@@ -86,14 +89,6 @@ impl StoredRequest {
             keyring.open(FIELD, &[&id.context(FIELD)[..], &[self.route.as_bytes()]].concat(), &self.data)?;
         Ok(Self { route: self.plain_route().to_owned(), data: data.into() })
     }
-}
-
-/// Checks the name of a route.
-pub(crate) fn check_route(route: &str) -> Result<(), Invalid> {
-    if route.is_empty() || route.len() > StoredRequest::MAX_ROUTE || route.contains('\0') {
-        return Err(Invalid::new("route", "1 to 255 bytes of text without NUL").seen(route.len()));
-    }
-    Ok(())
 }
 
 /// Shows the route and the size but not the data, which may be confidential.

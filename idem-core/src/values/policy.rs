@@ -25,9 +25,9 @@ pub struct Policy {
     lease: Duration,
     retention: Duration,
     has_retention: WasSet,
-    max_execution: Duration,
-    settle_within: Duration,
-    call_within: Duration,
+    pub(crate) max_execution: Duration,
+    pub(crate) settle_within: Duration,
+    pub(crate) call_within: Duration,
     provider_max_delay: Duration,
     max_response: usize,
     pub(crate) max_effects: usize,
@@ -214,18 +214,6 @@ impl Policy {
     /// Returns the retention, which you may publish to clients.
     pub const fn retention_span(&self) -> Duration {
         self.retention
-    }
-
-    pub(crate) const fn max_execution_span(&self) -> Duration {
-        self.max_execution
-    }
-
-    pub(crate) const fn settle_span(&self) -> Duration {
-        self.settle_within
-    }
-
-    pub(crate) const fn call_within_span(&self) -> Duration {
-        self.call_within
     }
 
     /// The last part of a provider's window, in which no call may start.

@@ -117,7 +117,7 @@ impl Handler {
         let alone = if deaths > 0 { Some(Arc::clone(&worker.suspect).lock_owned().await) } else { None };
         // The error may quote the request.
         let work = (self.work)(request.data().clone()).map_err(|_| "the stored request does not decode")?;
-        let (running, limit) = (Arc::clone(&self.runs), self.policy.max_execution_span());
+        let (running, limit) = (Arc::clone(&self.runs), self.policy.max_execution);
         let encrypts = Arc::new(AtomicBool::new(false));
         let (told, memory) = (Arc::clone(&encrypts), Arc::clone(&worker.memory));
         let work = move |operation: Operation| {
@@ -139,7 +139,7 @@ impl Handler {
         let same = Fingerprints::new(seen.fingerprint);
         let mut policy = self.policy.clone();
         if self.is_fallback {
-            let least = policy.lease_span().saturating_add(policy.settle_span());
+            let least = policy.lease_span().saturating_add(policy.settle_within);
             policy = policy.retention(seen.retention().max(least));
         }
         let listed = Listed { operation: seen.operation, is_old, deaths: returned };

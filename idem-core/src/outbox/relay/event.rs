@@ -4,7 +4,7 @@ use metrics::{counter, gauge};
 use tracing::{debug, error, warn};
 
 use super::RelayReport;
-use crate::outbox::{Depth, MessageId, OutboxStore};
+use crate::outbox::{MessageId, OutboxStore};
 
 pub(super) fn batch(report: RelayReport) {
     counter!("idem_outbox_published_total").increment(report.published);
@@ -33,16 +33,14 @@ pub(super) fn failed(id: MessageId, tries: u32, error: &str, is_news: bool) {
 
 /// Sets the gauges of an outbox. A store calls this in its sweep, so that an alert sees late messages when no
 /// relay runs. An error is logged.
+#[expect(clippy::cast_precision_loss, reason = "gauges of bounded counts")]
 pub async fn measure(store: &dyn OutboxStore) {
     match store.outbox_depth().await {
-        Ok(measured) => depth(measured),
+        Ok(depth) => {
+            gauge!("idem_outbox_waiting").set(depth.waiting as f64);
+            gauge!("idem_outbox_dead").set(depth.dead as f64);
+            gauge!("idem_outbox_oldest_seconds").set(depth.oldest.as_secs_f64());
+        }
         Err(error) => warn!(%error, "measuring the outbox failed; trying again later"),
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "gauges of bounded counts")]
-fn depth(depth: Depth) {
-    gauge!("idem_outbox_waiting").set(depth.waiting as f64);
-    gauge!("idem_outbox_dead").set(depth.dead as f64);
-    gauge!("idem_outbox_oldest_seconds").set(depth.oldest.as_secs_f64());
 }

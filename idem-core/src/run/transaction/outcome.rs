@@ -61,7 +61,7 @@ impl Run {
         unknown: StoreError,
     ) -> Result<Outcome, Error> {
         event::unknown(unknown.operation());
-        let within = self.policy.settle_span();
+        let within = self.policy.settle_within;
         let settled = loop {
             match settle_claim(&*self.store, &self.request, within, true).await {
                 Err(error) if progress.is_owed() && self.writes_again(&error).await => {}
@@ -71,7 +71,7 @@ impl Run {
         match settled {
             Ok((ClaimOutcome::Completed(answer), _)) => Ok(Outcome::Ended(answer)),
             Ok((ClaimOutcome::Claimed(claim), sent)) if claim.fence() == self.claim.fence() => {
-                self.lease.renewed(sent);
+                self.lease.extend(self.policy.lease_span(), sent);
                 Ok(Outcome::StillOwned(claim.checkpoint()))
             }
             Ok((ClaimOutcome::Claimed(other), _)) => {
