@@ -28,14 +28,14 @@ impl Desk {
     pub(crate) async fn activity(&self, now: SystemTime) -> Result<Vec<Quarter>, StoreError> {
         let seconds = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
         let newest = SystemTime::UNIX_EPOCH + Duration::from_secs(seconds - seconds % QUARTER.as_secs());
-        self.counted.lock().retain(|start, _| *start + QUARTER * QUARTERS > newest);
+        self.counted().retain(|start, _| *start + QUARTER * QUARTERS > newest);
         let (started, mut has_advanced, mut quarters) = (Instant::now(), false, Vec::new());
         for start in (0..QUARTERS).map(|number| newest - QUARTER * number) {
-            let (span, mut begun) = (start..start + QUARTER, self.counted.lock().get(&start).copied());
+            let (span, mut begun) = (start..start + QUARTER, self.counted().get(&start).copied());
             if begun.is_none() && (!has_advanced || started.elapsed() < COUNTING) {
                 let count = *begun.insert(self.store.count_begun(span.clone()).await?);
                 if span.end + LATE <= now {
-                    self.counted.lock().insert(start, count);
+                    self.counted().insert(start, count);
                     has_advanced = true;
                 }
             }

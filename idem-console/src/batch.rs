@@ -1,6 +1,6 @@
 //! Many decisions at once. Each is checked, tied to its version and logged as if it were the only one.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use idem_core::{admin::Decided, error::Invalid};
 
@@ -19,6 +19,7 @@ pub(crate) struct Findings {
 
 /// A decision that has passed its checks.
 #[expect(missing_docs, reason = "as in `Findings`")]
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Proposal {
     pub case: Case,
     pub ruling: Ruling,
@@ -90,16 +91,6 @@ impl Proposal {
             return Ok(plain);
         }
         Ok(self.ruling.signed(by, &format!("{}, {}", why.trim(), self.source)).unwrap_or(plain))
-    }
-}
-
-/// Hides the cells.
-impl fmt::Debug for Proposal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Proposal")
-            .field("case", &self.case)
-            .field("ruling", &self.ruling)
-            .finish_non_exhaustive()
     }
 }
 

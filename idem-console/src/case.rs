@@ -219,6 +219,7 @@ impl Case {
 
     /// Explains what the next request with this key gets.
     pub fn next_request(&self) -> String {
+        let expires = humantime::format_rfc3339_seconds(self.record.expires_at);
         match (&self.record.state, self.condition()) {
             (_, Condition::InDoubt) if self.open().is_empty() && !self.effects().is_empty() => {
                 "is refused, because a void is owed and its window is over. End it by hand".to_owned()
@@ -240,7 +241,7 @@ impl Case {
                 } else {
                     "gets an error and does nothing"
                 };
-                format!("{what}, until {}", utc(&self.record.expires_at))
+                format!("{what}, until {expires}")
             }
             (State::Failed { .. }, _) if self.record.is_expired(self.now) => {
                 "begins a new operation, even if it is a different request".to_owned()
@@ -254,20 +255,12 @@ impl Case {
                 } else {
                     "its content was dropped or erased"
                 };
-                format!(
-                    "gets {} and runs nothing until {}, because {why}",
-                    response.status(),
-                    utc(&self.record.expires_at)
-                )
+                format!("gets {} and runs nothing until {expires}, because {why}", response.status())
             }
             _ if self.is_sealed("answer") => {
-                format!(
-                    "gets the stored response if the service can open it, until {}",
-                    utc(&self.record.expires_at)
-                )
+                format!("gets the stored response if the service can open it, until {expires}")
             }
             (State::Completed { response, .. }, _) => {
-                let expires = utc(&self.record.expires_at);
                 format!("gets the stored response {}, until {expires}", response.status())
             }
             (_, Condition::InDoubt) if self.is_stopped() => {
@@ -380,6 +373,11 @@ pub(crate) fn shape(value: &Value) -> String {
 /// The kind of a JSON text, for a reader who may not see its content.
 pub fn shape_of(json: &str) -> String {
     serde_json::from_str(json).map_or_else(|_| "no JSON".to_owned(), |value| shape(&value))
+}
+
+/// A provider key as hex digits and as a UUID.
+pub(crate) fn both_forms(key: &ProviderKey) -> (String, String) {
+    (key.hex(), key.uuid())
 }
 
 /// A time in UTC, to the second.

@@ -14,7 +14,9 @@ use crate::{
     Case, Choice, Condition, Desk, Refused,
     case::HANDLER,
     label::label,
-    pasted, rough,
+    pasted,
+    refused::refused,
+    rough,
     shape::{Known, caveat, describe, is_like, is_scalar, value},
     shape_of,
 };
@@ -115,9 +117,7 @@ impl Desk {
         any_shape: bool,
     ) -> Result<Ruling, Refused> {
         if !findings.iter().any(|(effect, result)| result.is_none() && effect != HANDLER) {
-            return Err(Refused::Decision(
-                "only a named effect that is not done can get a new key".to_owned(),
-            ));
+            return refused("only a named effect that is not done can get a new key");
         }
         self.settle_among(case, findings, any_shape, true, &mut Known::new()).await
     }
@@ -132,7 +132,6 @@ impl Desk {
         known: &mut Known,
     ) -> Result<Ruling, Refused> {
         let name = case.name();
-        let refused = |why: String| Err(Refused::Decision(why));
         let open = match case.choice() {
             Choice::Nothing | Choice::TooEarly(_) => return Err(not_now(case)),
             Choice::Answer if case.is_sealed("journal") => {
@@ -159,8 +158,7 @@ impl Desk {
                     }),
                     _ => refused(
                         "the whole handler runs at most once. If it did nothing, say that `handler` is not done. \
-                         Otherwise, give the response that every retry gets"
-                            .to_owned(),
+                         Otherwise, give the response that every retry gets",
                     ),
                 };
             }
@@ -240,15 +238,14 @@ impl Desk {
             return Err(not_now(case));
         }
         if !body.is_empty() && matches!(status, 204 | 205 | 304) {
-            return Err(Refused::Decision(format!("a response with the status {status} has no body")));
+            return refused(format!("a response with the status {status} has no body"));
         }
         let is_json = !body.is_empty() && content_type.contains("json");
         let body = if is_json { pasted::json_body(&body)? } else { body };
         if case.is_job() && status < 300 && serde_json::from_slice::<serde_json::Value>(&body).is_err() {
-            return Err(Refused::Decision(
-                "a job that is done needs its result as JSON, which is `null` if it returns nothing"
-                    .to_owned(),
-            ));
+            return refused(
+                "a job that is done needs its result as JSON, which is `null` if it returns nothing",
+            );
         }
         let mut answer = StoredResponse::new(status, body)?;
         if !answer.body().is_empty() {
@@ -308,7 +305,7 @@ impl Desk {
                         (false, _) => Err(moved(case, last)),
                     };
                 }
-                StoreErrorKind::Invalid => return Err(Refused::Decision(error.to_string())),
+                StoreErrorKind::Invalid => return refused(error.to_string()),
                 StoreErrorKind::Unavailable | StoreErrorKind::Unknown if tries < TRIES => {
                     sleep(PAUSE * 2_u32.pow(tries)).await;
                 }

@@ -93,10 +93,7 @@ impl Demo {
     }
 
     fn take(&self, ids: &[MessageId]) -> u64 {
-        let mut letters = self.letters();
-        let before = letters.len();
-        letters.retain(|letter| !ids.contains(&letter.id));
-        (before - letters.len()) as u64
+        self.letters().extract_if(.., |letter| ids.contains(&letter.id)).count() as u64
     }
 }
 

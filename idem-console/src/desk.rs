@@ -28,7 +28,8 @@ pub struct Desk {
     pub(crate) longest_call: Duration,
     /// Where operations were found, so that the next look does not read the whole table.
     seen: Arc<Mutex<HashMap<OperationId, KeyId>>>,
-    pub(crate) counted: Arc<Counted>,
+    /// The counts of the quarters of an hour that are over, by their start.
+    counted: Arc<Mutex<BTreeMap<SystemTime, u64>>>,
 }
 
 impl Desk {
@@ -71,6 +72,10 @@ impl Desk {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn counted(&self) -> MutexGuard<'_, BTreeMap<SystemTime, u64>> {
+        self.counted.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn remember(&self, places: impl Iterator<Item = (OperationId, KeyId)>) {
         let mut seen = self.seen();
         if seen.len() > SEEN {
@@ -95,15 +100,5 @@ impl Desk {
         let latest = self.store.latest_decisions().await?;
         self.remember(latest.iter().map(|(id, decision)| (decision.operation, id.clone())));
         Ok(latest.into_iter().map(|(id, decision)| (id.name(), decision)).collect())
-    }
-}
-
-/// The counts of the quarters of an hour that are over, by their start.
-#[derive(Debug, Default)]
-pub(crate) struct Counted(Mutex<BTreeMap<SystemTime, u64>>);
-
-impl Counted {
-    pub(crate) fn lock(&self) -> MutexGuard<'_, BTreeMap<SystemTime, u64>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

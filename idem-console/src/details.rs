@@ -3,7 +3,7 @@
 use idem_core::{admin::Doubt, store::State};
 use serde::Serialize;
 
-use crate::{Case, Desk, Refused, Summary, shape_of, timeline::Event, utc};
+use crate::{Case, Desk, Refused, Summary, case::both_forms, shape_of, timeline::Event, utc};
 
 /// Everything that a person can see of one operation. The names of the fields in JSON are stable.
 #[derive(Clone, Debug, Serialize)]
@@ -63,8 +63,7 @@ impl Details {
             provider_key: doubt
                 .as_ref()
                 .filter(|_| effect.result.is_none())
-                .map(|doubt| doubt.provider_key(&effect.name))
-                .map(|key| (key.hex(), key.uuid())),
+                .map(|doubt| both_forms(&doubt.provider_key(&effect.name))),
             result: effect.result.map(|result| if reveal { result } else { shape_of(&result) }),
             name: effect.name,
         });

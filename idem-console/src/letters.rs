@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use idem_core::outbox::{DeadLetter, MessageId};
+use idem_core::outbox::MessageId;
 use serde::Serialize;
 use tracing::warn;
 use uuid::Uuid;
@@ -41,7 +41,7 @@ impl Desk {
     /// # Errors
     /// `Store`.
     pub async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
-        let mut groups: BTreeMap<(String, String), Vec<DeadLetter>> = BTreeMap::new();
+        let mut groups: BTreeMap<(String, String), Letters> = BTreeMap::new();
         let letters = self.store.dead_letters(LETTERS).await?;
         if letters.len() >= LETTERS as usize {
             warn!("there may be more dead letters: these are the oldest {LETTERS}");
@@ -50,19 +50,14 @@ impl Desk {
             let group = without_digits(&letter.error);
             let is_meant = letter.error.contains(error) || group.contains(error);
             if is_meant && topic.is_none_or(|topic| topic == letter.topic) {
-                let key = (letter.topic.clone(), group);
-                groups.entry(key).or_default().push(letter);
+                let key = (letter.topic.clone(), group.clone());
+                let empty = Letters { topic: letter.topic, error: group, oldest_seconds: 0, ids: Vec::new() };
+                let group = groups.entry(key).or_insert(empty);
+                group.oldest_seconds = group.oldest_seconds.max(letter.dead_for.as_secs());
+                group.ids.push(letter.id.to_string());
             }
         }
-        let mut groups: Vec<_> = groups
-            .into_iter()
-            .map(|((topic, error), letters)| Letters {
-                topic,
-                error,
-                oldest_seconds: letters.iter().map(|letter| letter.dead_for.as_secs()).max().unwrap_or(0),
-                ids: letters.iter().map(|letter| letter.id.to_string()).collect(),
-            })
-            .collect();
+        let mut groups: Vec<_> = groups.into_values().collect();
         groups.sort_by_key(|group| Reverse(group.ids.len()));
         Ok(groups)
     }

@@ -8,10 +8,7 @@ mod reused;
 mod rows;
 mod template;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     Desk, Refused,
@@ -66,6 +63,7 @@ pub enum Meaning {
 /// What a file would decide.
 #[derive(Default)]
 #[expect(missing_docs, reason = "the names of the columns")]
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Plan {
     pub header: Vec<String>,
     pub key: Option<String>,
@@ -310,12 +308,5 @@ fn spans(rows: &[usize]) -> String {
         (1, _) => format!("row {named}"),
         (_, 0) => format!("rows {named}"),
         (_, more) => format!("rows {named} and {more} later ones"),
-    }
-}
-
-/// Hides what the file says.
-impl fmt::Debug for Plan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Plan").field("proposals", &self.proposals).finish_non_exhaustive()
     }
 }

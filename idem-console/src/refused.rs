@@ -23,6 +23,10 @@ pub enum Refused {
     Store(#[from] StoreError),
 }
 
+pub(crate) fn refused<T>(why: impl Into<String>) -> Result<T, Refused> {
+    Err(Refused::Decision(why.into()))
+}
+
 impl fmt::Debug for Refused {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::{
     Case, Desk, Details, Effect, Refused,
-    case::failure,
+    case::{both_forms, failure},
     label::label,
     shape::{Known, describe},
 };
@@ -89,12 +89,7 @@ impl Desk {
                 is_keyed: recorded.is_keyed(name),
                 was_done: recorded.was_done(name),
                 is_voided: recorded.is_voided(name),
-                replaced_keys: case
-                    .record
-                    .replaced_keys(name)
-                    .iter()
-                    .map(|key| (key.hex(), key.uuid()))
-                    .collect(),
+                replaced_keys: case.record.replaced_keys(name).iter().map(both_forms).collect(),
                 expected_type: recorded.expected(name).map(ToOwned::to_owned),
                 expected_shape: known.filter(|known| !known.is_empty()).map(|known| describe(&known)),
             });

@@ -1,16 +1,17 @@
 //! Reads a CSV file as spreadsheets and providers write it.
 
-use std::{cmp::Reverse, collections::HashMap, fmt};
+use std::{cmp::Reverse, collections::HashMap};
 
 use encoding_rs::WINDOWS_1252;
 
-use crate::{Refused, pasted::visible};
+use crate::{Refused, pasted::visible, refused::refused};
 
 /// The header is among so many of the first rows.
 const HEAD: usize = 30;
 pub(crate) const UNDECODED: &str = "is neither UTF-8 nor Windows-1252; save the file as CSV in UTF-8";
 
 /// The rows of a file.
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct Sheet {
     /// The whole text, with `\n` at the ends of its lines.
     pub(crate) text: String,
@@ -32,10 +33,6 @@ impl Row {
     pub(crate) fn filled(&self) -> usize {
         self.cells.iter().filter(|cell| !cell.is_empty()).count()
     }
-}
-
-fn refused<T>(why: impl Into<String>) -> Result<T, Refused> {
-    Err(Refused::Decision(why.into()))
 }
 
 impl Sheet {
@@ -165,13 +162,6 @@ pub fn utf16(bytes: &[u8]) -> Option<Vec<u16>> {
         _ => return None,
     };
     Some(bytes.as_chunks().0.iter().copied().map(unit).collect())
-}
-
-/// Hides the cells.
-impl fmt::Debug for Sheet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Sheet").field("rows", &self.rows.len()).finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]
