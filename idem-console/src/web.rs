@@ -113,8 +113,7 @@ impl Console {
             .route("/operation/{id}", get(operation::operation).post(operation::decide))
             .route("/letters", get(letters::letters).post(letters::act))
             .route("/decisions", get(lists::decisions))
-            .layer(middleware::from_fn_with_state(self.clone(), guard))
-            .with_state(self)
+            .layer(middleware::from_fn_with_state(self, guard))
     }
 }
 
@@ -124,15 +123,14 @@ impl fmt::Debug for Console {
     }
 }
 
-/// What every page shows.
+/// What every page works with and shows.
 #[derive(Clone)]
 struct Frame {
+    desk: Desk,
     /// The path under which the console is mounted.
     base: String,
     place: String,
-    person: String,
-    decides: bool,
-    reveals: bool,
+    person: Person,
     /// Allows the style and the script of this page.
     nonce: String,
     here: &'static str,
@@ -173,14 +171,10 @@ async fn guard(
         Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "The database does not answer.").into_response(),
     };
     let frame = Frame {
-        base: console
-            .mounted_at
-            .clone()
-            .unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned()),
+        desk: console.desk,
+        base: console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned()),
         place,
-        person: person.name,
-        decides: person.decides,
-        reveals: person.reveals,
+        person,
         nonce: Uuid::new_v4().simple().to_string(),
         here: "",
     };

@@ -6,19 +6,17 @@
 use std::collections::{BTreeSet, HashMap};
 
 use askama::Template;
-use axum::{
-    Extension, Form,
-    extract::{Query, State},
-};
+use axum::{Extension, Form, extract::Query};
 use idem_core::admin::Notes;
 
 use super::{
-    Console, Frame,
+    Frame,
     page::{Fields, OrPage as _, Page, field, page},
 };
 use crate::{
     Case, Choice, Desk, Refused,
     batch::{Findings, Proposal},
+    case::both_forms,
     ids::is_id,
     label::label,
     list::Line,
@@ -49,13 +47,9 @@ impl DoubtsPage<'_> {
     }
 }
 
-pub(super) async fn list(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Query(fields): Query<Fields>,
-) -> Page {
+pub(super) async fn list(frame: Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let frame = frame.0.at("doubts");
-    let (cases, all) = console.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
+    let (cases, all) = frame.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
     let lines = cases.iter().map(|case| (Line::of(case), case.choice())).collect();
     Ok(page(&DoubtsPage { frame, lines, all, selected: field(&fields, "select") }))
 }
@@ -98,19 +92,15 @@ struct Call {
 }
 
 /// Asks for a finding for each open effect of the selected operations.
-pub(super) async fn findings(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Form(fields): Form<Fields>,
-) -> Page {
+pub(super) async fn findings(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let frame = frame.0.at("doubts");
     frame.may_decide()?;
-    let (cases, problems) = seen(&console.desk, &fields).await.or_page(&frame)?;
+    let (cases, problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
     let calls = |case: &Case| {
         let notes = Notes::of(&case.record);
         let call = |effect: String| Call {
             reference: notes.reference(&effect).map(ToOwned::to_owned),
-            key: case.provider_key(&effect).map(|key| (key.hex(), key.uuid())),
+            key: case.provider_key(&effect).as_ref().map(both_forms),
             is_keyed: notes.is_keyed(&effect),
             label: label(&effect),
         };
@@ -162,14 +152,10 @@ struct DecidedPage {
 }
 
 /// Shows the decisions, and writes them once they are confirmed.
-pub(super) async fn decide(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Form(fields): Form<Fields>,
-) -> Page {
-    let (frame, desk) = (frame.0.at("doubts"), &console.desk);
+pub(super) async fn decide(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
+    let frame = frame.0.at("doubts");
     frame.may_decide()?;
-    let (cases, mut problems) = seen(desk, &fields).await.or_page(&frame)?;
+    let (cases, mut problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
     let by_name: HashMap<_, _> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let get = |name: &str| by_name.get(name).copied().unwrap_or_default();
     let (mut all, is_confirmed) = (Vec::new(), by_name.contains_key("confirmed"));
@@ -201,7 +187,7 @@ pub(super) async fn decide(
         }
     }
     let any_shape = is_confirmed || by_name.contains_key("any shape");
-    let (proposals, refused) = desk.propose(all, any_shape, &mut Known::new()).await;
+    let (proposals, refused) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
     problems.extend(refused);
     if !is_confirmed {
         return Ok(page(&PreviewPage {
@@ -209,7 +195,8 @@ pub(super) async fn decide(
             preview: Preview { proposals, problems, why: get("why").to_owned() },
         }));
     }
-    let (written, failed) = desk.decide_all(&proposals, &frame.person, get("why")).await.or_page(&frame)?;
+    let (written, failed) =
+        frame.desk.decide_all(&proposals, &frame.person.name, get("why")).await.or_page(&frame)?;
     problems.extend(failed);
     Ok(page(&DecidedPage { frame, written, problems }))
 }

@@ -3,13 +3,13 @@
 use askama::Template;
 use axum::{
     Extension,
-    extract::{Multipart, State, multipart::MultipartError},
+    extract::{Multipart, multipart::MultipartError},
     http::{StatusCode, header},
     response::IntoResponse as _,
 };
 
 use super::{
-    Console, Frame,
+    Frame,
     doubts::Preview,
     page::{Fields, OrPage as _, Page, field, page},
 };
@@ -41,8 +41,8 @@ impl FilePage {
     }
 }
 
-pub(super) async fn download(State(console): State<Console>, frame: Extension<Frame>) -> Page {
-    let (cases, _) = console.desk.waiting(|it| it.in_doubt, usize::MAX).await.or_page(&frame)?;
+pub(super) async fn download(frame: Extension<Frame>) -> Page {
+    let (cases, _) = frame.desk.waiting(|it| it.in_doubt, usize::MAX).await.or_page(&frame)?;
     let file = export(&cases).map_err(|error| Refused::Decision(error.to_string())).or_page(&frame)?;
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
@@ -70,11 +70,7 @@ async fn read(mut form: Multipart) -> Result<(Sheet, Fields), Refused> {
     Ok((Sheet::read(&file.unwrap_or_default())?, fields))
 }
 
-pub(super) async fn preview(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    form: Multipart,
-) -> Page {
+pub(super) async fn preview(frame: Extension<Frame>, form: Multipart) -> Page {
     let frame = frame.0.at("doubts");
     frame.may_decide()?;
     let (sheet, fields) = read(form).await.or_page(&frame)?;
@@ -97,7 +93,7 @@ pub(super) async fn preview(
         needs_each_meaning: false,
         any_shape: get("any shape").is_some(),
     };
-    let mut plan = console.desk.reconcile(&sheet, &reading).await.or_page(&frame)?;
+    let mut plan = frame.desk.reconcile(&sheet, &reading).await.or_page(&frame)?;
     let totals = plan.totals();
     let (proposals, problems) = (std::mem::take(&mut plan.proposals), std::mem::take(&mut plan.problems));
     let preview = Preview { proposals, problems, why: String::new() };

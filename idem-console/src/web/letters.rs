@@ -3,19 +3,20 @@
 use askama::Template;
 use axum::{
     Extension, Form,
-    extract::{Path, State},
+    extract::Path,
     http::StatusCode,
     response::{IntoResponse as _, Redirect},
 };
 use idem_core::outbox::DeadLetter;
 
 use super::{
-    Console, Frame,
-    page::{Confirm, Failure, Fields, Notice, OrPage as _, Page, field, page},
+    Frame,
+    page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
 };
 use crate::{
-    Letters, Refused,
+    Letters,
     letters::{LETTERS, without_digits},
+    refused::refused,
 };
 
 #[derive(Template)]
@@ -25,9 +26,9 @@ struct LettersPage {
     groups: Vec<Letters>,
 }
 
-pub(super) async fn letters(State(console): State<Console>, frame: Extension<Frame>) -> Page {
+pub(super) async fn letters(frame: Extension<Frame>) -> Page {
     let frame = frame.0.at("letters");
-    let groups = console.desk.letters(None, "").await.or_page(&frame)?;
+    let groups = frame.desk.letters(None, "").await.or_page(&frame)?;
     Ok(page(&LettersPage { frame, groups }))
 }
 
@@ -42,13 +43,9 @@ struct LetterPage {
     at: usize,
 }
 
-pub(super) async fn letter(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Path(id): Path<String>,
-) -> Page {
+pub(super) async fn letter(frame: Extension<Frame>, Path(id): Path<String>) -> Page {
     let frame = frame.0.at("letters");
-    let mut group = console.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
+    let mut group = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
     let Some(letter) = group.iter().find(|letter| letter.id.to_string() == id).cloned() else {
         let text = "This message is not among the oldest 10,000 dead letters. It may have been sent again or discarded.";
         let notice = Notice { frame, title: "Not found", text: text.to_owned() };
@@ -60,11 +57,7 @@ pub(super) async fn letter(
     Ok(page(&LetterPage { frame, letter, group, at }))
 }
 
-pub(super) async fn act(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Form(mut fields): Form<Fields>,
-) -> Page {
+pub(super) async fn act(frame: Extension<Frame>, Form(mut fields): Form<Fields>) -> Page {
     let frame = frame.0.at("letters");
     frame.may_decide()?;
     let action = field(&fields, "action").unwrap_or_default().to_owned();
@@ -73,16 +66,13 @@ pub(super) async fn act(
         // Exactly the messages that the person has confirmed.
         ids.split(' ').map(ToOwned::to_owned).collect()
     } else {
-        let groups = console.desk.letters(field(&fields, "topic"), "").await.or_page(&frame)?;
+        let groups = frame.desk.letters(field(&fields, "topic"), "").await.or_page(&frame)?;
         let group = groups.into_iter().find(|group| Some(&*group.error) == field(&fields, "error"));
         let all = group.map(|group| group.ids).unwrap_or_default();
         all.into_iter().take(if action == "one" { 1 } else { usize::MAX }).collect()
     };
     if ids.is_empty() {
-        return Err(Failure(
-            frame.into(),
-            Refused::Decision("These messages are no dead letters any more.".to_owned()),
-        ));
+        return refused("These messages are no dead letters any more.").or_page(&frame);
     }
     if field(&fields, "confirmed").is_none() {
         let messages =
@@ -106,9 +96,9 @@ pub(super) async fn act(
             button,
         }));
     }
-    let done = if is_discarded { console.desk.discard(&ids).await } else { console.desk.retry(&ids).await };
+    let done = if is_discarded { frame.desk.discard(&ids).await } else { frame.desk.retry(&ids).await };
     tracing::info!(
-        by = frame.person,
+        by = frame.person.name,
         action,
         messages = done.as_ref().unwrap_or(&0),
         "a person acted on dead letters"

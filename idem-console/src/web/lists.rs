@@ -3,13 +3,12 @@
 use askama::Template;
 use axum::{
     Extension, Form,
-    extract::State,
     response::{IntoResponse as _, Redirect},
 };
 use idem_core::admin::LoggedDecision;
 
 use super::{
-    Console, Frame,
+    Frame,
     page::{Fields, OrPage as _, Page, field, page},
 };
 use crate::list::Line;
@@ -22,15 +21,10 @@ struct FoundPage {
     found: Vec<(Line, Option<String>)>,
 }
 
-pub(super) async fn find(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Form(fields): Form<Fields>,
-) -> Page {
-    let frame = frame.0;
+pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let text = field(&fields, "text").unwrap_or_default();
     let is_thorough = field(&fields, "thorough").is_some();
-    let cases = console.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
+    let cases = frame.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
     if let ([only], false) = (&cases[..], is_thorough) {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
@@ -46,8 +40,8 @@ struct DecisionsPage {
     log: Vec<(String, LoggedDecision)>,
 }
 
-pub(super) async fn decisions(State(console): State<Console>, frame: Extension<Frame>) -> Page {
+pub(super) async fn decisions(frame: Extension<Frame>) -> Page {
     let frame = frame.0.at("decisions");
-    let log = console.desk.log().await.or_page(&frame)?;
+    let log = frame.desk.log().await.or_page(&frame)?;
     Ok(page(&DecisionsPage { frame, log }))
 }

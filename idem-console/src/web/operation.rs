@@ -3,15 +3,17 @@
 use askama::Template;
 use axum::{
     Extension, Form,
-    extract::{Path, State},
+    extract::Path,
     response::{IntoResponse as _, Redirect},
 };
 
 use super::{
-    Console, Frame, orders,
-    page::{Confirm, Failure, Fields, OrPage as _, Page, field, page},
+    Frame, orders,
+    page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
-use crate::{Case, Choice, Details, Refused, Report, Ruling, label::label, timeline::Event};
+use crate::{
+    Case, Choice, Desk, Details, Refused, Report, Ruling, label::label, refused::refused, timeline::Event,
+};
 
 #[derive(Template)]
 #[template(path = "operation.html")]
@@ -36,17 +38,13 @@ impl OperationPage<'_> {
     }
 }
 
-pub(super) async fn operation(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Path(id): Path<String>,
-) -> Page {
-    let case = console.desk.find_one(&id).await.or_page(&frame)?;
-    show(&console, frame.0, &case, false).await
+pub(super) async fn operation(frame: Extension<Frame>, Path(id): Path<String>) -> Page {
+    let case = frame.desk.find_one(&id).await.or_page(&frame)?;
+    show(frame.0, &case, false).await
 }
 
-async fn show(console: &Console, frame: Frame, case: &Case, reveal: bool) -> Page {
-    let desk = &console.desk;
+async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
+    let desk = &frame.desk;
     let (events, (twins, has_all_twins)) =
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
     let report = desk.with_notes(case, Details::of(case, reveal, &events, &twins)).await;
@@ -68,30 +66,28 @@ async fn show(console: &Console, frame: Frame, case: &Case, reveal: bool) -> Pag
 }
 
 pub(super) async fn decide(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
+    Extension(frame): Extension<Frame>,
     Path(id): Path<String>,
     Form(mut fields): Form<Fields>,
 ) -> Page {
-    let frame = frame.0;
-    let refused = |why: &str| Failure(frame.clone().into(), Refused::Decision(why.to_owned()));
     if field(&fields, "kind") == Some("reveal") {
-        if !frame.reveals {
-            return Err(refused("You may not see these contents."));
+        if !frame.person.reveals {
+            return refused("You may not see these contents.").or_page(&frame);
         }
-        let case = console.desk.find_one(&id).await.or_page(&frame)?;
-        tracing::warn!(by = frame.person, id = ?case.record.id, "a person looked at the contents of a record");
-        return show(&console, frame, &case, true).await;
+        let case = frame.desk.find_one(&id).await.or_page(&frame)?;
+        tracing::warn!(by = frame.person.name, id = ?case.record.id, "a person looked at the contents of a record");
+        return show(frame, &case, true).await;
     }
     frame.may_decide()?;
     if let Some(kind @ ("stop" | "retry")) = field(&fields, "kind") {
         let stop = kind == "stop";
-        return orders::give(&console.desk, frame, &id, stop, fields).await;
+        return orders::give(frame, &id, stop, fields).await;
     }
     let version = field(&fields, "version").unwrap_or_default();
-    let case = console.desk.as_seen(&id, version).await.or_page(&frame)?;
-    let ruling = ruling(&console, &case, &fields).await.or_page(&frame)?;
-    let decided = ruling.signed(&frame.person, field(&fields, "why").unwrap_or_default()).or_page(&frame)?;
+    let case = frame.desk.as_seen(&id, version).await.or_page(&frame)?;
+    let ruling = ruling(&frame.desk, &case, &fields).await.or_page(&frame)?;
+    let decided =
+        ruling.signed(&frame.person.name, field(&fields, "why").unwrap_or_default()).or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
         // The next form has the results as they were read now.
         for (effect, result) in &ruling.results {
@@ -106,12 +102,12 @@ pub(super) async fn decide(
         facts.push(("Reason", decided.reason().to_owned()));
         return Ok(page(&Confirm { frame, question, words: ruling.words, facts, fields, button: "Decide" }));
     }
-    console.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;
+    frame.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;
     // A reload of the next page sends nothing.
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }
 
-async fn ruling(console: &Console, case: &Case, fields: &Fields) -> Result<Ruling, Refused> {
+async fn ruling(desk: &Desk, case: &Case, fields: &Fields) -> Result<Ruling, Refused> {
     if field(fields, "kind") == Some("answer") {
         let status = field(fields, "status").unwrap_or_default();
         let status = status
@@ -119,21 +115,19 @@ async fn ruling(console: &Console, case: &Case, fields: &Fields) -> Result<Rulin
             .parse()
             .map_err(|_| Refused::Decision("the response needs an HTTP status, such as 201".to_owned()))?;
         let body = field(fields, "body").unwrap_or_default();
-        return console.desk.answer(case, status, body.into(), "application/json");
+        return desk.answer(case, status, body.into(), "application/json");
     }
     let (open, mut findings) = (case.open(), Vec::new());
     for (name, outcome) in fields {
         if let Some(effect) = name.strip_prefix("outcome ") {
             let result = field(fields, &format!("result {effect}")).unwrap_or_default();
             if outcome != "happened" && !result.trim().is_empty() {
-                return Err(Refused::Decision(format!(
-                    "{effect} has a result, but is not marked as happened"
-                )));
+                return refused(format!("{effect} has a result, but is not marked as happened"));
             }
             // The form has labels, because a browser changes the line breaks in a name.
             let effect = open.iter().find(|name| label(name) == effect).map_or(effect, String::as_str);
             findings.push((effect.to_owned(), (outcome == "happened").then(|| result.to_owned())));
         }
     }
-    console.desk.settle(case, &findings, field(fields, "any shape").is_some()).await
+    desk.settle(case, &findings, field(fields, "any shape").is_some()).await
 }

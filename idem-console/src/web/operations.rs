@@ -6,8 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use askama::Template;
 use axum::{
-    Extension, Form,
-    extract::{self, State},
+    Extension, Form, extract,
     http::StatusCode,
     response::{IntoResponse as _, Redirect},
 };
@@ -15,7 +14,7 @@ use idem_core::Scope;
 use uuid::Uuid;
 
 use super::{
-    Console, Frame,
+    Frame,
     page::{Fields, OrPage as _, Page, field, page, query, when},
 };
 use crate::{
@@ -79,19 +78,17 @@ fn refused(frame: Frame, fields: &Fields, refused: Refused) -> Page {
     Ok((StatusCode::BAD_REQUEST, page(&it)).into_response())
 }
 
-pub(super) async fn list(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    extract::Query(fields): extract::Query<Fields>,
-) -> Page {
-    let (frame, desk) = (frame.0.at("operations"), &console.desk);
+pub(super) async fn list(frame: Extension<Frame>, extract::Query(fields): extract::Query<Fields>) -> Page {
+    let frame = frame.0.at("operations");
     let account = match field(&fields, "account").map(Uuid::try_parse) {
-        Some(Ok(operation)) => Some(desk.find_one(&operation.to_string()).await.or_page(&frame)?.record.id),
+        Some(Ok(operation)) => {
+            Some(frame.desk.find_one(&operation.to_string()).await.or_page(&frame)?.record.id)
+        }
         Some(Err(_)) => return Err(Refused::NotFound(String::new())).or_page(&frame),
         None => None,
     };
     let query = query_of(&fields, account.as_ref().map(|id| id.scope().clone()));
-    let (lines, next) = match desk.list(&query, LINES, PATIENCE).await {
+    let (lines, next) = match frame.desk.list(&query, LINES, PATIENCE).await {
         Ok(listed) => listed,
         Err(error) => return refused(frame, &fields, error),
     };
@@ -106,15 +103,11 @@ pub(super) async fn list(
     }))
 }
 
-pub(super) async fn filter(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Form(fields): Form<Fields>,
-) -> Page {
+pub(super) async fn filter(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let frame = frame.0.at("operations");
     let query = match field(&fields, "scope").map(str::trim).filter(|scope| !scope.is_empty()) {
         None => with(&fields, "", ""),
-        Some(scope) => match newest_of(&console.desk, scope).await {
+        Some(scope) => match newest_of(&frame.desk, scope).await {
             Ok(operation) => with(&fields, "account", &operation),
             Err(error) => return refused(frame, &fields, error),
         },

@@ -8,7 +8,7 @@ use super::{
     Frame,
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
-use crate::{Desk, orders::Orders};
+use crate::orders::Orders;
 
 #[derive(Template)]
 #[template(path = "ordered.html")]
@@ -19,16 +19,16 @@ struct Ordered<'a> {
     lines: Vec<String>,
 }
 
-pub(super) async fn give(desk: &Desk, frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
+pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
     let why = field(&fields, "why").unwrap_or_default();
-    let decided = Decided::new(frame.person.trim(), why.trim()).or_page(&frame)?;
+    let decided = Decided::new(frame.person.name.trim(), why.trim()).or_page(&frame)?;
     let is_account = field(&fields, "account").is_some();
     let mut orders = if is_account {
-        let case = desk.find_one(id).await.or_page(&frame)?;
-        Orders::for_account(desk, case.record.id.scope().clone(), stop).await
+        let case = frame.desk.find_one(id).await.or_page(&frame)?;
+        Orders::for_account(&frame.desk, case.record.id.scope().clone(), stop).await
     } else {
         let version = field(&fields, "version").unwrap_or_default();
-        desk.as_seen(id, version).await.and_then(|case| Orders::for_one(case, stop))
+        frame.desk.as_seen(id, version).await.and_then(|case| Orders::for_one(case, stop))
     }
     .or_page(&frame)?;
     if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
@@ -43,14 +43,10 @@ pub(super) async fn give(desk: &Desk, frame: Frame, id: &str, stop: bool, mut fi
         let shown: Vec<_> = field(&fields, "shown").unwrap_or_default().split(' ').collect();
         orders.keep(&shown);
     }
-    let given = orders.give(desk, &decided, false).await;
-    if is_account || given.is_partial() {
-        return Ok(page(&Ordered {
-            frame,
-            id,
-            is_partial: given.is_partial(),
-            lines: orders.report(&given),
-        }));
+    let given = orders.give(&frame.desk, &decided, false).await;
+    let is_partial = given.is_partial();
+    if is_account || is_partial {
+        return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given) }));
     }
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }

@@ -3,14 +3,11 @@
 use std::time::{Duration, SystemTime};
 
 use askama::Template;
-use axum::{
-    Extension,
-    extract::{Query, State},
-};
+use axum::{Extension, extract::Query};
 use idem_core::admin::Counts;
 
 use super::{
-    Console, Frame,
+    Frame,
     page::{Fields, OrPage as _, Page, field, number, page, query, when},
 };
 use crate::{Backlog, Listed, Refused, activity::Quarter, store::optional, utc};
@@ -50,18 +47,15 @@ struct Bar {
     query: String,
 }
 
-pub(super) async fn overview(
-    State(console): State<Console>,
-    frame: Extension<Frame>,
-    Query(fields): Query<Fields>,
-) -> Page {
-    let (frame, desk) = (frame.0.at("overview"), &console.desk);
+pub(super) async fn overview(frame: Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    let frame = frame.0.at("overview");
     let figures = async {
-        let (_, now) = desk.store.place().await?;
-        let counts = optional(desk.store.count_states(NEWEST).await)?;
-        Ok::<_, Refused>((now, counts, optional(desk.activity(now).await)?))
+        let (_, now) = frame.desk.store.place().await?;
+        let counts = optional(frame.desk.store.count_states(NEWEST).await)?;
+        Ok::<_, Refused>((now, counts, optional(frame.desk.activity(now).await)?))
     };
-    let (backlog, (now, counts, quarters)) = tokio::try_join!(desk.backlog(), figures).or_page(&frame)?;
+    let (backlog, (now, counts, quarters)) =
+        tokio::try_join!(frame.desk.backlog(), figures).or_page(&frame)?;
     let chart = quarters.map(|quarters| Chart::of(&quarters, &backlog, now));
     let is_live = field(&fields, "paused").is_none();
     let (stopped, blocked) = backlog.blocked.iter().cloned().partition(|it| it.stopped);

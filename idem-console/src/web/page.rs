@@ -13,12 +13,13 @@ use super::Frame;
 use crate::{
     Refused,
     label::{escape_directions, replace_directions},
+    refused::refused,
 };
 
 pub(super) type Page = Result<Response, Failure>;
 
 /// A page that says why nothing was done.
-pub(super) struct Failure(pub(super) Box<Frame>, pub(super) Refused);
+pub(super) struct Failure(Box<Frame>, Refused);
 
 pub(super) trait OrPage<T> {
     fn or_page(self, frame: &Frame) -> Result<T, Failure>;
@@ -118,10 +119,6 @@ pub(super) fn number(value: &impl ToString) -> String {
 
 impl Frame {
     pub(super) fn may_decide(&self) -> Result<(), Failure> {
-        if self.decides {
-            Ok(())
-        } else {
-            Err(Refused::Decision("You may only look.".to_owned())).or_page(self)
-        }
+        if self.person.decides { Ok(()) } else { refused("You may only look.").or_page(self) }
     }
 }
