@@ -69,62 +69,18 @@ pub(crate) enum Command {
     /// List operations, the newest first
     List(List),
     /// Show an operation, and what the next request with its key gets
-    Show {
-        /// The name in the logs, the operation or the client's key
-        operation: String,
-        /// Also print the account, the key, the results and the answer
-        #[arg(long)]
-        reveal: bool,
-        /// List every effect of a long operation
-        #[arg(long)]
-        all: bool,
-    },
+    Show(Show),
     /// Find operations by name, operation, key, reference, provider key or the id of a charge, or in lines of a log
     Find {
         /// The text, or `-` for standard input
         text: String,
     },
     /// Settle the effects of an operation in doubt, so that the next request goes on
-    Settle {
-        /// The operation and the version that you saw, as `idem show` prints them
-        #[arg(value_name = "NAME@VERSION", value_parser = seen)]
-        seen: (String, String),
-        /// The effect happened, with this result, such as `charge=ch_3QK9`. A result with fields is JSON. The name
-        /// of an effect may be a JSON string, here and in --not-done
-        #[arg(long, value_name = "EFFECT=RESULT", value_parser = happened)]
-        happened: Vec<(String, String)>,
-        /// The effect did not happen; `handler` for a handler that runs at most once
-        #[arg(long, value_name = "EFFECT")]
-        not_done: Vec<String>,
-        /// Give the effects that did not happen new provider keys, if the provider replays an error under the old ones.
-        /// If one has happened after all, it is then done twice
-        #[arg(long, requires = "not_done")]
-        new_key: bool,
-        /// Read the results as JSON of any type: `12` is a number, and `"12"` is text. Without it, a result must be like the last ones
-        #[arg(long)]
-        any_shape: bool,
-        #[command(flatten)]
-        decided: Decision,
-    },
+    Settle(Settle),
     /// Settle many operations in doubt from a CSV file, such as a provider's export
     Reconcile(Reconcile),
     /// End an operation with the answer that every retry gets
-    Answer {
-        /// The operation and the version that you saw, as `idem show` prints them
-        #[arg(value_name = "NAME@VERSION", value_parser = seen)]
-        seen: (String, String),
-        /// The HTTP status, such as 201
-        #[arg(value_parser = clap::value_parser!(u16).range(200..=599))]
-        status: u16,
-        /// The body, or `@` and the name of a file
-        #[arg(long, default_value = "")]
-        body: String,
-        /// The header `Content-Type` of the body
-        #[arg(long, default_value = "application/json")]
-        content_type: String,
-        #[command(flatten)]
-        decided: Decision,
-    },
+    Answer(Answer),
     /// Keep the worker from running an operation, or all open ones of an account; nothing is undone
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
@@ -244,6 +200,41 @@ pub(crate) struct List {
 }
 
 #[derive(Args)]
+pub(crate) struct Show {
+    /// The name in the logs, the operation or the client's key
+    pub(crate) operation: String,
+    /// Also print the account, the key, the results and the answer
+    #[arg(long)]
+    pub(crate) reveal: bool,
+    /// List every effect of a long operation
+    #[arg(long)]
+    pub(crate) all: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct Settle {
+    /// The operation and the version that you saw, as `idem show` prints them
+    #[arg(value_name = "NAME@VERSION", value_parser = seen)]
+    pub(crate) seen: (String, String),
+    /// The effect happened, with this result, such as `charge=ch_3QK9`. A result with fields is JSON. The name
+    /// of an effect may be a JSON string, here and in --not-done
+    #[arg(long, value_name = "EFFECT=RESULT", value_parser = happened)]
+    pub(crate) happened: Vec<(String, String)>,
+    /// The effect did not happen; `handler` for a handler that runs at most once
+    #[arg(long, value_name = "EFFECT")]
+    pub(crate) not_done: Vec<String>,
+    /// Give the effects that did not happen new provider keys, if the provider replays an error under the old ones.
+    /// If one has happened after all, it is then done twice
+    #[arg(long, requires = "not_done")]
+    pub(crate) new_key: bool,
+    /// Read the results as JSON of any type: `12` is a number, and `"12"` is text. Without it, a result must be like the last ones
+    #[arg(long)]
+    pub(crate) any_shape: bool,
+    #[command(flatten)]
+    pub(crate) decided: Decision,
+}
+
+#[derive(Args)]
 pub(crate) struct Reconcile {
     /// The file, with a header and one row for each call
     pub(crate) file: PathBuf,
@@ -269,6 +260,24 @@ pub(crate) struct Reconcile {
     /// Read the results as JSON of any type, as `idem settle` does
     #[arg(long)]
     pub(crate) any_shape: bool,
+    #[command(flatten)]
+    pub(crate) decided: Decision,
+}
+
+#[derive(Args)]
+pub(crate) struct Answer {
+    /// The operation and the version that you saw, as `idem show` prints them
+    #[arg(value_name = "NAME@VERSION", value_parser = seen)]
+    pub(crate) seen: (String, String),
+    /// The HTTP status, such as 201
+    #[arg(value_parser = clap::value_parser!(u16).range(200..=599))]
+    pub(crate) status: u16,
+    /// The body, or `@` and the name of a file
+    #[arg(long, default_value = "")]
+    pub(crate) body: String,
+    /// The header `Content-Type` of the body
+    #[arg(long, default_value = "application/json")]
+    pub(crate) content_type: String,
     #[command(flatten)]
     pub(crate) decided: Decision,
 }

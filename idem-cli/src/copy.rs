@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use idem_console::Refused;
 use idem_core::{
     BoxError,
     admin::{Search, copy},
@@ -14,7 +13,7 @@ use idem_core::{
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-use crate::{Output, arguments::Database, open, sqlite, table::table};
+use crate::{Output, arguments::Database, open, refusal, sqlite, table::table};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
@@ -34,12 +33,10 @@ pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -
     };
     let copied = copy::run(&*source, &*target, progress).await.map_err(|error| -> BoxError {
         let is_refusal = (error.kind(), error.operation()) == (StoreErrorKind::Invalid, "copy");
-        if is_refusal { Refused::Decision(error.to_string()).into() } else { error.into() }
+        if is_refusal { refusal(error.to_string()) } else { error.into() }
     })?;
     if copied.iter().all(|it| it.rows == 0) && copied.iter().any(|it| it.only_in_target > 0) {
-        return Err(
-            Refused::Decision(format!("{from} is empty, and {to} is not. Are FROM and TO swapped?")).into()
-        );
+        return Err(refusal(format!("{from} is empty, and {to} is not. Are FROM and TO swapped?")));
     }
     if json {
         let tables = copied.iter().map(|it| {

@@ -2,28 +2,24 @@
 
 use idem_console::{Case, Desk, Ruling};
 
-use crate::{Output, arguments::Decision, confirm, input};
+use crate::{
+    Output,
+    arguments::{Answer, Decision, Settle},
+    confirm, input,
+};
 
-pub(crate) async fn settle(
-    desk: &Desk,
-    (operation, version): &(String, String),
-    happened: Vec<(String, String)>,
-    not_done: Vec<String>,
-    has_new_keys: bool,
-    any_shape: bool,
-    decision: &Decision,
-) -> Output {
-    let case = desk.as_seen(operation, version).await?;
+pub(crate) async fn settle(desk: &Desk, case: &Case, arguments: Settle) -> Output {
+    let Settle { happened, not_done, new_key, any_shape, decided, .. } = arguments;
     let open = case.open();
     let happened = happened.into_iter().map(|argument| finding(&open, argument));
     let not_done = not_done.into_iter().map(|text| (named(&open, &text).unwrap_or(text), None));
     let findings: Vec<_> = happened.chain(not_done).collect();
-    let ruling = if has_new_keys {
-        desk.settle_with_new_keys(&case, &findings, any_shape).await?
+    let ruling = if new_key {
+        desk.settle_with_new_keys(case, &findings, any_shape).await?
     } else {
-        desk.settle(&case, &findings, any_shape).await?
+        desk.settle(case, &findings, any_shape).await?
     };
-    decide(desk, &case, &ruling, decision).await
+    decide(desk, case, &ruling, &decided).await
 }
 
 /// Returns the open effect that a text names, as a JSON string or plainly.
@@ -39,21 +35,14 @@ fn finding(open: &[String], (effect, result): (String, String)) -> (String, Opti
     (effect, Some(result))
 }
 
-pub(crate) async fn answer(
-    desk: &Desk,
-    (operation, version): &(String, String),
-    status: u16,
-    body: &str,
-    content_type: &str,
-    decision: &Decision,
-) -> Output {
-    let case = desk.as_seen(operation, version).await?;
+pub(crate) async fn answer(desk: &Desk, case: &Case, arguments: Answer) -> Output {
+    let Answer { status, body, content_type, decided, .. } = arguments;
     let body = match body.strip_prefix('@') {
-        Some(file) => input::body(file, content_type)?,
+        Some(file) => input::body(file, &content_type)?,
         None => body.as_bytes().to_vec(),
     };
-    let ruling = desk.answer(&case, status, body, content_type)?;
-    decide(desk, &case, &ruling, decision).await
+    let ruling = desk.answer(case, status, body, &content_type)?;
+    decide(desk, case, &ruling, &decided).await
 }
 
 async fn decide(desk: &Desk, case: &Case, ruling: &Ruling, decision: &Decision) -> Output {

@@ -10,10 +10,10 @@ use clap::{
     Parser as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
-use idem_console::{__command::utf16, Refused};
+use idem_console::__command::utf16;
 use idem_core::BoxError;
 
-use crate::arguments::Arguments;
+use crate::{arguments::Arguments, refusal};
 
 /// The longest text that a search takes. In UTF-16 it has twice the bytes.
 const LOG: usize = 100_000;
@@ -55,12 +55,10 @@ pub(crate) fn file(path: &Path, most: usize) -> Result<Vec<u8>, BoxError> {
 pub(crate) fn log() -> Result<String, BoxError> {
     let bytes = first(io::stdin(), 2 * LOG + 2)?;
     if [&b"\x1f\x8b"[..], b"PK\x03\x04", b"\x28\xb5\x2f\xfd"].iter().any(|magic| bytes.starts_with(magic)) {
-        return Err(Refused::Decision("the input is compressed: unpack it first".to_owned()).into());
+        return Err(refusal("the input is compressed: unpack it first"));
     }
     if bytes.len() > 2 * LOG + 2 {
-        return Err(
-            Refused::Decision(format!("give at most {LOG} bytes, such as the lines of one request")).into()
-        );
+        return Err(refusal(format!("give at most {LOG} bytes, such as the lines of one request")));
     }
     Ok(match utf16(&bytes) {
         Some(units) => String::from_utf16_lossy(&units),
@@ -72,13 +70,11 @@ pub(crate) fn log() -> Result<String, BoxError> {
 pub(crate) fn body(file: &str, content_type: &str) -> Result<Vec<u8>, BoxError> {
     let bytes = self::file(file.as_ref(), BODY)?;
     if bytes.len() > BODY {
-        return Err(
-            Refused::Decision(format!("{file} is too large: give a body of at most {BODY} bytes")).into()
-        );
+        return Err(refusal(format!("{file} is too large: give a body of at most {BODY} bytes")));
     }
     let Some(units) = utf16(&bytes).filter(|_| content_type.contains("json")) else { return Ok(bytes) };
     let text =
         String::from_utf16(&units).ok().filter(|it| bytes.len().is_multiple_of(2) && !it.contains('\0'));
-    let refused = || Refused::Decision(format!("{file} is neither UTF-8 nor whole UTF-16: save it as UTF-8"));
+    let refused = || refusal(format!("{file} is neither UTF-8 nor whole UTF-16: save it as UTF-8"));
     Ok(text.ok_or_else(refused)?.into_bytes())
 }

@@ -2,7 +2,6 @@
 
 use std::env;
 
-use idem_console::Refused;
 use idem_core::{
     BoxError,
     admin::{
@@ -13,7 +12,7 @@ use idem_core::{
     error::Invalid,
 };
 
-use crate::{arguments::Database, table::table};
+use crate::{arguments::Database, refusal, table::table};
 
 pub(crate) const NEEDED: &str =
     "Give that key with --keyring or IDEM_KEYRING. If the keyring has it already, the value is damaged.";
@@ -28,29 +27,26 @@ pub(crate) fn of(database: &Database) -> Result<Option<Keyring>, Invalid> {
     VARIABLES.into_iter().any(is_set).then(Keyring::from_env).transpose()
 }
 
-/// Adds the keys in use to what `check` has said. It fails if this keyring could not open all content.
-pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>, said: String) -> (String, u8) {
+/// Lists the keys in use, with an exit code. It fails if this keyring could not open all content.
+pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (String, u8) {
     // A script has lost its key, or a deployment without encryption passes the variable anyway.
     if keyring.is_none()
         && let Some(name) = VARIABLES.into_iter().find(|name| env::var_os(name).is_some())
     {
         let newest = store.list_records(&Filter::default()).await.unwrap_or_default().records;
         if newest.iter().any(|record| !record.sealed().is_empty()) || seems_encrypted(store).await {
-            return (format!("{said}\n{name} is empty, but this database has encrypted content.\n"), 1);
+            return (format!("\n{name} is empty, but this database has encrypted content.\n"), 1);
         }
-        return (said, 0);
+        return (String::new(), 0);
     }
     // Reading every row would make the check slow for a service without encryption.
     if keyring.is_none() && !seems_encrypted(store).await {
-        return (said, 0);
+        return (String::new(), 0);
     }
     let used = match usage(store).await {
         Ok(used) => used,
         Err(error) => {
-            return (
-                format!("{said}The keys in use could not be listed: {error}\n"),
-                keyring.is_some().into(),
-            );
+            return (format!("The keys in use could not be listed: {error}\n"), keyring.is_some().into());
         }
     };
     let ids = keyring.as_ref().map(Keyring::key_ids).unwrap_or_default();
@@ -75,23 +71,17 @@ pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>, said: St
     let rows = rows.chain(unused.map(|id| row(Some(id), [0; 3])));
     let listed = table(["ENCRYPTION KEY", "RECORDS", "OPEN", "MESSAGES", "IN THE KEYRING"], rows);
     if used.iter().any(|it| is_refused(it.key_id.as_ref())) {
-        return (
-            format!("{said}\n{listed}\nA service with this keyring could not open all that is stored.\n"),
-            1,
-        );
+        return (format!("\n{listed}\nA service with this keyring could not open all that is stored.\n"), 1);
     }
-    (format!("{said}\n{listed}"), 0)
+    (format!("\n{listed}"), 0)
 }
 
 /// Refuses to write a decision in a form that no stored content has, since the service may not be able to read it.
 pub(crate) async fn may_decide(store: &dyn Admin, keyring: Option<&Keyring>) -> Result<(), BoxError> {
-    let refused =
-        |why: String| Err(Refused::Decision(format!("{why}: give the keyring of the service")).into());
+    let refused = |why: &str| Err(refusal(format!("{why}: give the keyring of the service")));
     let Some(keyring) = keyring else {
         if seems_encrypted(store).await {
-            return refused(
-                "this database has encrypted content, and the decision would be written plain".to_owned(),
-            );
+            return refused("this database has encrypted content, and the decision would be written plain");
         }
         return Ok(());
     };
@@ -104,7 +94,7 @@ pub(crate) async fn may_decide(store: &dyn Admin, keyring: Option<&Keyring>) -> 
     if used.is_empty() || used.iter().any(|it| it.key_id == writes) {
         return Ok(());
     }
-    refused(match writes {
+    refused(&match writes {
         Some(id) => format!(
             "the service has stored nothing with the key {id} yet, so it may not be able to read the decision"
         ),

@@ -14,7 +14,7 @@ pub(crate) fn json_lines(value: &impl Serialize) -> Output {
 }
 
 /// A time span for a table.
-pub(crate) fn ago(seconds: u64) -> String {
+fn ago(seconds: u64) -> String {
     idem_console::rough(Duration::from_secs(seconds))
 }
 

@@ -23,6 +23,7 @@ mod trial;
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
+    iter,
     process::ExitCode,
     time::Duration,
 };
@@ -78,14 +79,12 @@ fn main() -> ExitCode {
         Ok(code) => code.into(),
         Err(error) => {
             let mut text = error.to_string();
-            let mut causes = error.source();
-            while let Some(cause) = causes {
+            for cause in iter::successors(error.source(), |&cause| cause.source()) {
                 // Some errors tell their cause themselves.
                 let cause_text = cause.to_string();
                 if !text.contains(&cause_text) {
                     text = format!("{text}: {cause_text}");
                 }
-                causes = cause.source();
             }
             // There is no other place to report to.
             let _ = writeln!(io::stderr(), "idem: {}", printable(&tables::with_remedy(&text)));
@@ -131,47 +130,39 @@ async fn run(arguments: Arguments) -> Output {
         };
         Ok::<_, BoxError>(desk.longest_call(database.longest_call.into()))
     };
-    let may_decide = async || -> Result<(), BoxError> {
-        if database.demo {
-            return Ok(());
-        }
-        keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await
-    };
     let deciding = async || {
-        may_decide().await?;
+        if !database.demo {
+            keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await?;
+        }
         desk().await
     };
-    let desk_for = async |(name, mut version): (String, String)| {
+    let as_seen = async |(name, mut version): (String, String)| {
         let desk = deciding().await?;
         if database.demo {
             // Each process makes up new operations, so no version that was shown before can match.
             version = desk.find_one(&name).await?.version();
         }
-        Ok::<_, BoxError>((desk, (name, version)))
+        let case = desk.as_seen(&name, &version).await?;
+        Ok::<_, BoxError>((desk, case))
     };
+    let idem = shell::idem(&database);
     match command {
-        None => look::overview(&desk().await?, &shell::idem(&database), json, check).await,
+        None => look::overview(&desk().await?, &idem, json, check).await,
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
-        Some(Command::Show { operation, reveal, all }) => {
-            show::show(&desk().await?, &shell::idem(&database), &operation, json, reveal, all).await
-        }
+        Some(Command::Show(arguments)) => show::show(&desk().await?, &idem, &arguments, json).await,
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
         Some(Command::List(list)) => list::run(&desk().await?, list, json).await,
         Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
-        Some(Command::Stop(order)) => {
-            orders::run(&deciding().await?, &shell::idem(&database), order, true, json).await
-        }
-        Some(Command::Retry(order)) => {
-            orders::run(&deciding().await?, &shell::idem(&database), order, false, json).await
-        }
+        Some(Command::Stop(order)) => orders::run(&deciding().await?, &idem, order, true, json).await,
+        Some(Command::Retry(order)) => orders::run(&deciding().await?, &idem, order, false, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
-        Some(Command::Settle { seen, happened, not_done, new_key, any_shape, decided }) => {
-            let (desk, seen) = desk_for(seen).await?;
-            decide::settle(&desk, &seen, happened, not_done, new_key, any_shape, &decided).await
+        Some(Command::Settle(arguments)) => {
+            let (desk, case) = as_seen(arguments.seen.clone()).await?;
+            decide::settle(&desk, &case, arguments).await
         }
-        Some(Command::Answer { seen, status, body, content_type, decided }) => {
-            let (desk, seen) = desk_for(seen).await?;
-            decide::answer(&desk, &seen, status, &body, &content_type, &decided).await
+        Some(Command::Answer(arguments)) => {
+            let (desk, case) = as_seen(arguments.seen.clone()).await?;
+            decide::answer(&desk, &case, arguments).await
         }
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
         Some(Command::Check { .. }) if is_sqlite => sqlite::check(&database).await,
@@ -181,15 +172,13 @@ async fn run(arguments: Arguments) -> Output {
         }
         Some(Command::Backup { file }) => sqlite::backup(&database, &file).await,
         Some(Command::Console { listen, decide }) => {
-            if decide.is_some() {
-                may_decide().await?;
-            }
-            serve::console(desk().await?, listen, decide).await
+            let desk = if decide.is_some() { deciding().await? } else { desk().await? };
+            serve::console(desk, listen, decide).await
         }
         Some(Command::Check { unrelated_table, durable_without_fsync }) => {
             let settings = unrelated_table.iter().fold(Settings::new(), |all, it| all.unrelated_table(it));
             let settings = if durable_without_fsync { settings.durable_without_fsync() } else { settings };
-            tables::check(&connect_with(&database, settings).await?, keyring::of(&database)?).await
+            tables::check(&connect(&database, settings).await?, keyring::of(&database)?).await
         }
         Some(Command::Migrate { print, no_transaction, distribute }) => {
             tables::migrate(&database, print, no_transaction, distribute).await
@@ -211,6 +200,11 @@ async fn run(arguments: Arguments) -> Output {
     }
 }
 
+/// An error with the exit code 3.
+fn refusal(why: impl Into<String>) -> BoxError {
+    Refused::Decision(why.into()).into()
+}
+
 fn only_postgres() -> BoxError {
     Invalid::new("--distribute", "used with a Postgres that has Citus").into()
 }
@@ -225,7 +219,7 @@ async fn open(database: &Database) -> Result<Box<dyn Search>, BoxError> {
 
 /// Connects, and refuses tables that this version cannot use. A role that may only read can look.
 async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
-    let store = connect(database).await?;
+    let store = connect(database, Settings::new()).await?;
     if !store.needs_migration().await? {
         return Ok(store);
     }
@@ -238,11 +232,7 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
     .into())
 }
 
-async fn connect(database: &Database) -> Result<PostgresStore, BoxError> {
-    connect_with(database, Settings::new()).await
-}
-
-async fn connect_with(database: &Database, settings: Settings) -> Result<PostgresStore, BoxError> {
+async fn connect(database: &Database, settings: Settings) -> Result<PostgresStore, BoxError> {
     let pool = PgPoolOptions::new().max_connections(2).acquire_timeout(ANSWERS_WITHIN);
     let (hosts, _) = reach(database).await?;
     let mut settings = settings.call_timeout(LONGEST_READ)?;
@@ -254,10 +244,6 @@ async fn connect_with(database: &Database, settings: Settings) -> Result<Postgre
     }
     let opened = PostgresStore::connect_with(hosts, pool, settings).await;
     Ok(opened.map_err(|error| error.to_string().replace("Settings::schema", "--schema"))?)
-}
-
-async fn options(database: &Database) -> Result<PgConnectOptions, BoxError> {
-    Ok(reach(database).await?.1)
 }
 
 /// Reads the address, and tries it, because a pool would only say that it got no connection in time.
@@ -295,7 +281,7 @@ fn confirm(question: &str, yes: bool) -> Result<bool, BoxError> {
         return Ok(true);
     }
     if !io::stdin().is_terminal() {
-        return Err(Refused::Decision("there is no terminal to ask on: add --yes".to_owned()).into());
+        return Err(refusal("there is no terminal to ask on: add --yes"));
     }
     write!(io::stderr(), "{} [y/N] ", printable(question))?;
     let mut answer = String::new();

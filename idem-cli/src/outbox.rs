@@ -6,7 +6,7 @@ use crate::{
     Output,
     arguments::{Action, Which},
     confirm,
-    look::{ago, counted, json_lines},
+    look::{counted, json_lines},
     table::table,
 };
 
@@ -20,7 +20,7 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
             return Ok(("No dead letters.\n".to_owned(), 0));
         }
         let rows = groups.into_iter().map(|group| {
-            let oldest = ago(group.oldest_seconds);
+            let oldest = group.oldest();
             [group.ids.len().to_string(), group.topic, group.error, oldest]
         });
         return Ok((table(["COUNT", "TOPIC", "ERROR", "OLDEST"], rows), 0));

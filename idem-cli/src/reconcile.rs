@@ -19,22 +19,12 @@ use crate::{
 };
 
 pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output {
-    let Reconcile {
-        file,
-        key_column: key,
-        status_column: status,
-        happened,
-        not_done,
-        ignore,
-        filter,
-        any_shape,
-        decided,
-    } = arguments;
-    let happened = happened.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
+    let Reconcile { key_column: key, status_column: status, filter, any_shape, decided, .. } = arguments;
+    let happened = arguments.happened.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     let happened =
         happened.map(|(status, result)| (status.trim().to_lowercase(), Meaning::Happened(result.to_owned())));
-    let not_done = not_done.iter().map(|status| (status.trim().to_lowercase(), Meaning::NotDone));
-    let ignored = ignore.iter().map(|status| (status.trim().to_lowercase(), Meaning::Ignored));
+    let not_done = arguments.not_done.iter().map(|status| (status.trim().to_lowercase(), Meaning::NotDone));
+    let ignored = arguments.ignore.iter().map(|status| (status.trim().to_lowercase(), Meaning::Ignored));
     let meanings: Vec<_> = happened.chain(not_done).chain(ignored).collect();
     let filter =
         filter.as_ref().map(|it| it.split_once('=').ok_or_else(|| Invalid::new("--where", "NAME=VALUE")));
@@ -43,7 +33,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     {
         return Err(Invalid::new("each status", "given one meaning").into());
     }
-    let sheet = Sheet::read(&input::file(&file, Sheet::MAX)?)?;
+    let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
     let reading = Reading { key, status, meanings, filter, needs_each_meaning: true, any_shape };
     let mut plan = desk.reconcile(&sheet, &reading).await?;
     for proposal in &plan.proposals {

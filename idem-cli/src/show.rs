@@ -5,23 +5,18 @@ use std::fmt::{self, Write as _};
 use idem_console::{Case, Choice, Condition, Desk, Details, Note, Report, utc};
 
 use crate::{
-    Output, keyring,
+    Output,
+    arguments::Show,
+    keyring,
     look::{json_lines, none},
     shell::{blank, quote},
     table::table,
 };
 
 /// `idem` is the start of each suggested command.
-pub(crate) async fn show(
-    desk: &Desk,
-    idem: &str,
-    operation: &str,
-    json: bool,
-    reveal: bool,
-    all: bool,
-) -> Output {
-    let case = desk.find_one(operation).await?;
-    let report = desk.report(&case, reveal).await?;
+pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) -> Output {
+    let case = desk.find_one(&arguments.operation).await?;
+    let report = desk.report(&case, arguments.reveal).await?;
     if json {
         return json_lines(&report);
     }
@@ -41,7 +36,7 @@ pub(crate) async fn show(
     if !report.sealed.is_empty() {
         writeln!(text, "Encrypted: {}.\n{}\n", report.sealed.join(", and "), keyring::NEEDED)?;
     }
-    effects(&mut text, &report, all)?;
+    effects(&mut text, &report, arguments.all)?;
     owed_voids(&mut text, &case, &report)?;
     let mut steps = String::new();
     // In every other state, the next request needs no person.
@@ -101,6 +96,12 @@ fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
     writeln!(text)
 }
 
+/// The provider key of an effect in both of its forms.
+fn provider_key(case: &Case, effect: &str) -> String {
+    let key = case.record.provider_key(effect);
+    format!("{}, or {}", key.hex(), key.uuid())
+}
+
 fn is_void_owed(report: &Report, effect: &str) -> bool {
     !report.details.effects.iter().any(|it| it.name.strip_prefix("void ") == Some(effect))
 }
@@ -108,14 +109,8 @@ fn is_void_owed(report: &Report, effect: &str) -> bool {
 fn owed_voids(text: &mut String, case: &Case, report: &Report) -> fmt::Result {
     for (effect, note) in report.effects(false) {
         if note.is_voided && is_void_owed(report, &effect.name) {
-            let key = case.record.provider_key(&effect.name);
-            writeln!(
-                text,
-                "The call {} may stand. Its provider key was {}, or {}\n",
-                note.label,
-                key.hex(),
-                key.uuid()
-            )?;
+            let key = provider_key(case, &effect.name);
+            writeln!(text, "The call {} may stand. Its provider key was {key}\n", note.label)?;
         }
     }
     Ok(())
@@ -133,17 +128,11 @@ fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
         );
     }
     writeln!(text, "  Its first open or its last effect is {}. Others may be done too.", line(name))?;
-    let key = case.record.provider_key(name);
-    writeln!(text, "  If your code sent the idempotency key, it was {}, or {}", key.hex(), key.uuid())?;
+    let key = provider_key(case, name);
+    writeln!(text, "  If your code sent the idempotency key, it was {key}")?;
     if let Some(voided) = name.strip_prefix("void ") {
-        let key = case.record.provider_key(voided);
-        writeln!(
-            text,
-            "  The call {} may stand, with the key {}, or {}",
-            line(voided),
-            key.hex(),
-            key.uuid()
-        )?;
+        let key = provider_key(case, voided);
+        writeln!(text, "  The call {} may stand, with the key {key}", line(voided))?;
     }
     writeln!(text, "  A decision may have replaced that key, so a missing key proves nothing.")
 }

@@ -73,7 +73,8 @@ pub(crate) async fn check(database: &Database) -> Output {
     }
     let store = store(database).await?;
     store.check().await?;
-    Ok(keyring::check(&store, keyring::of(database)?, said).await)
+    let (in_use, code) = keyring::check(&store, keyring::of(database)?).await;
+    Ok((said + &in_use, code))
 }
 
 pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bool) -> Output {

@@ -2,7 +2,7 @@
 
 use humantime::Duration;
 use idem_core::{admin::Admin, encryption::Keyring, error::StoreError, store::MAX_SPAN};
-use idem_postgres::{Distribution, PostgresStore, Replication, Warning};
+use idem_postgres::{Distribution, PostgresStore, Replication, Settings, Warning};
 
 use crate::{Output, arguments::Database, connect, keyring};
 
@@ -33,12 +33,8 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
     });
     let limit = limit.unwrap_or_default();
     let version = checked.server_version / 10_000;
-    Ok(keyring::check(
-        store,
-        keys,
-        format!("{warnings}{standby}{limit}{shards}Postgres {version} is fit for keys.\n"),
-    )
-    .await)
+    let (in_use, code) = keyring::check(store, keys).await;
+    Ok((format!("{warnings}{standby}{limit}{shards}Postgres {version} is fit for keys.\n{in_use}"), code))
 }
 
 /// Adds the command's own word to an error that ends with a remedy of the library.
@@ -112,7 +108,7 @@ pub(crate) async fn migrate(
     no_transaction: bool,
     distribute: Option<Distribution>,
 ) -> Output {
-    let store = connect(database).await?;
+    let store = connect(database, Settings::new()).await?;
     if print {
         let sql = match distribute {
             Some(by) => store.distribution_sql(by).await?,

@@ -20,7 +20,7 @@ use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
 use tokio::signal;
 use uuid::Uuid;
 
-use crate::{Output, arguments::Database, only_postgres, options};
+use crate::{Output, arguments::Database, only_postgres, reach};
 pub(crate) use bench::bench;
 pub(crate) use conformance::conformance;
 
@@ -46,8 +46,8 @@ impl Scratch {
                 file::folder_beside(url, &name).map(Self::Sqlite)
             }
             Some(_) | None => {
-                let pool =
-                    PgPoolOptions::new().max_connections(16).connect_with(options(database).await?).await?;
+                let (_, options) = reach(database).await?;
+                let pool = PgPoolOptions::new().max_connections(16).connect_with(options).await?;
                 execute(&pool, format!("CREATE SCHEMA {name}")).await?;
                 Ok(Self::Postgres(pool, name, by))
             }
