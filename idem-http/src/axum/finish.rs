@@ -20,8 +20,7 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        // A router of its own, so that neither a prefix nor a layer of the application changes the request.
-        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
+        finisher(&self.idem, path, self.clone(), state)
     }
 }
 
@@ -69,9 +68,18 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        // A router of its own, so that neither a prefix nor a layer of the application changes the request.
-        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
+        finisher(&self.idem, path, self.clone(), state)
     }
+}
+
+/// A router of its own, so that neither a prefix nor a layer of the application changes the request.
+fn finisher<T: 'static, S: Clone + Send + Sync + 'static>(
+    idem: &Idempotency,
+    path: &str,
+    handler: impl Handler<T, S>,
+    state: S,
+) -> worker::Handler {
+    idem.finisher_of(&Router::new().route(path, any(handler)).with_state(state))
 }
 
 impl<H: PlainHandler<T, S>, T: 'static, S: Clone + Send + Sync + 'static> Wrapped<S> for AtMostOnce<H, T, S> {
