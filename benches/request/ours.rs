@@ -78,10 +78,9 @@ fn routers(store: &PostgresStore) -> [Router; 2] {
 }
 
 fn layer(store: impl KeyStore) -> Idempotency {
-    let idem = Idempotency::new(Engine::new(store), |request| {
+    Idempotency::recommended(Engine::new(store), |request| {
         Scope::new(request.headers.get("account")?.to_str().ok()?).ok()
-    });
-    idem.store_requests()
+    })
 }
 
 fn with_once<S: Clone + Send + Sync + 'static>(idem: &Idempotency) -> Router<S> {
