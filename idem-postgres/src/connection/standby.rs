@@ -7,7 +7,10 @@ use std::{
     io,
     sync::{
         Arc, LazyLock,
-        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+        atomic::{
+            AtomicBool, AtomicI64, AtomicU64,
+            Ordering::{Relaxed, SeqCst},
+        },
     },
     time::Duration,
 };
@@ -17,7 +20,10 @@ use sqlx::{
     Executor as _, FromRow as _, Row as _,
     postgres::{PgConnection, PgRow},
 };
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, timeout, timeout_at},
+};
 
 use super::{Failure, micros};
 
@@ -59,6 +65,9 @@ static CONFIRM: LazyLock<String> = LazyLock::new(|| {
 /// A confirmation that takes fewer microseconds is always quick.
 const QUICK: i64 = 10_000;
 
+/// The longest wait for the confirmations of others, whose connection may be silent, or whose standby far away.
+const SHARE_WITHIN: Duration = Duration::from_millis(20);
+
 #[derive(Debug, thiserror::Error)]
 #[error("the synchronous standby has not confirmed the commit")]
 struct Unconfirmed;
@@ -70,12 +79,30 @@ pub(crate) struct Standby {
     /// The last confirmation that counted, and the longest that can, in microseconds.
     usual: AtomicI64,
     longest: i64,
+    /// Numbers the confirmations as they begin.
+    begun: AtomicU64,
+    /// Locked while a confirmation is under way.
+    last: Mutex<Confirmed>,
+}
+
+#[derive(Default)]
+struct Confirmed {
+    /// Stands for the server.
+    started: i64,
+    number: u64,
 }
 
 impl Standby {
     pub(super) fn new(call_timeout: Duration) -> Self {
         let longest = micros(call_timeout / 10);
-        Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest }
+        Self {
+            is_named: false.into(),
+            is_awaited: true.into(),
+            usual: 0.into(),
+            longest,
+            begun: 0.into(),
+            last: Mutex::default(),
+        }
     }
 
     /// Learns from a row that has the column [`STANDBYS`](crate::sql::STANDBYS).
@@ -94,13 +121,35 @@ impl Standby {
     }
 
     /// Sends nothing if there is no synchronous standby. After a failure the connection has to be closed.
-    pub(super) async fn confirm(&self, connection: &mut PgConnection, until: Instant) -> Result<(), Failure> {
+    pub(super) async fn confirm(
+        &self,
+        connection: &mut PgConnection,
+        started: i64,
+        until: Instant,
+    ) -> Result<(), Failure> {
         if !self.is_synchronous() {
             return Ok(());
         }
         let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, Unconfirmed).into());
-        let confirmed = timeout_at(until, Box::pin(self.repeat(connection))).await.unwrap_or_else(late);
+        let shared = Box::pin(self.share(started, self.repeat(connection)));
+        let confirmed = timeout_at(until, shared).await.unwrap_or_else(late);
         confirmed.map_err(|error| Failure::Is(StoreErrorKind::Unknown, Arc::new(error)))
+    }
+
+    /// Runs `own`, unless a confirmation that begins after this call succeeds on the same server. That one
+    /// covers all WAL before it.
+    async fn share<E>(&self, started: i64, own: impl Future<Output = Result<(), E>> + Send) -> Result<(), E> {
+        let earlier = self.begun.load(SeqCst);
+        let last = timeout(SHARE_WITHIN, self.last.lock()).await;
+        if last.as_ref().is_ok_and(|last| last.started == started && last.number > earlier) {
+            return Ok(());
+        }
+        let number = self.begun.fetch_add(1, SeqCst) + 1;
+        own.await?;
+        if let Ok(mut last) = last {
+            *last = Confirmed { started, number };
+        }
+        Ok(())
     }
 
     /// The wait of a confirmation can be cancelled too. The standbys' positions show it. If they are hidden from
@@ -120,6 +169,64 @@ impl Standby {
                 return Ok(());
             }
             quick = quick.saturating_add(quick / 2);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use futures_util::future::join_all;
+    use tokio::{task::yield_now, time::sleep_until};
+
+    use super::*;
+
+    /// All callers but the first arrive during its confirmation. Each has a server, and the result of its own
+    /// confirmation. Returns whether each has sent that, and what it was told.
+    async fn together(callers: &[(i64, Result<(), ()>)]) -> Vec<(bool, Result<(), ()>)> {
+        let standby = &Standby::new(Duration::from_secs(5));
+        join_all(callers.iter().map(|&(server, result)| async move {
+            let mut has_sent = false;
+            let own = async {
+                has_sent = true;
+                yield_now().await;
+                result
+            };
+            let told = standby.share(server, own).await;
+            (has_sent, told)
+        }))
+        .await
+    }
+
+    const SENT: (bool, Result<(), ()>) = (true, Ok(()));
+    const COVERED: (bool, Result<(), ()>) = (false, Ok(()));
+
+    #[tokio::test(start_paused = true)]
+    async fn callers_share_the_next_confirmation_and_not_the_one_under_way() {
+        assert_eq!(together(&[(1, Ok(())); 4]).await, [SENT, SENT, COVERED, COVERED]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_confirmation_covers_nobody() {
+        let callers = [(1, Ok(())), (1, Err(())), (1, Ok(())), (1, Ok(()))];
+        assert_eq!(together(&callers).await, [SENT, (true, Err(())), SENT, COVERED]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_confirmation_of_the_next_primary_covers_no_commit_of_the_last() {
+        let callers = [(2, Ok(())), (2, Ok(())), (1, Err(()))];
+        assert_eq!(together(&callers).await, [SENT, SENT, (true, Err(()))]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_connection_does_not_hold_the_others() {
+        let standby = Standby::new(Duration::from_secs(5));
+        tokio::select! {
+            biased;
+            _ = standby.share::<()>(1, pending()) => unreachable!(),
+            told = standby.share(1, async { Err("its own") }) => assert_eq!(told, Err("its own")),
+            () = sleep_until(Instant::now() + SHARE_WITHIN * 2) => panic!("it still waits"),
         }
     }
 }

@@ -189,15 +189,14 @@ impl Tx {
 
     /// Commits, and has the commit confirmed by the synchronous standbys.
     pub(crate) async fn commit(mut self, until: Instant) -> Result<(), Failure> {
-        let server = Arc::clone(&self.server);
+        let (server, started) = (Arc::clone(&self.server), self.backend.started);
         let mut committed = in_time(until, Manager::commit(&mut self)).await;
         if committed.is_ok() {
-            committed = server.standby.confirm(&mut self, until).await;
+            committed = server.standby.confirm(&mut self, started, until).await;
         }
         if committed.as_ref().is_err_and(|failure| !failure.spares_connection()) {
             Handle::current().spawn(async move {
                 if server.standby.is_synchronous() {
-                    let started = self.backend.started;
                     server.outwait(&mut self, started).await;
                 }
                 self.spoil();
