@@ -16,8 +16,6 @@ mod meaning;
 mod signs;
 
 #[cfg(test)]
-mod table;
-#[cfg(test)]
 mod tests;
 
 pub use after::retry_after;

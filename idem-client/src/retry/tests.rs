@@ -1,12 +1,14 @@
 //! Tests [`next`] with every status, every failure and every form of `Retry-After`, and its limits with random arguments.
 
+mod table;
+
 use proptest::prelude::*;
 
 use super::*;
 
 const NOW: SystemTime = SystemTime::UNIX_EPOCH;
 
-pub(super) fn so_far() -> History {
+fn so_far() -> History {
     History {
         failures: 1,
         waits: 0,

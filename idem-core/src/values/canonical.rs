@@ -9,16 +9,7 @@ mod pairs;
 
 #[cfg(test)]
 #[cfg(not(idem_schedules))]
-mod json_model;
-#[cfg(test)]
-#[cfg(not(idem_schedules))]
-mod json_properties;
-#[cfg(test)]
-#[cfg(not(idem_schedules))]
-mod json_tests;
-#[cfg(test)]
-#[cfg(not(idem_schedules))]
-mod pairs_tests;
+mod tests;
 
 pub(crate) use {
     json::canonical_json,

@@ -10,7 +10,7 @@ use crate::values::canonical::{canonical_json, canonical_pairs, ordered_pairs};
 
 #[cfg(test)]
 #[cfg(not(idem_schedules))]
-mod fuzz_tests;
+mod tests;
 mod legacy;
 
 /// The version that [`FingerprintBuilder::finish`] writes.

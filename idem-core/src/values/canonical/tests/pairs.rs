@@ -1,9 +1,7 @@
 use proptest::{collection, prelude::*};
 
-use super::{
-    canonical_pairs,
-    json_model::{Choices, choices},
-};
+use super::json_model::{Choices, choices};
+use crate::values::canonical::canonical_pairs;
 
 fn form(raw: &str) -> Vec<u8> {
     canonical_pairs(raw.as_bytes(), &[])

@@ -1,6 +1,6 @@
 //! Tables of equal, different and refused documents.
 
-use super::{canonical_json, json::MAX_DEPTH};
+use crate::values::canonical::{canonical_json, json::MAX_DEPTH};
 
 fn form(raw: impl AsRef<[u8]>) -> String {
     let raw = raw.as_ref();

@@ -50,7 +50,7 @@ fn answer(status: u16, document: &str, header: &str) -> Response<Bytes> {
 /// The step after the last allowed failure: **F**inal, **K**ey reused, **W**ait for the running operation,
 /// **R**etry later, **I**ntercepted, or **L**ook it up.
 fn step(answer: &Response<Bytes>, host: &Host, may_have_arrived: bool) -> char {
-    let so_far = History { failures: 10, may_have_arrived, ..tests::so_far() };
+    let so_far = History { failures: 10, may_have_arrived, ..so_far() };
     match next(Seen::Answer(answer), &so_far, host, &Retry::default(), 0.0) {
         Step::Stop(Final::Answer | Final::Replay) => 'F',
         Step::Stop(Final::KeyReused) => 'K',

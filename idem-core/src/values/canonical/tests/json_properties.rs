@@ -2,10 +2,8 @@
 
 use proptest::prelude::*;
 
-use super::{
-    canonical_json,
-    json_model::{Choices, Json, choices, json},
-};
+use super::json_model::{Choices, Json, choices, json};
+use crate::values::canonical::canonical_json;
 
 fn form(value: &Json, mut choice: Choices) -> Vec<u8> {
     let spelling = value.spell(&mut choice);

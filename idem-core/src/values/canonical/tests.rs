@@ -1,0 +1,4 @@
+mod json;
+mod json_model;
+mod json_properties;
+mod pairs;
