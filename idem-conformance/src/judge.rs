@@ -180,14 +180,18 @@ fn differences(seen: &Record, early: &Record, late: &Record) -> Vec<String> {
     found.same("checkpoint", checkpoint, &early.checkpoint);
     found.same("recovery point", point, &early.point);
     found.same("request", request, &early.request);
-    found.between("claimed_at", Some(*claimed_at), Some(early.claimed_at), Some(late.claimed_at));
-    found.between("lease_until", Some(*lease_until), Some(early.lease_until), Some(late.lease_until));
-    found.between("created_at", Some(*created_at), Some(early.created_at), Some(late.created_at));
-    found.between("expires_at", Some(*expires_at), Some(early.expires_at), Some(late.expires_at));
-    found.between("ended_at", state.ended_at(), early.state.ended_at(), late.state.ended_at());
+    found.between("claimed_at", *claimed_at, early.claimed_at, late.claimed_at);
+    found.between("lease_until", *lease_until, early.lease_until, late.lease_until);
+    found.between("created_at", *created_at, early.created_at, late.created_at);
+    found.between("expires_at", *expires_at, early.expires_at, late.expires_at);
+    match (state.ended_at(), early.state.ended_at(), late.state.ended_at()) {
+        (Some(seen), Some(early), Some(late)) => found.between("ended_at", seen, early, late),
+        (None, None, None) => {}
+        (seen, expected, _) => found.0.push(format!("ended_at is {seen:?}, not {expected:?}")),
+    }
     match (repeat_until, early.repeat_until, late.repeat_until) {
         (RepeatUntil::At(seen), RepeatUntil::At(early), RepeatUntil::At(late)) => {
-            found.between("repeat_until", Some(*seen), Some(early), Some(late));
+            found.between("repeat_until", *seen, early, late);
         }
         (seen, early, _) => found.same("repeat_until", seen, &early),
     }
@@ -211,23 +215,11 @@ impl Differences {
         }
     }
 
-    fn between(
-        &mut self,
-        field: &str,
-        seen: Option<SystemTime>,
-        early: Option<SystemTime>,
-        late: Option<SystemTime>,
-    ) {
-        let text = match (seen, early, late) {
-            (Some(seen), Some(_), Some(late)) if seen > late => {
-                format!("{field} is {:?} too late", seen.duration_since(late).unwrap_or_default())
-            }
-            (Some(seen), Some(early), Some(_)) if seen < early => {
-                format!("{field} is {:?} too early", early.duration_since(seen).unwrap_or_default())
-            }
-            (Some(_), Some(_), Some(_)) | (None, None, None) => return,
-            (seen, expected, _) => format!("{field} is {seen:?}, not {expected:?}"),
-        };
-        self.0.push(text);
+    fn between(&mut self, field: &str, seen: SystemTime, early: SystemTime, late: SystemTime) {
+        if seen > late {
+            self.0.push(format!("{field} is {:?} too late", seen.duration_since(late).unwrap_or_default()));
+        } else if seen < early {
+            self.0.push(format!("{field} is {:?} too early", early.duration_since(seen).unwrap_or_default()));
+        }
     }
 }

@@ -61,8 +61,9 @@ pub(crate) fn causes(error: &dyn Error) -> String {
     causes.join(": ")
 }
 
-fn lock<T>(line: &Mutex<T>) -> MutexGuard<'_, T> {
-    line.lock().unwrap_or_else(PoisonError::into_inner)
+/// Ignores poisoning, since a case fails by panicking.
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Shows a name that the suite has made up. Spaces and accents stay visible, and a long name is shortened.

@@ -39,15 +39,11 @@ pub(super) async fn claim_first_takes_the_key(bench: &Bench) {
 pub(super) async fn claim_second_waits_for_the_lease(bench: &Bench) {
     let (id, _claim) = bench.fresh().await;
     for left in [LEASE, LEASE / 2] {
-        match bench.ask(&id).await {
-            ClaimOutcome::InProgress { retry_after } => {
-                assert!(
-                    retry_after <= left && retry_after > left.saturating_sub(MARGIN),
-                    "{retry_after:?} of {left:?}"
-                );
-            }
-            other => panic!("answered with {other:?}"),
-        }
+        let retry_after = rest_of_lease(bench, &id).await;
+        assert!(
+            retry_after <= left && retry_after > left.saturating_sub(MARGIN),
+            "{retry_after:?} of {left:?}"
+        );
         bench.elapse(LEASE / 2).await;
     }
 }
@@ -324,6 +320,14 @@ pub(super) async fn claim_refuses_absurd_spans(bench: &Bench) {
         assert!(matches!(refused, Err(StoreErrorKind::Invalid)), "{refused:?}");
     }
     assert_eq!(bench.record(&id).await, None);
+}
+
+/// Claims a key whose owner is at work, and returns how long the caller is told to wait.
+pub(super) async fn rest_of_lease(bench: &Bench, id: &idem_core::KeyId) -> Duration {
+    match bench.ask(id).await {
+        ClaimOutcome::InProgress { retry_after } => retry_after,
+        other => panic!("answered with {other:?}"),
+    }
 }
 
 /// Claims one key many times at once. One claim gets `origin`, the others get the rest of its lease.

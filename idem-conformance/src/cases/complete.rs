@@ -15,6 +15,17 @@ fn kept(record: &Record) -> Duration {
     record.expires_at.duration_since(ended).expect("it expires after its end")
 }
 
+/// An end changes only the state and the expiry, in one write.
+pub(super) fn only_ended(before: &Record, after: &Record) {
+    let undone = Record {
+        state: State::InProgress,
+        version: before.version,
+        expires_at: before.expires_at,
+        ..after.clone()
+    };
+    assert_eq!((undone, after.version), (before.clone(), before.version + 1));
+}
+
 pub(super) async fn complete_ends_with_the_answer(bench: &Bench) {
     let (id, owner) = bench.fresh().await;
     assert_eq!(bench.complete(&owner, &answer("done")).await, Ok(()));
@@ -114,13 +125,7 @@ pub(super) async fn complete_keeps_the_rest_of_the_record(bench: &Bench) {
     let before = bench.record(&id).await.expect("there is a record");
     bench.complete(&owner, &answer("done")).await.expect("complete");
     let after = bench.record(&id).await.expect("there is a record");
-    let undone = Record {
-        state: State::InProgress,
-        version: before.version,
-        expires_at: before.expires_at,
-        ..after.clone()
-    };
-    assert_eq!((undone, after.version), (before.clone(), before.version + 1));
+    only_ended(&before, &after);
 }
 
 pub(super) async fn complete_twice_at_once_keeps_one(bench: &Bench) {

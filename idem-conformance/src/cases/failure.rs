@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_core::store::{ClaimOutcome, MAX_SPAN, Origin, Record, Repeat, State};
+use idem_core::store::{ClaimOutcome, MAX_SPAN, Origin, Repeat, State};
 
-use super::claim::one_winner;
+use super::{claim::one_winner, complete::only_ended};
 use crate::{
     bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, body, point, request, request_of},
     step::{Reply, Step},
@@ -43,13 +43,7 @@ pub(super) async fn failure_keeps_the_rest_of_the_record(bench: &Bench) {
     bench.release(&owner).await.expect("release");
     let after = bench.record(&id).await.expect("there is a record");
     assert!(matches!(after.state, State::Failed { .. }));
-    let undone = Record {
-        state: State::InProgress,
-        version: before.version,
-        expires_at: before.expires_at,
-        ..after.clone()
-    };
-    assert_eq!((undone, after.version), (before.clone(), before.version + 1));
+    only_ended(&before, &after);
 }
 
 pub(super) async fn failure_again_is_the_same(bench: &Bench) {

@@ -5,9 +5,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem_core::store::{ClaimOutcome, ClaimRequest, MAX_SPAN, MIN_LEASE, Origin, Repeat, State};
+use idem_core::store::{ClaimOutcome, ClaimRequest, MAX_SPAN, MIN_LEASE, Origin, Record, Repeat, State};
 
-use super::claim::one_winner;
+use super::claim::{one_winner, rest_of_lease};
 use crate::{
     bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, body, point, request},
     step::{Reply, Step},
@@ -117,12 +117,8 @@ pub(super) async fn lease_counts_by_the_stores_clock(bench: &Bench) {
     let id = bench.id();
     for _ in 0..3 {
         let owner = bench.take(&id).await;
-        match bench.ask(&id).await {
-            ClaimOutcome::InProgress { retry_after } => {
-                assert!(retry_after > LEASE.saturating_sub(MARGIN), "{retry_after:?}");
-            }
-            other => panic!("answered with {other:?}"),
-        }
+        let retry_after = rest_of_lease(bench, &id).await;
+        assert!(retry_after > LEASE.saturating_sub(MARGIN), "{retry_after:?}");
         bench.renew(&owner, LEASE).await.expect("renew");
         bench.elapse(RETENTION * 400).await;
     }
@@ -154,11 +150,7 @@ pub(super) async fn lease_renewal_touches_nothing_else(bench: &Bench) {
     bench.renew(&owner, LEASE * 3).await.expect("renew");
     let after = bench.record(&id).await.expect("there is a record");
     assert!(after.lease_until > before.lease_until, "the lease is longer");
-    let untouched = idem_core::store::Record {
-        lease_until: before.lease_until,
-        version: before.version,
-        ..after.clone()
-    };
+    let untouched = Record { lease_until: before.lease_until, version: before.version, ..after.clone() };
     assert_eq!((untouched, after.version), (before.clone(), before.version + 1));
 }
 

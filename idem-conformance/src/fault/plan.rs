@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     fmt,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
 };
 
 use futures_util::future::BoxFuture;
@@ -14,6 +14,7 @@ use idem_core::{
 use tokio::sync::oneshot;
 
 use super::{Call, Landing};
+use crate::trail::lock;
 
 /// The remaining faults, and the calls so far.
 #[derive(Debug, Default)]
@@ -52,26 +53,22 @@ impl fmt::Debug for Fault {
 
 impl Plan {
     pub(super) fn add(&self, call: Call, fault: Fault) {
-        self.calls().faults.entry(call).or_default().push_back(fault);
+        lock(&self.0).faults.entry(call).or_default().push_back(fault);
     }
 
     /// Counts the call and takes its fault from the plan.
     pub(super) fn next(&self, call: Call) -> Fault {
-        let mut calls = self.calls();
+        let mut calls = lock(&self.0);
         *calls.seen.entry(call).or_default() += 1;
         calls.faults.get_mut(&call).and_then(VecDeque::pop_front).unwrap_or(Fault::Pass)
     }
 
     pub(super) fn seen(&self, call: Call) -> usize {
-        self.calls().seen.get(&call).copied().unwrap_or_default()
+        lock(&self.0).seen.get(&call).copied().unwrap_or_default()
     }
 
     pub(super) fn pending(&self) -> usize {
-        self.calls().faults.values().map(VecDeque::len).sum()
-    }
-
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0).faults.values().map(VecDeque::len).sum()
     }
 }
 

@@ -1,7 +1,7 @@
 //! Runs callers at the same time and records the history of their calls and answers.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -16,7 +16,7 @@ use crate::{
     Delayed, Faulty,
     fault::same_claim,
     step::{Reply, Step},
-    trail::{TRAIL, Trail},
+    trail::{TRAIL, Trail, lock},
 };
 
 /// One call of a history. Its start and end are counters, not times: a call that returned at 7 was over before another call began
@@ -79,7 +79,7 @@ impl Caller {
         for (number, Move { act, fault, there, back }) in moves.into_iter().enumerate() {
             let mark = format!("caller {}, call {number}", self.number);
             let last = ops.last().map(|op| &op.step);
-            let step = act.step(&self.id, &mine, &self.shared.answers(), last, &mark);
+            let step = act.step(&self.id, &mine, &lock(&self.shared.answers), last, &mark);
             match fault {
                 Fault::None => {}
                 Fault::LoseReply => self.store.lose_reply(step.method()),
@@ -89,7 +89,7 @@ impl Caller {
                 }
             }
             let op = self.shared.call(self.number, step, &self.store, (there, back)).await;
-            self.shared.answers().learn(&op);
+            lock(&self.shared.answers).learn(&op);
             mine.learn(&op);
             ops.push(op);
         }
@@ -110,10 +110,6 @@ async fn yield_times(turns: usize) {
 }
 
 impl Shared {
-    fn answers(&self) -> MutexGuard<'_, Answers> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     async fn call(&self, caller: usize, step: Step, store: &dyn Admin, (there, back): (usize, usize)) -> Op {
         let begun = self.moment.fetch_add(1, Ordering::SeqCst);
         yield_times(there).await;

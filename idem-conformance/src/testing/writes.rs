@@ -4,13 +4,13 @@
 
 use std::{
     future::poll_fn,
-    sync::{Mutex, MutexGuard, PoisonError},
+    sync::Mutex,
     task::{Poll, ready},
 };
 
 use tokio::task::coop;
 
-use crate::harness::Tables;
+use crate::{harness::Tables, trail::lock};
 
 pub(super) struct Writes {
     tables: Tables,
@@ -31,18 +31,14 @@ impl Writes {
         Self { tables, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns a table that has changed since the last call, unless a commit of the operation may be the cause.
     pub(super) async fn changed(&self) -> Option<String> {
-        let ended = self.state().ended;
-        if self.state().begun != ended {
+        let ended = lock(&self.state).ended;
+        if lock(&self.state).begun != ended {
             return None;
         }
         let now = (self.tables)().await?;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         if state.begun != ended {
             return None;
         }
@@ -54,12 +50,12 @@ impl Writes {
     /// the look before the next poll would otherwise wait for its connection.
     pub(super) async fn changed_before_commit(&self) -> Option<String> {
         let begun = {
-            let mut state = self.state();
+            let mut state = lock(&self.state);
             (state.begun == state.ended).then(|| state.begun += 1)?;
             state.begun
         };
         let now = (self.tables)().await;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         state.ended += 1;
         let now = now.filter(|_| state.begun == begun)?;
         let last = state.last.replace(now.clone())?;
@@ -70,10 +66,10 @@ impl Writes {
     /// statements within it.
     pub(super) async fn throttle(&self) {
         // A future that needs two units in one poll must not starve.
-        if self.state().polls == 2_000 {
+        if lock(&self.state).polls == 2_000 {
             return;
         }
-        self.state().polls += 1;
+        lock(&self.state).polls += 1;
         poll_fn(|context| {
             // Bounded, because a task may have no budget at all.
             for _ in 0..1_024 {
@@ -90,10 +86,10 @@ impl Writes {
 
     /// Runs a commit of the operation, whose rows do not count. Also returns the tables that it has changed.
     pub(super) async fn without<T>(&self, commit: impl Future<Output = T>) -> (T, Vec<String>) {
-        self.state().begun += 1;
+        lock(&self.state).begun += 1;
         let committed = commit.await;
         let now = (self.tables)().await;
-        let mut state = self.state();
+        let mut state = lock(&self.state);
         let is_changed =
             |table: &&(String, String)| state.last.as_ref().is_some_and(|last| !last.contains(table));
         let changed = now.iter().flatten().filter(is_changed).map(|(name, _)| name.clone()).collect();
