@@ -10,7 +10,6 @@ use std::{
     io::{self, Write as _},
     panic::AssertUnwindSafe,
     path::PathBuf,
-    sync::OnceLock,
 };
 
 use futures_util::FutureExt as _;
@@ -24,11 +23,7 @@ use crate::{Output, arguments::Database, only_postgres, reach};
 pub(crate) use bench::bench;
 pub(crate) use conformance::conformance;
 
-/// The place of this process's suite, for `Harness::start`, which takes no argument.
-static SCRATCH: OnceLock<Scratch> = OnceLock::new();
-
 /// A place for stores that no service uses.
-#[derive(Clone)]
 enum Scratch {
     Memory,
     /// A folder.

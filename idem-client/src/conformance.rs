@@ -59,22 +59,3 @@ pub fn run<H: Harness>(name: &str) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     runtime.expect("a runtime").block_on(async { case(&H::start().await).await });
 }
-
-/// Creates a test for each case, with this [`Harness`](crate::conformance::Harness).
-#[macro_export]
-macro_rules! journal_suite {
-    ($harness:ty) => {
-        $crate::__journal_cases! { [$crate::__journal_tests] [$harness] }
-    };
-}
-
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __journal_tests {
-    ([$harness:ty] $($name:ident)+) => {
-        $(#[test]
-        fn $name() {
-            $crate::conformance::run::<$harness>(stringify!($name));
-        })+
-    };
-}

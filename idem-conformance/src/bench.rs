@@ -67,8 +67,7 @@ impl<H: Harness> Time for H {
 }
 
 impl Bench {
-    pub(crate) async fn start<H: Harness>() -> Self {
-        let harness = H::start().await;
+    pub(crate) async fn on<H: Harness>(harness: H) -> Self {
         Self {
             store: harness.store(),
             other: harness.second().await,

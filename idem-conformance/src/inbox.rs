@@ -7,7 +7,7 @@ use idem_core::{Error, error::ErrorKind, outbox::INBOX_RETENTION};
 use crate::{
     Harness,
     bench::{MARGIN, similar_names},
-    suite,
+    suite::group,
     trail::shown,
 };
 
@@ -18,7 +18,7 @@ pub trait InboxHarness: Harness {
     async fn deliver(&self, consumer: &str, events: &[&str], commits: bool) -> Result<Vec<bool>, Error>;
 }
 
-suite::group! { ($) inbox, InboxHarness, H::start;
+group! { ($) inbox, InboxHarness, H::start;
     inbox_takes_an_event_once "an event is new once for each consumer, also within a batch"
     inbox_forgets_a_rollback "the marker of a transaction that is rolled back does not count"
     inbox_has_one_winner "of many deliveries at the same time exactly one is the first"

@@ -17,12 +17,12 @@ use tokio::{join, task::yield_now};
 use crate::{
     Harness,
     bench::{LEASE, MARGIN, RETENTION, answer, body, key, point, request, request_of},
-    suite,
+    suite::group,
 };
 use scene::ENDED;
 pub(crate) use scene::Scene;
 
-suite::group! { ($) lifecycle, Harness, H::start;
+group! { ($) lifecycle, Harness, H::start;
     status_tells_every_state "the status follows the record and the store's clock, writes nothing, and stays in its scope"
     cancel_stops_every_request "after a cancel, no request with the key runs until its retention is over"
     cancel_leaves_what_was_done "a cancel changes no operation that is open, has an answer, or may have made a call"

@@ -16,10 +16,10 @@ use crate::{
     bench::{LEASE, answer, key},
     lifecycle::Scene,
     outbox::OutboxHarness,
-    suite,
+    suite::group,
 };
 
-suite::group! { ($) lifecycle_messages, OutboxHarness, H::start;
+group! { ($) lifecycle_messages, OutboxHarness, H::start;
     erase_takes_published_messages "an erase takes the published messages of its scope, and counts the others"
     copy_keeps_messages_and_events "messages and inbox markers are added as they are, once, and read in their order"
     copy_keeps_the_order_of_a_queue "a relay gets copied messages of one order key in the order of the source"

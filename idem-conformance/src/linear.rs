@@ -63,23 +63,21 @@ pub fn run<H: Harness>(histories: u64) -> Tally {
 /// Panics inside a runtime.
 pub fn check<H: Harness>(seeds: Range<u64>) -> Result<Tally, Unexplained> {
     runtime().block_on(async {
-        let mut bench = Bench::start::<H>().await;
+        let mut bench = Bench::on(H::start().await).await;
         let mut tally = Tally::default();
         for (number, seed) in seeds.enumerate() {
             if number > 0 && number % SHARE == 0 {
-                bench = Bench::start::<H>().await;
+                bench = Bench::on(H::start().await).await;
             }
             let trail = Trail::of("linear");
-            match guarded(&trail, Box::pin(history(&bench, seed))).await.flatten() {
-                Ok(found) => tally.add(found),
-                Err(why) => return Err(Unexplained { seed, why: why + &trail.errors() }),
-            }
+            let explained = guarded(&trail, Box::pin(history(&bench, seed, &mut tally))).await.flatten();
+            explained.map_err(|why| Unexplained { seed, why: why + &trail.errors() })?;
         }
         Ok(tally)
     })
 }
 
-async fn history(bench: &Bench, seed: u64) -> Result<Tally, String> {
+async fn history(bench: &Bench, seed: u64, tally: &mut Tally) -> Result<(), String> {
     let mut runner = TestRunner::new(seed::config(seed));
     let Plan { opening, callers } = plan::plan().new_tree(&mut runner).expect("a plan").current();
     let id = bench.id();
@@ -95,7 +93,6 @@ async fn history(bench: &Bench, seed: u64) -> Result<Tally, String> {
     // Removes all records, so that the sweeps of the next history do not find them.
     bench.elapse(Duration::from_hours(72)).await;
     bench.store.sweep(u32::MAX).await.expect("a sweep");
-    let mut tally = Tally::default();
     for op in &ops {
         let word = op.reply.as_ref().map_or("unknown", |(reply, _)| reply.word(false));
         tally.count(op.step.method().name(), word);
@@ -103,7 +100,7 @@ async fn history(bench: &Bench, seed: u64) -> Result<Tally, String> {
             tally.count("overlap", op.step.method().name());
         }
     }
-    Ok(tally)
+    Ok(())
 }
 
 /// Whether calls of two callers overlapped.
@@ -129,7 +126,7 @@ fn explain(before: Option<&Record>, ops: &[Op], window: Window) -> Result<(), St
     let Some((end, closest)) = shortest else {
         return Err("only the whole history has no explanation".to_owned());
     };
-    Err(format!("{}{}", List(ops, end), Gap(&closest)))
+    Err(format!("{}{closest}", List(ops, end)))
 }
 
 /// The part of the history up to this moment: calls that had begun, and answers that had arrived.
@@ -185,17 +182,10 @@ impl fmt::Display for List<'_> {
     }
 }
 
-/// The end of the order that explains the most calls.
-struct Gap<'a>(&'a Closest);
-
-impl fmt::Display for Gap<'_> {
+impl fmt::Display for Closest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Closest { order, record, refused } = self.0;
-        writeln!(
-            f,
-            "The order {order:?} explains the most. It leaves {}; then",
-            show::record(record.as_ref())
-        )?;
-        refused.iter().try_for_each(|(number, why)| writeln!(f, "{number:>4}. {why}"))
+        let record = show::record(self.record.as_ref());
+        writeln!(f, "The order {:?} explains the most. It leaves {record}; then", self.order)?;
+        self.refused.iter().try_for_each(|(number, why)| writeln!(f, "{number:>4}. {why}"))
     }
 }

@@ -15,10 +15,10 @@ use idem_core::{
 use crate::{
     bench::{LEASE, RETENTION, key},
     search::SearchHarness,
-    suite,
+    suite::group,
 };
 
-suite::group! { ($) listing, SearchHarness, H::start;
+group! { ($) listing, SearchHarness, H::start;
     listing_pages_have_each_record_once "pages have each record once, the newest first, also if many began at one time"
     listing_follows_each_filter "each filter leaves exactly the records that match it"
     listing_shows_the_new_operation_of_a_key "a key that is used again is listed with its new operation, and no tombstone is"

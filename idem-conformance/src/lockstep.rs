@@ -44,11 +44,10 @@ pub fn run<H: Harness>(walks: u64, steps: usize) -> Tally {
 /// Panics inside a runtime.
 pub fn check<H: Harness>(seeds: Range<u64>, steps: usize) -> Result<Tally, Difference> {
     let walker = Walker::<H>::new();
-    let mut tally = Tally::default();
     for seed in seeds {
-        tally.add(walker.follow(seed, steps)?);
+        walker.follow(seed, steps)?;
     }
-    Ok(tally)
+    Ok(walker.tally.take())
 }
 
 /// A difference between a store and the state functions, with the shortest walk that was found for it.

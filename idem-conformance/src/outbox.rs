@@ -1,7 +1,7 @@
 //! Tests for stores with an outbox. Implement [`OutboxHarness`], and name it in [`outbox!`](crate::outbox!).
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -20,8 +20,8 @@ use tokio::sync::Barrier;
 use crate::{
     Harness,
     bench::{MARGIN, similar_names},
-    suite,
-    trail::shown,
+    suite::group,
+    trail::{lock, shown},
 };
 
 /// Longer than every lease and backoff of a relay.
@@ -40,7 +40,7 @@ pub trait OutboxHarness: Harness {
     async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId>;
 }
 
-suite::group! { ($) outbox, OutboxHarness, H::start;
+group! { ($) outbox, OutboxHarness, H::start;
     outbox_publishes_what_is_committed "a committed message is published byte for byte, and no other"
     outbox_lease_holds_others_off "a claimed message and its order key go to another relay only after the lease"
     outbox_fences_a_replaced_relay "a relay whose messages another one has claimed changes nothing"
@@ -82,7 +82,7 @@ impl Publisher for Broker {
             ("full", false) => return Err("the stream is full".into()),
             ("wordy", false) => return Err(longest_error().into()),
             ("bad", false) => return Err(Invalid::new("message", "smaller").into()),
-            _ => self.log.lock().unwrap_or_else(PoisonError::into_inner).push(message.clone()),
+            _ => lock(&self.log).push(message.clone()),
         }
         Ok(())
     }
@@ -98,7 +98,7 @@ impl Broker {
     }
 
     fn log(&self) -> Vec<Outgoing> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.log).clone()
     }
 
     fn ids(&self) -> Vec<MessageId> {

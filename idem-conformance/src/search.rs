@@ -11,7 +11,7 @@ use idem_core::{
 use crate::{
     Harness,
     bench::{LEASE, MARGIN, RETENTION, key},
-    suite,
+    suite::group,
 };
 
 /// A store that operators can search.
@@ -20,7 +20,7 @@ pub trait SearchHarness: Harness {
     fn search_store(&self) -> Arc<dyn Search>;
 }
 
-suite::group! { ($) search, SearchHarness, H::start;
+group! { ($) search, SearchHarness, H::start;
     search_finds_names_operations_and_keys "a record is found by its name, its operation, and its key in any scope"
     search_finds_the_same_request "the same request is found in its scope and within a day"
     search_finds_content "a whole text is found in results and answers, and is no pattern"

@@ -40,11 +40,19 @@ pub async fn run_case<H: Harness>(name: &str) {
     let Some(case) = cases().iter().find(|case| case.name == name) else {
         panic!("there is no case {name}; `cases()` lists them all");
     };
-    let trial = async {
-        let bench = Bench::start::<H>().await;
-        (case.run)(&bench).await;
-    };
-    judge(name, case.promise, trial).await;
+    case.__run_on(H::start()).await;
+}
+
+impl Case {
+    /// Like [`run_case`], for a harness whose start needs arguments. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn __run_on(&self, start: impl Future<Output: Harness> + Send) {
+        let trial = async {
+            let bench = Bench::on(start.await).await;
+            (self.run)(&bench).await;
+        };
+        judge(self.name, self.promise, trial).await;
+    }
 }
 
 /// Runs a case and adds its name and promise to its panic message.
@@ -77,7 +85,7 @@ pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
 }
 
-/// Runs one case in a runtime of its own. [`suite!`](crate::suite) calls it in each test.
+/// Runs one case in a runtime of its own. [`suite!`](crate::suite!) calls it in each test.
 #[doc(hidden)]
 pub fn run_alone(case: impl Future<Output = ()>) {
     runtime().block_on(case);
@@ -86,29 +94,6 @@ pub fn run_alone(case: impl Future<Output = ()>) {
 #[expect(clippy::expect_used, reason = "a test that gets no runtime fails")]
 pub(crate) fn runtime() -> Runtime {
     Builder::new_multi_thread().worker_threads(2).enable_all().build().expect("a runtime")
-}
-
-/// Makes one `#[test]` of every case, against the store of this [`Harness`].
-///
-/// Each test starts a fresh store in a runtime of its own. A new case of the suite reaches every store with the next build.
-#[macro_export]
-macro_rules! suite {
-    ($harness:ty) => {
-        $crate::__every_case! { [$crate::__tests] [$harness] }
-    };
-}
-
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __tests {
-    ([$harness:ty] $($group:ident { $($name:ident $promise:literal)+ })+) => {
-        $($(
-            #[test]
-            fn $name() {
-                $crate::__run_alone($crate::run_case::<$harness>(stringify!($name)));
-            }
-        )+)+
-    };
 }
 
 /// Makes the list of cases, the function that runs one of them, and the macro that makes a test of each. `$d` is a dollar sign.
@@ -125,7 +110,7 @@ macro_rules! group {
         /// no case has this name.
         pub async fn run_case<H: $bound>(name: &str) {
             match name {
-                $(stringify!($name) => suite::judge(name, $promise, async { $name(&$start().await).await }).await,)+
+                $(stringify!($name) => $crate::suite::judge(name, $promise, async { $name(&$start().await).await }).await,)+
                 _ => panic!("there is no case {name}; `CASES` lists them all"),
             }
         }

@@ -13,12 +13,6 @@ impl Tally {
         self.0.get(&format!("{call}: {answer}")).copied().unwrap_or_default()
     }
 
-    pub(crate) fn add(&mut self, other: Self) {
-        for (what, count) in other.0 {
-            *self.0.entry(what).or_default() += count;
-        }
-    }
-
     pub(crate) fn count(&mut self, call: &str, answer: &str) {
         *self.0.entry(format!("{call}: {answer}")).or_default() += 1;
     }

@@ -7,7 +7,7 @@ mod twist;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
@@ -22,7 +22,7 @@ use idem_core::{
 };
 use tokio::sync::oneshot;
 
-use crate::{Harness, bench, suite};
+use crate::{Harness, bench, suite::group, trail::lock};
 use takeover::{
     step_of_a_replaced_owner_is_lost, step_outlasts_its_lease, transaction_of_a_replaced_owner_is_lost,
     transaction_outlasts_its_lease, transaction_that_stalls_frees_the_key,
@@ -101,11 +101,11 @@ pub struct Emitted(Arc<Mutex<Vec<String>>>);
 impl Emitted {
     /// Notes that a message was added under this id.
     pub fn tell(&self, id: &impl ToString) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(id.to_string());
+        lock(&self.0).push(id.to_string());
     }
 
     fn ids(&self) -> Vec<String> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        lock(&self.0).clone()
     }
 }
 
@@ -124,7 +124,7 @@ pub struct Written {
     pub messages: Vec<String>,
 }
 
-suite::group! { ($) transactions, Transactions, Stage::<H>::set;
+group! { ($) transactions, Transactions, Stage::<H>::set;
     transaction_leaves_row_message_and_answer "a transaction that ends an operation commits row, message and answer together"
     transaction_that_is_rolled_back_leaves_nothing "a transaction that is rolled back leaves no row, no message and no answer"
     transaction_of_a_replaced_owner_is_lost "a former owner cannot begin a transaction, and writes nothing"

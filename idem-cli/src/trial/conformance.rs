@@ -6,22 +6,21 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use idem_conformance::{Harness, MemoryHarness, cases, run_case};
+use idem_conformance::{Case, Harness, MemoryHarness, SqliteHarness, cases};
 use idem_core::BoxError;
 use idem_postgres::Distribution;
 
-use super::{SCRATCH, Scratch, execute, file, in_scratch, postgres::Trial};
+use super::{Scratch, execute, in_scratch, postgres::Trial};
 use crate::{Output, arguments::Database};
 
 /// Runs the published suite.
 pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -> Output {
     in_scratch(std::slice::from_ref(database), by, async |scratches| {
         let scratch = scratches.first().ok_or("the trial has no place")?;
-        SCRATCH.set(scratch.clone()).map_err(|_| "one trial at a time")?;
         let caveat = scratch.caveat().await?;
         let mut failed = 0;
         for case in cases() {
-            let passes = scratch.passes(case.name).await?;
+            let passes = scratch.passes(case).await?;
             failed += usize::from(!passes);
             let result = if passes { "ok    " } else { "FAILED" };
             writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
@@ -47,12 +46,12 @@ impl Scratch {
         })
     }
 
-    async fn passes(&self, case: &str) -> Result<bool, BoxError> {
+    async fn passes(&self, case: &Case) -> Result<bool, BoxError> {
         match self {
-            Self::Memory => Ok(passes::<MemoryHarness>(case).await),
-            Self::Sqlite(_) => Ok(passes::<file::File>(case).await),
-            Self::Postgres(pool, schema, _) => {
-                let passes = passes::<Trial>(case).await;
+            Self::Memory => Ok(passes(case, MemoryHarness::start().map(Ok)).await),
+            Self::Sqlite(folder) => Ok(passes(case, SqliteHarness::in_folder(folder)).await),
+            Self::Postgres(pool, schema, by) => {
+                let passes = passes(case, Trial::create(pool, schema, *by)).await;
                 // One transaction cannot drop the tables of all cases, because it needs a lock for each.
                 execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
                 Ok(passes)
@@ -61,6 +60,8 @@ impl Scratch {
     }
 }
 
-async fn passes<H: Harness>(case: &str) -> bool {
-    AssertUnwindSafe(run_case::<H>(case)).catch_unwind().await.is_ok()
+#[expect(clippy::expect_used, reason = "a case fails by panicking")]
+async fn passes<H: Harness>(case: &Case, start: impl Future<Output = Result<H, BoxError>> + Send) -> bool {
+    let start = async { start.await.expect("a store") };
+    AssertUnwindSafe(case.__run_on(Box::pin(start))).catch_unwind().await.is_ok()
 }

@@ -8,7 +8,7 @@ use idem_postgres::{Distribution, PostgresStore, Settings};
 use sqlx::PgPool;
 use uuid::Uuid;
 
-use super::{SCRATCH, Scratch, execute};
+use super::execute;
 
 /// One table in the schema, for one case of the suite or one store of a bench.
 pub(super) struct Trial {
@@ -32,17 +32,14 @@ impl Trial {
     }
 }
 
+#[expect(clippy::expect_used, reason = "a harness fails by panicking")]
 #[idem_conformance::async_trait]
 impl Harness for Trial {
-    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
+    /// The suite and the bench are given a harness from `create`, and start none themselves.
     async fn start() -> Self {
-        let Some(Scratch::Postgres(pool, schema, by)) = SCRATCH.get() else {
-            panic!("the trial has no schema")
-        };
-        Self::create(pool, schema, *by).await.expect("a store")
+        panic!("the trial has no schema")
     }
 
-    #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
     async fn emptied(self) -> Self {
         execute(self.store.pool(), format!("TRUNCATE {}", self.table)).await.expect("an empty table");
         self
@@ -60,7 +57,6 @@ impl Harness for Trial {
         self.store()
     }
 
-    #[expect(clippy::expect_used, reason = "a case fails by panicking")]
     async fn elapse(&self, by: Duration) {
         idem_conformance::__elapse(self.store.pool(), &self.table, by).await.expect("time passes");
     }

@@ -19,34 +19,37 @@ use crate::{
     journal::{Entry, LockOutcome},
 };
 
-/// Passes the names of all cases to another macro.
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __journal_cases {
-    ([$($to:tt)+] [$($with:tt)*]) => {
-        $($to)+! {
-            [$($with)*]
-            the_next_process_sees_every_added_entry
-            a_name_has_one_entry_after_a_race
-            names_are_compared_byte_for_byte
-            an_entry_comes_back_as_it_was
-            one_of_many_callers_with_the_same_version_writes_the_next
-            a_write_that_did_not_see_the_one_before_changes_nothing
-            a_removal_has_to_have_seen_the_last_write
-            the_next_process_sees_every_write
-            unfinished_entries_are_listed_page_by_page
-            only_answered_entries_are_swept
-            its_clock_does_not_go_back
+/// Makes the table of cases, and the macro that makes a test of each. `$d` is a dollar sign.
+macro_rules! table {
+    (($d:tt) $($name:ident)+) => {
+        pub(super) const ALL: &[(&str, Run)] = &[$((stringify!($name), |harness| Box::pin($name(harness)))),+];
+
+        /// Creates a test for each case, with this [`Harness`](crate::conformance::Harness).
+        #[macro_export]
+        macro_rules! journal_suite {
+            ($d harness:ty) => {
+                $(#[test]
+                fn $name() {
+                    $d crate::conformance::run::<$d harness>(stringify!($name));
+                })+
+            };
         }
     };
 }
 
-macro_rules! table {
-    ([] $($name:ident)+) => {
-        pub(super) const ALL: &[(&str, Run)] = &[$((stringify!($name), |harness| Box::pin($name(harness)))),+];
-    };
+table! { ($)
+    the_next_process_sees_every_added_entry
+    a_name_has_one_entry_after_a_race
+    names_are_compared_byte_for_byte
+    an_entry_comes_back_as_it_was
+    one_of_many_callers_with_the_same_version_writes_the_next
+    a_write_that_did_not_see_the_one_before_changes_nothing
+    a_removal_has_to_have_seen_the_last_write
+    the_next_process_sees_every_write
+    unfinished_entries_are_listed_page_by_page
+    only_answered_entries_are_swept
+    its_clock_does_not_go_back
 }
-__journal_cases! { [table] [] }
 
 fn entry(journal: &dyn Journal, name: &str) -> Entry {
     let draft = Draft::new(Request::post("https://a.example/").body("a body").expect("a request"));

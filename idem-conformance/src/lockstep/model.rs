@@ -102,20 +102,20 @@ impl Model {
         let action = self.world.action(&next.act, self.clock.shown);
         let store = Arc::clone(&self.handles[usize::from(next.second)]);
         self.calls += 1;
-        let word = match &action {
-            Action::Step(step) => self.step(step, &*store).await?,
-            Action::Sweep(limit) => self.sweep(*limit, &*store).await?,
-            Action::Stuck(limit) => self.stuck(*limit, &*store).await?,
+        let (call, word) = match &action {
+            Action::Step(step) => (step.method().name(), self.step(step, &*store).await?),
+            Action::Sweep(limit) => ("sweep", self.sweep(*limit, &*store).await?),
+            Action::Stuck(limit) => ("stuck", self.stuck(*limit, &*store).await?),
             Action::Elapse(by) => {
                 self.elapse(harness, *by).await?;
-                "ok"
+                ("elapse", "ok")
             }
-            Action::Nothing => "ok",
+            Action::Nothing => ("nothing", "ok"),
         };
         if self.calls.is_multiple_of(ROUND) {
             self.compare_all().await?;
         }
-        Ok((action.name(), word))
+        Ok((call, word))
     }
 
     async fn step(&mut self, step: &Step, store: &dyn Admin) -> Result<&'static str, String> {

@@ -21,6 +21,8 @@ pub(super) struct Walker<H> {
     runtime: Runtime,
     /// The store of the last walk.
     kept: RefCell<Option<H>>,
+    /// The answers in all walks so far.
+    pub(super) tally: RefCell<Tally>,
 }
 
 /// The reason why a walk failed.
@@ -32,12 +34,11 @@ struct Failure {
 
 impl<H: Harness> Walker<H> {
     pub(super) fn new() -> Self {
-        Self { runtime: runtime(), kept: RefCell::new(None) }
+        Self { runtime: runtime(), kept: RefCell::new(None), tally: RefCell::default() }
     }
 
     /// The walk of this seed. After a failure, many more and ever shorter walks.
-    pub(super) fn follow(&self, seed: u64, steps: usize) -> Result<Tally, Difference> {
-        let tally = RefCell::new(Tally::default());
+    pub(super) fn follow(&self, seed: u64, steps: usize) -> Result<(), Difference> {
         let mut runner = TestRunner::new(Config {
             max_shrink_time: u32::try_from(CUTTING.as_millis()).unwrap_or(u32::MAX),
             max_shrink_iters: 4096,
@@ -50,12 +51,10 @@ impl<H: Harness> Walker<H> {
                     seen.fetch_add(1, Ordering::Relaxed);
                 }
             };
-            let walked = self.walk(&moves, called).map_err(|failure| TestCaseError::fail(failure.why))?;
-            *tally.borrow_mut() = walked;
-            Ok(())
+            self.walk(&moves, called).map_err(|failure| TestCaseError::fail(failure.why))
         });
         match drawn {
-            Ok(()) => Ok(tally.into_inner()),
+            Ok(()) => Ok(()),
             Err(TestError::Fail(why, (_, moves, _))) => {
                 let failure = self.leave_out(moves).unwrap_or_else(|| Failure {
                     calls: Vec::new(),
@@ -77,7 +76,7 @@ impl<H: Harness> Walker<H> {
             let mut fewer = moves.clone();
             fewer.remove(moves.len() - 2 - needed);
             match self.walk(&fewer, || {}) {
-                Ok(_) => needed += 1,
+                Ok(()) => needed += 1,
                 Err(shorter) => (failure, moves, needed) = (shorter, fewer, 0),
             }
         }
@@ -85,8 +84,9 @@ impl<H: Harness> Walker<H> {
     }
 
     /// Makes the calls. `called` gets each call before it is made.
-    fn walk(&self, moves: &[Move], called: impl Fn()) -> Result<Tally, Failure> {
-        let (mut calls, mut tally) = (Vec::new(), Tally::default());
+    fn walk(&self, moves: &[Move], called: impl Fn()) -> Result<(), Failure> {
+        let mut calls = Vec::new();
+        let mut tally = self.tally.borrow_mut();
         let trail = Trail::of("lockstep");
         let walk = async {
             let harness = match self.kept.take() {
@@ -97,10 +97,8 @@ impl<H: Harness> Walker<H> {
             self.kept.replace(Some(harness));
             walked
         };
-        match self.runtime.block_on(guarded(&trail, Box::pin(walk))).flatten() {
-            Ok(()) => Ok(tally),
-            Err(why) => Err(Failure { calls, why: why + &trail.errors() }),
-        }
+        let walked = self.runtime.block_on(guarded(&trail, Box::pin(walk))).flatten();
+        walked.map_err(|why| Failure { calls, why: why + &trail.errors() })
     }
 }
 

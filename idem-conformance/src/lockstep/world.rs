@@ -43,18 +43,6 @@ pub(super) enum Action {
     Nothing,
 }
 
-impl Action {
-    pub(super) const fn name(&self) -> &'static str {
-        match self {
-            Self::Step(step) => step.method().name(),
-            Self::Sweep(_) => "sweep",
-            Self::Stuck(_) => "stuck",
-            Self::Elapse(_) => "elapse",
-            Self::Nothing => "nothing",
-        }
-    }
-}
-
 impl World {
     pub(super) fn record(&self, id: &KeyId) -> Option<&Record> {
         self.records.get(id)
@@ -85,43 +73,7 @@ impl World {
 
     /// Translates `act` for the current records. The call counts as made.
     pub(super) fn action(&mut self, act: &Act, now: SystemTime) -> Action {
-        let action = match act {
-            Act::Find(id) => Action::Step(Step::Find(id.id())),
-            Act::Claim { id, caller, asks, lease, retention } => {
-                let request = self.request(*id, *caller, *asks, *lease, *retention);
-                self.requests.push(Arc::clone(&request));
-                Action::Step(Step::Claim(request))
-            }
-            Act::ClaimAgain { id, back } => match self.requests_of(&id.id()).nth(*back) {
-                Some(request) => Action::Step(Step::Claim(Arc::clone(request))),
-                None => Action::Nothing,
-            },
-            Act::Look { id, back } => match self.requests_of(&id.id()).nth(*back) {
-                Some(request) => Action::Step(Step::Look(Arc::clone(request))),
-                None => Action::Nothing,
-            },
-            Act::Renew { owner, lease } => Action::Step(Step::Renew(self.claim(*owner), *lease)),
-            Act::Checkpoint { owner, number, point, repeat } => {
-                let point = self.point(owner.id, *number, point);
-                Action::Step(Step::Checkpoint(self.claim(*owner), point, *repeat))
-            }
-            Act::Complete { owner, answer, retention } => {
-                Action::Step(Step::Complete(self.claim(*owner), answer.response(), *retention))
-            }
-            Act::Release { owner, retention } => Action::Step(Step::Release(self.claim(*owner), *retention)),
-            Act::Resolve { seen, altered, decision, retention } => match self.sight(*seen, *altered, now) {
-                Some(seen) => {
-                    self.decided = Some(seen.clone());
-                    let decision = decision.about(&seen);
-                    Action::Step(Step::Resolve(Box::new(seen), decision, *retention))
-                }
-                None => Action::Nothing,
-            },
-            Act::Sweep(limit) => Action::Sweep(*limit),
-            Act::Stuck(limit) => Action::Stuck(*limit),
-            Act::Elapse(by) => Action::Elapse(*by),
-            Act::SameAgain => self.last.clone(),
-        };
+        let action = self.translate(act, now).unwrap_or(Action::Nothing);
         if let Action::Step(step) = &action
             && let Some(record) = self.records.get(step.id())
         {
@@ -129,6 +81,40 @@ impl World {
         }
         self.last = action.clone();
         action
+    }
+
+    /// Returns `None` if the words refer to something that does not exist now.
+    fn translate(&mut self, act: &Act, now: SystemTime) -> Option<Action> {
+        let step = match act {
+            Act::Find(id) => Step::Find(id.id()),
+            Act::Claim { id, caller, asks, lease, retention } => {
+                let request = self.request(*id, *caller, *asks, *lease, *retention);
+                self.requests.push(Arc::clone(&request));
+                Step::Claim(request)
+            }
+            Act::ClaimAgain { id, back } => Step::Claim(Arc::clone(self.requests_of(&id.id()).nth(*back)?)),
+            Act::Look { id, back } => Step::Look(Arc::clone(self.requests_of(&id.id()).nth(*back)?)),
+            Act::Renew { owner, lease } => Step::Renew(self.claim(*owner), *lease),
+            Act::Checkpoint { owner, number, point, repeat } => {
+                let point = self.point(owner.id, *number, point);
+                Step::Checkpoint(self.claim(*owner), point, *repeat)
+            }
+            Act::Complete { owner, answer, retention } => {
+                Step::Complete(self.claim(*owner), answer.response(), *retention)
+            }
+            Act::Release { owner, retention } => Step::Release(self.claim(*owner), *retention),
+            Act::Resolve { seen, altered, decision, retention } => {
+                let seen = self.sight(*seen, *altered, now)?;
+                self.decided = Some(seen.clone());
+                let decision = decision.about(&seen);
+                Step::Resolve(Box::new(seen), decision, *retention)
+            }
+            Act::Sweep(limit) => return Some(Action::Sweep(*limit)),
+            Act::Stuck(limit) => return Some(Action::Stuck(*limit)),
+            Act::Elapse(by) => return Some(Action::Elapse(*by)),
+            Act::SameAgain => return Some(self.last.clone()),
+        };
+        Some(Action::Step(step))
     }
 
     fn request(
