@@ -179,3 +179,31 @@ async fn an_endless_input_is_refused_at_its_limit() {
     .await;
     assert!(code == Some(0) && text.len() < 5000 && text.contains("2093058 more bytes"), "{}", text.len());
 }
+
+#[tokio::test]
+async fn the_demo_takes_an_order_with_the_version_that_it_has_shown() {
+    let (_, shown) = demo(&["show", "order-1043"], b"").await;
+    let seen = shown.split(' ').next().filter(|it| it.contains('@')).expect("NAME@VERSION");
+    for (order, done) in [("stop", "Stopped (1)"), ("retry", "Given back to the worker (1)")] {
+        let (code, text) = demo(&[order, seen, "--why=fraud", "--yes"], b"").await;
+        assert!(code == Some(0) && text.contains(done), "{order}: {text}");
+    }
+}
+
+/// The command asks only on a terminal, which `script` of util-linux gives it.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_declined_file_is_previewed_once() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let export = "reference,status\n\"invoice 501, 25 EUR\",not done\n";
+    fs::write(folder.path().join("export.csv"), export).expect("written");
+    fs::write(folder.path().join("typed"), "n\n").expect("written");
+    let mut script = Command::new("script");
+    script.args(["-qec", r#""$IDEM" --demo reconcile export.csv --why=export --by=anna"#, "/dev/null"]);
+    script.env("IDEM", env!("CARGO_BIN_EXE_idem")).env("SHELL", "/bin/sh").current_dir(&folder);
+    script.stdin(fs::File::open(folder.path().join("typed")).expect("there"));
+    let output = script.output().await.expect("it runs");
+    let text = String::from_utf8(output.stdout).expect("text");
+    assert!(text.contains("[y/N]") && text.contains("Nothing was written"), "{text}");
+    assert_eq!((output.status.code(), text.matches("the file decides 1 of").count()), (Some(3), 1), "{text}");
+}
