@@ -153,8 +153,8 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
         Some(Command::List(list)) => list::run(&desk().await?, list, json).await,
         Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
-        Some(Command::Stop(order)) => orders::run(&deciding().await?, &idem, order, true, json).await,
-        Some(Command::Retry(order)) => orders::run(&deciding().await?, &idem, order, false, json).await,
+        Some(Command::Stop(order)) => orders::run(&deciding().await?, &database, order, true, json).await,
+        Some(Command::Retry(order)) => orders::run(&deciding().await?, &database, order, false, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
         Some(Command::Settle(arguments)) => {
             let (desk, case) = as_seen(arguments.seen.clone()).await?;

@@ -3,14 +3,23 @@
 use idem_console::{__command::Orders, Desk};
 use idem_core::admin::Decided;
 
-use crate::{Output, arguments::Order, confirm, erase, look::json_lines, show::ending_of_job};
+use crate::{
+    Output,
+    arguments::{Database, Order},
+    confirm, erase,
+    look::json_lines,
+    shell,
+    show::ending_of_job,
+};
 
-pub(crate) async fn run(desk: &Desk, idem: &str, order: Order, stop: bool, json: bool) -> Output {
+pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bool, json: bool) -> Output {
     let Order { operation, scope, decided: decision } = order;
     let decided = Decided::new(decision.by.trim(), decision.why.trim())?;
     let operation = operation.unwrap_or_default();
     let orders = match (&scope, operation.rsplit_once('@').filter(|(_, it)| is_version(it))) {
         (Some(scope), _) => Orders::for_account(desk, erase::scope(scope)?, stop).await?,
+        // Each process makes up new operations, so no version that was shown before can match.
+        (None, Some((name, _))) if database.demo => Orders::for_one(desk.find_one(name).await?, stop)?,
         (None, Some((name, version))) => Orders::for_one(desk.as_seen(name, version).await?, stop)?,
         (None, None) => Orders::for_one(desk.find_one(&operation).await?, stop)?,
     };
@@ -29,10 +38,11 @@ pub(crate) async fn run(desk: &Desk, idem: &str, order: Order, stop: bool, json:
     if json {
         return Ok((json_lines(&given)?.0, code));
     }
+    let idem = shell::idem(database);
     let end = match orders.only_job().filter(|_| stop && !given.changed.is_empty()) {
         _ if given.dry_run => "Nothing was written.\n".to_owned(),
         // The stop has given it a new version.
-        Some(job) => ending_of_job(&desk.find_one(&job.record.operation.to_string()).await?, idem) + "\n",
+        Some(job) => ending_of_job(&desk.find_one(&job.record.operation.to_string()).await?, &idem) + "\n",
         None => String::new(),
     };
     Ok((format!("{words}\n{}\n{end}", orders.report(&given).join("\n")), code))
