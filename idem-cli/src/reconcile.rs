@@ -41,15 +41,15 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     }
     let (mut text, all) = (preview(&plan, &desk.place().await?)?, plan.proposals.len());
     let (mut written, ask) = (0, &decided.ask);
-    let writes =
-        all > 0 && !ask.dry_run && confirm(&format!("{text}Reason: {}\nDecide this?", decided.why), ask.yes)?;
+    let may_write = all > 0 && !ask.dry_run;
+    let writes = may_write && confirm(&format!("{text}Reason: {}\nDecide this?", decided.why), ask.yes)?;
+    // The question has shown the preview.
+    if may_write && !ask.yes {
+        text.clear();
+    }
     if writes {
         let failed;
         (written, failed) = desk.decide_all(&plan.proposals, &decided.by, &decided.why).await?;
-        // The question has shown the preview.
-        if !ask.yes {
-            text.clear();
-        }
         text.extend(failed.iter().map(|problem| format!("{problem}\n")));
         plan.problems.extend(failed);
         writeln!(text, "{} written.", counted(written as u64, "decision is", "decisions are"))?;
