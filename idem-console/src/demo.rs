@@ -29,15 +29,10 @@ use crate::ConsoleStore;
 pub struct Demo {
     store: MemoryStore,
     clock: ManualClock,
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    ids: Vec<KeyId>,
-    letters: Mutex<Vec<DeadLetter>>,
+    ids: Arc<[KeyId]>,
+    letters: Arc<Mutex<Vec<DeadLetter>>>,
     /// When the clock was moved last.
-    moved_at: Mutex<Instant>,
+    moved_at: Arc<Mutex<Instant>>,
 }
 
 impl Demo {
@@ -51,8 +46,8 @@ impl Demo {
         clock.advance(SystemTime::now().duration_since(clock.now())?.saturating_sub(stories::OPENED));
         let store = MemoryStore::with_clock(clock.clone());
         let ids = stories::tell(&store, &clock).await?;
-        let shared = Shared { ids, letters: Mutex::default(), moved_at: Mutex::new(Instant::now()) };
-        let demo = Self { store, clock, shared: Arc::new(shared) };
+        let moved_at = Arc::new(Mutex::new(Instant::now()));
+        let demo = Self { store, clock, ids: ids.into(), letters: Arc::default(), moved_at };
         let refused = (1..=104).map(|number| format!("connection refused: 10.0.0.{}:4222", number % 3));
         let large = (201..=203).map(|number| format!("message too large: {} bytes", 1_048_576 + number));
         let mut errors = refused.chain(large);
@@ -73,7 +68,7 @@ impl Demo {
     /// Every record, the newest first.
     async fn all(&self) -> Result<Vec<Record>, StoreError> {
         let mut all = Vec::new();
-        for id in &self.shared.ids {
+        for id in &*self.ids {
             all.extend(self.store.find(id).await?);
         }
         all.sort_by_key(|record| Reverse((record.created_at, record.operation.to_bytes())));
@@ -82,18 +77,14 @@ impl Demo {
 
     /// Lets the clock of the store follow the time of day.
     fn now(&self) -> SystemTime {
-        let mut moved_at = self.shared.moved_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut moved_at = self.moved_at.lock().unwrap_or_else(PoisonError::into_inner);
         self.clock.advance(moved_at.elapsed());
         *moved_at = Instant::now();
         self.clock.now()
     }
 
     fn letters(&self) -> MutexGuard<'_, Vec<DeadLetter>> {
-        self.shared.letters.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn take(&self, ids: &[MessageId]) -> u64 {
-        self.letters().extract_if(.., |letter| ids.contains(&letter.id)).count() as u64
+        self.letters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -127,7 +118,7 @@ impl ConsoleStore for Demo {
 
     async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
         let mut decisions = Vec::new();
-        for id in &self.shared.ids {
+        for id in &*self.ids {
             decisions
                 .extend(self.store.decisions(id).await?.into_iter().map(|decision| (id.clone(), decision)));
         }
@@ -144,11 +135,11 @@ impl ConsoleStore for Demo {
     }
 
     async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        Ok(self.take(ids))
+        self.discard_dead_letters(ids).await
     }
 
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        Ok(self.take(ids))
+        Ok(self.letters().extract_if(.., |letter| ids.contains(&letter.id)).count() as u64)
     }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {

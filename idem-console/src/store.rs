@@ -83,47 +83,9 @@ impl<S: Search + OutboxStore> ConsoleStore for S {
         self
     }
 
-    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        Search::place(self).await
-    }
-
-    async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        Search::search(self, wanted).await
-    }
-
-    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        Search::latest_decisions(self).await
-    }
-
-    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        OutboxStore::outbox_depth(self).await
-    }
-
-    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        OutboxStore::dead_letters(self, limit).await
-    }
-
-    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        OutboxStore::retry_dead_letters(self, ids).await
-    }
-
-    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        OutboxStore::discard_dead_letters(self, ids).await
-    }
-
-    async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        Search::list_records(self, filter).await
-    }
-
-    async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        Search::count_begun(self, span).await
-    }
-
-    async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
-        Search::count_states(self, newest).await
-    }
-
-    async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        Search::messages_of(self, operation).await
-    }
+    // Without the casts, each name would also mean the method of this trait.
+    idem_core::__forward!(self, self as &dyn Search => place search latest_decisions list_records count_begun
+        count_states messages_of);
+    idem_core::__forward!(self, self as &dyn OutboxStore => outbox_depth dead_letters retry_dead_letters
+        discard_dead_letters);
 }
