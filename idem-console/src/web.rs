@@ -133,17 +133,14 @@ struct Frame {
     person: Person,
     /// Allows the style and the script of this page.
     nonce: String,
-    here: &'static str,
+    /// The entry of the navigation that is marked, if one has this name.
+    here: String,
 }
 
 impl Frame {
     /// The address of the first page. A nested router has no slash at its end.
     fn home(&self) -> &str {
         if self.base.is_empty() { "/" } else { &self.base }
-    }
-
-    fn at(self, here: &'static str) -> Self {
-        Self { here, ..self }
     }
 }
 
@@ -170,13 +167,14 @@ async fn guard(
         Ok(Err(error)) => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
         Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "The database does not answer.").into_response(),
     };
+    let section = inner.split('/').nth(1).unwrap_or("overview");
     let frame = Frame {
         desk: console.desk,
         base: console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned()),
         place,
         person,
         nonce: Uuid::new_v4().simple().to_string(),
-        here: "",
+        here: if section == "letter" { "letters" } else { section }.to_owned(),
     };
     let policy = format!(
         "default-src 'none'; style-src 'nonce-{0}'; script-src 'nonce-{0}'; connect-src 'self'; img-src data:; \

@@ -47,8 +47,7 @@ impl DoubtsPage<'_> {
     }
 }
 
-pub(super) async fn list(frame: Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let frame = frame.0.at("doubts");
+pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let (cases, all) = frame.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
     let lines = cases.iter().map(|case| (Line::of(case), case.choice())).collect();
     Ok(page(&DoubtsPage { frame, lines, all, selected: field(&fields, "select") }))
@@ -92,8 +91,7 @@ struct Call {
 }
 
 /// Asks for a finding for each open effect of the selected operations.
-pub(super) async fn findings(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
-    let frame = frame.0.at("doubts");
+pub(super) async fn findings(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     frame.may_decide()?;
     let (cases, problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
     let calls = |case: &Case| {
@@ -152,8 +150,7 @@ struct DecidedPage {
 }
 
 /// Shows the decisions, and writes them once they are confirmed.
-pub(super) async fn decide(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
-    let frame = frame.0.at("doubts");
+pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     frame.may_decide()?;
     let (cases, mut problems) = seen(&frame.desk, &fields).await.or_page(&frame)?;
     let by_name: HashMap<_, _> = fields.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();

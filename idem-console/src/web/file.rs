@@ -70,8 +70,7 @@ async fn read(mut form: Multipart) -> Result<(Sheet, Fields), Refused> {
     Ok((Sheet::read(&file.unwrap_or_default())?, fields))
 }
 
-pub(super) async fn preview(frame: Extension<Frame>, form: Multipart) -> Page {
-    let frame = frame.0.at("doubts");
+pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart) -> Page {
     frame.may_decide()?;
     let (sheet, fields) = read(form).await.or_page(&frame)?;
     let get = |name: &str| field(&fields, name).map(ToOwned::to_owned);

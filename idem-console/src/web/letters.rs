@@ -26,8 +26,7 @@ struct LettersPage {
     groups: Vec<Letters>,
 }
 
-pub(super) async fn letters(frame: Extension<Frame>) -> Page {
-    let frame = frame.0.at("letters");
+pub(super) async fn letters(Extension(frame): Extension<Frame>) -> Page {
     let groups = frame.desk.letters(None, "").await.or_page(&frame)?;
     Ok(page(&LettersPage { frame, groups }))
 }
@@ -43,8 +42,7 @@ struct LetterPage {
     at: usize,
 }
 
-pub(super) async fn letter(frame: Extension<Frame>, Path(id): Path<String>) -> Page {
-    let frame = frame.0.at("letters");
+pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<String>) -> Page {
     let mut group = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
     let Some(letter) = group.iter().find(|letter| letter.id.to_string() == id).cloned() else {
         let text = "This message is not among the oldest 10,000 dead letters. It may have been sent again or discarded.";
@@ -57,8 +55,7 @@ pub(super) async fn letter(frame: Extension<Frame>, Path(id): Path<String>) -> P
     Ok(page(&LetterPage { frame, letter, group, at }))
 }
 
-pub(super) async fn act(frame: Extension<Frame>, Form(mut fields): Form<Fields>) -> Page {
-    let frame = frame.0.at("letters");
+pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Form<Fields>) -> Page {
     frame.may_decide()?;
     let action = field(&fields, "action").unwrap_or_default().to_owned();
     let is_discarded = action == "discard";

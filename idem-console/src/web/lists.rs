@@ -40,8 +40,7 @@ struct DecisionsPage {
     log: Vec<(String, LoggedDecision)>,
 }
 
-pub(super) async fn decisions(frame: Extension<Frame>) -> Page {
-    let frame = frame.0.at("decisions");
+pub(super) async fn decisions(Extension(frame): Extension<Frame>) -> Page {
     let log = frame.desk.log().await.or_page(&frame)?;
     Ok(page(&DecisionsPage { frame, log }))
 }

@@ -53,7 +53,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         Some((&*effect.name, rest.strip_prefix("`: ")?))
     });
     Ok(page(&OperationPage {
-        frame: frame.at("operations"),
+        frame: Frame { here: "operations".to_owned(), ..frame },
         events: &events,
         failed,
         has_all_twins,

@@ -78,8 +78,7 @@ fn refused(frame: Frame, fields: &Fields, refused: Refused) -> Page {
     Ok((StatusCode::BAD_REQUEST, page(&it)).into_response())
 }
 
-pub(super) async fn list(frame: Extension<Frame>, extract::Query(fields): extract::Query<Fields>) -> Page {
-    let frame = frame.0.at("operations");
+pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Query<Fields>) -> Page {
     let account = match field(&fields, "account").map(Uuid::try_parse) {
         Some(Ok(operation)) => {
             Some(frame.desk.find_one(&operation.to_string()).await.or_page(&frame)?.record.id)
@@ -103,8 +102,7 @@ pub(super) async fn list(frame: Extension<Frame>, extract::Query(fields): extrac
     }))
 }
 
-pub(super) async fn filter(frame: Extension<Frame>, Form(fields): Form<Fields>) -> Page {
-    let frame = frame.0.at("operations");
+pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let query = match field(&fields, "scope").map(str::trim).filter(|scope| !scope.is_empty()) {
         None => with(&fields, "", ""),
         Some(scope) => match newest_of(&frame.desk, scope).await {

@@ -47,8 +47,7 @@ struct Bar {
     query: String,
 }
 
-pub(super) async fn overview(frame: Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let frame = frame.0.at("overview");
+pub(super) async fn overview(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let figures = async {
         let (_, now) = frame.desk.store.place().await?;
         let counts = optional(frame.desk.store.count_states(NEWEST).await)?;
