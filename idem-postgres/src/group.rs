@@ -58,10 +58,10 @@ pub(crate) trait Row: Sized + Send + Sync + 'static {
 
 /// The groups for each kind of call.
 pub(crate) struct Groups {
-    pub(crate) ends: Group<End>,
-    pub(crate) marks: Group<Mark>,
-    pub(crate) claims: Group<Seek>,
-    pub(crate) looks: Group<Seek>,
+    pub(crate) ends: Arc<Group<End>>,
+    pub(crate) marks: Arc<Group<Mark>>,
+    pub(crate) claims: Arc<Group<Seek>>,
+    pub(crate) looks: Arc<Group<Seek>>,
 }
 
 impl Groups {
@@ -77,9 +77,7 @@ impl Groups {
 }
 
 /// The calls of one kind.
-pub(crate) struct Group<R: Row>(Arc<Shared<R>>);
-
-struct Shared<R: Row> {
+pub(crate) struct Group<R: Row> {
     sessions: Sessions,
     /// Fixed, since the form for Citus would judge the keys of other scopes by the wrong records.
     form: Form,
@@ -114,17 +112,11 @@ enum Reply<T> {
     Unsent(Failure),
 }
 
-impl<R: Row> Clone for Group<R> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
-    }
-}
-
 impl<R: Row> Group<R> {
-    fn new(sessions: &Sessions, form: Form, kind: Kind, turn: Turn) -> Self {
+    fn new(sessions: &Sessions, form: Form, kind: Kind, turn: Turn) -> Arc<Self> {
         let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
         let lane = (form == Form::Citus).then(|| Arc::new(Semaphore::new(1)));
-        Self(Arc::new(Shared { sessions: sessions.clone(), form, kind, turn, waiting, lane }))
+        Arc::new(Self { sessions: sessions.clone(), form, kind, turn, waiting, lane })
     }
 
     /// Sends the call in a group if it would have to wait for a connection. Otherwise, and if the group cannot answer it, sends it
@@ -133,16 +125,16 @@ impl<R: Row> Group<R> {
     /// # Cancel safety
     /// A claim that is dropped before its group is sent does nothing. An end and a mark are sent all the same.
     pub(crate) async fn send<F: Future<Output = Result<R::Answer, StoreError>> + Send>(
-        &self,
+        self: &Arc<Self>,
         row: impl FnOnce() -> R + Send,
         alone: impl FnOnce() -> F + Send,
     ) -> Result<R::Answer, StoreError> {
         // Its future is large, and a call that a group answers should not have to copy it.
         let alone = || Box::pin(alone());
-        if self.0.lane.is_none() && !self.0.sessions.prefer_groups() {
+        if self.lane.is_none() && !self.sessions.prefer_groups() {
             return alone().await;
         }
-        let operation = self.0.kind.label();
+        let operation = self.kind.label();
         match self.join(row()).await {
             Reply::Done(answer) => Ok(answer),
             Reply::Alone => alone().await,
@@ -158,7 +150,7 @@ impl<R: Row> Group<R> {
         }
     }
 
-    async fn join(&self, row: R) -> Reply<R::Answer> {
+    async fn join(self: &Arc<Self>, row: R) -> Reply<R::Answer> {
         let (reply, told) = oneshot::channel();
         let has_task = {
             let mut waiting = self.waiting();
@@ -172,18 +164,18 @@ impl<R: Row> Group<R> {
     }
 
     /// Starts the task that waits for a connection and sends the next group.
-    fn start(&self) {
+    fn start(self: &Arc<Self>) {
         let since = self.waiting().calls.front().map_or_else(Instant::now, |first| first.since);
-        let mut task = Task(Some(self.clone()));
-        self.0.sessions.runtime().spawn(async move {
-            let Some(Group(shared)) = &task.0 else { return };
-            let _only = OptionFuture::from(shared.lane.clone().map(Semaphore::acquire_owned)).await;
-            let session = shared.sessions.enter(shared.turn, since).await;
+        let mut task = Task(Some(Arc::clone(self)));
+        self.sessions.runtime().spawn(async move {
+            let Some(group) = &task.0 else { return };
+            let _only = OptionFuture::from(group.lane.clone().map(Semaphore::acquire_owned)).await;
+            let session = group.sessions.enter(group.turn, since).await;
             if let Some(group) = task.0.take() {
                 match session {
                     Ok(session) => group.deliver(session).await,
                     // The first call has waited for too long, and the others may not have.
-                    Err(_) if since.elapsed() >= group.0.sessions.patience(group.0.turn) => {
+                    Err(_) if since.elapsed() >= group.sessions.patience(group.turn) => {
                         group.go_on(group.not_late());
                     }
                     Err(failure) => group.dismiss(|| Reply::Unsent(failure.clone())),
@@ -192,9 +184,9 @@ impl<R: Row> Group<R> {
         });
     }
 
-    async fn deliver(&self, mut session: Session) {
+    async fn deliver(self: &Arc<Self>, mut session: Session) {
         // These calls came before a connection had told of the shards.
-        if self.0.lane.is_none() && self.0.sessions.citus().is_distributed() {
+        if self.lane.is_none() && self.sessions.citus().is_distributed() {
             return self.dismiss(|| Reply::Alone);
         }
         let (rows, replies) = self.take();
@@ -202,7 +194,7 @@ impl<R: Row> Group<R> {
             return;
         }
         let began = Instant::now();
-        let Shared { sessions, form, kind, .. } = &*self.0;
+        let Self { sessions, form, kind, .. } = &**self;
         let (sql, until) = (sessions.catalogue().sql(R::STATEMENT, *form), began + sessions.call_timeout());
         let sent =
             session.send(R::kind(&rows).unwrap_or(*kind), sql, |query| R::bind(&rows, query), until).await;
@@ -223,11 +215,11 @@ impl<R: Row> Group<R> {
     }
 
     /// Takes the next group.
-    fn take(&self) -> (Vec<R>, Vec<ReplyTo<R>>) {
+    fn take(self: &Arc<Self>) -> (Vec<R>, Vec<ReplyTo<R>>) {
         let (mut rows, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
         let mut waiting = self.not_late();
         while let Some(call) = waiting.calls.pop_front() {
-            if self.0.turn >= Turn::Other && call.reply.is_closed() {
+            if self.turn >= Turn::Other && call.reply.is_closed() {
                 continue;
             }
             bytes += call.row.bytes();
@@ -244,7 +236,7 @@ impl<R: Row> Group<R> {
 
     /// Refuses the calls that have waited for too long, and returns the others.
     fn not_late(&self) -> MutexGuard<'_, Waiting<R>> {
-        let patience = self.0.sessions.patience(self.0.turn);
+        let patience = self.sessions.patience(self.turn);
         let mut waiting = self.waiting();
         while let Some(late) = waiting.calls.pop_front_if(|call| call.since.elapsed() >= patience) {
             drop(late.reply.send(Reply::Unsent(Failure::unsent(sqlx::Error::PoolTimedOut))));
@@ -253,7 +245,7 @@ impl<R: Row> Group<R> {
     }
 
     /// Starts a task for the calls that are left.
-    fn go_on(&self, mut waiting: MutexGuard<'_, Waiting<R>>) {
+    fn go_on(self: &Arc<Self>, mut waiting: MutexGuard<'_, Waiting<R>>) {
         waiting.has_task = !waiting.calls.is_empty();
         if waiting.has_task {
             drop(waiting);
@@ -274,12 +266,12 @@ impl<R: Row> Group<R> {
     }
 
     fn waiting(&self) -> MutexGuard<'_, Waiting<R>> {
-        self.0.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A task that waits for a connection. If its runtime ends, each call goes alone.
-struct Task<R: Row>(Option<Group<R>>);
+struct Task<R: Row>(Option<Arc<Group<R>>>);
 
 impl<R: Row> Drop for Task<R> {
     fn drop(&mut self) {

@@ -7,7 +7,7 @@ pub(super) const MAY_SWITCH: &str = "current_setting('role') <> 'none'
   OR EXISTS (SELECT FROM pg_auth_members WHERE pg_get_userbyid(member) = session_user)
   OR current_setting('is_superuser') = 'on' AND EXISTS (SELECT FROM pg_roles WHERE oid >= 16384 AND rolname <> session_user)";
 
-pub(super) const DENIED: &str = "42501";
+pub(crate) const DENIED: &str = "42501";
 
 /// Saves a round trip where no role can change.
 #[derive(Default)]

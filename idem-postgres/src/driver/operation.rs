@@ -155,7 +155,8 @@ impl PostgresStore {
         step: &str,
     ) -> Result<Tx<T>, StoreError> {
         let mut tx = self.adopt(transaction).await?;
-        let values = fenced(Texts::default(), claim, &self.settings.lock_timeout_for(None));
+        let wait = self.settings.lock_timeout_for(None);
+        let values = fenced(Texts::default(), claim.id(), claim.fence(), &wait);
         let fence: Fence = tx.foreign.row("begin", Statement::Fence, values).await?;
         if let Err(error) = judge_fence(fence.read_committed, fence.held) {
             return Err(unless_hidden(self, claim, error).await);

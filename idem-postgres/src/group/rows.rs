@@ -116,7 +116,7 @@ pub(crate) struct Seek {
 }
 
 impl Seek {
-    pub(crate) fn new(request: &ClaimRequest, is_claim: bool) -> Self {
+    pub(crate) fn new(request: &ClaimRequest, is_claim: bool, mark: FirstMark) -> Self {
         Self {
             id: request.id.clone(),
             attempt: Uuid::from_bytes(request.attempt.to_bytes()),
@@ -125,13 +125,9 @@ impl Seek {
             lease: request.lease,
             retention: request.retention,
             request: request.request.clone(),
-            mark: FirstMark::default(),
+            mark,
             is_claim,
         }
-    }
-
-    pub(crate) fn with(self, mark: FirstMark) -> Self {
-        Self { mark, ..self }
     }
 
     fn answer(&self, row: &PgRow) -> Option<<Self as Row>::Answer> {

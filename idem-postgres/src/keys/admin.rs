@@ -21,7 +21,7 @@ use uuid::Uuid;
 
 use crate::{
     connection::{Columns, Kind, bigint, counted, delete, micros},
-    keys::parts::Split,
+    keys::{parts::Split, write::fenced},
     sql::Statement,
     store::{PostgresStore, Unencrypted},
 };
@@ -117,12 +117,7 @@ impl Admin for Unencrypted {
         };
         let data = split.as_ref().map(|split| &*split.head).or(point.map(|point| &**point.data()));
         let written = self.verdict(Kind::Resolve, statement, |query| {
-            let query = query
-                .bind(seen.id.scope().as_str().to_owned())
-                .bind(seen.id.key().as_str().to_owned())
-                .bind(Uuid::from_bytes(seen.operation.to_bytes()))
-                .bind(bigint(seen.token))
-                .bind(wait.clone())
+            let query = fenced(query, &seen.id, seen.fence(), &wait)
                 .bind(bigint(seen.version))
                 .bind(status)
                 .bind(fresh)

@@ -134,7 +134,7 @@ impl StepTransaction for StepTx {
         repeat: Repeat,
     ) -> Result<(), StoreError> {
         let writes = self.open.store.checkpoints(&point, repeat).await?;
-        self.open.commit(&writes).await
+        self.open.commit(&writes, None).await
     }
 
     async fn roll_back_step(self) {

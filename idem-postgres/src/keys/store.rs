@@ -33,18 +33,15 @@ impl KeyStore for Unencrypted {
         }
         let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
         let alone = || async { claim::claim(self, request, turn, since).await.map(Some) };
-        let row = || Seek::new(request, true).with(FirstMark::of(&self.sessions, request));
+        let row = || Seek::new(request, true, FirstMark::of(&self.sessions, request));
         let outcome = self.groups.of(&request.id).claims.send(row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
         check_claim(request)?;
-        self.groups
-            .of(&request.id)
-            .looks
-            .send(|| Seek::new(request, false), || claim::look(self, request))
-            .await
+        let row = || Seek::new(request, false, FirstMark::default());
+        self.groups.of(&request.id).looks.send(row, || claim::look(self, request)).await
     }
 
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {

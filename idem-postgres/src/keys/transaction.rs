@@ -46,7 +46,7 @@ impl Open {
         patience: &mut Patience,
     ) -> Result<Self, StoreError> {
         let wait = store.settings.lock_timeout_for(None);
-        let bind = |query: Bound<'static>| fenced(query, claim, &wait);
+        let bind = |query: Bound<'static>| fenced(query, claim.id(), claim.fence(), &wait);
         let (sessions, failed) = (&store.sessions, |failure: Failure| failure.into_error(BEGINNING));
         let (is_ours, knew_role) = (theirs.is_none(), sessions.roles().is_set_by_pool());
         let ((tx, fence), permit) = if let Some(theirs) = theirs {
@@ -126,7 +126,7 @@ impl Open {
         if let Some(point) = deferred.filter(|_| self.store.sessions.form() == Form::Citus) {
             self.verdict(Write::Checkpoint(point, Repeat::Always), None).await?;
         }
-        self.commit_with(&[answer], deferred).await
+        self.commit(&[answer], deferred).await
     }
 
     /// Returns the verdict, or `None` if the fence is not current.
@@ -145,11 +145,7 @@ impl Open {
     /// Writes the record and commits.
     ///
     /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
-    pub(crate) async fn commit(self, writes: &[Write<'_>]) -> Result<(), StoreError> {
-        self.commit_with(writes, None).await
-    }
-
-    async fn commit_with(
+    pub(crate) async fn commit(
         mut self,
         writes: &[Write<'_>],
         deferred: Option<&RecoveryPoint>,

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use idem_core::{
-    StoredResponse,
+    KeyId, StoredResponse,
     error::{StoreError, StoreErrorKind},
-    store::{Claim, RecoveryPoint, Repeat},
+    store::{Claim, Fence, RecoveryPoint, Repeat},
 };
 use uuid::Uuid;
 
@@ -51,7 +51,7 @@ impl Write<'_> {
 
     pub(crate) fn bind<Q: Bind>(self, query: Q, claim: &Claim, settings: &Settings) -> Q {
         let lease = if let Self::Renew(lease) = self { (!lease.is_zero()).then_some(lease) } else { None };
-        let query = fenced(query, claim, &settings.lock_timeout_for(lease));
+        let query = fenced(query, claim.id(), claim.fence(), &settings.lock_timeout_for(lease));
         match self {
             Self::Renew(span) | Self::Release(span) => query.bind(micros(span)),
             Self::Checkpoint(point, repeat) => checkpointed(query, point, point.data(), repeat),
@@ -88,12 +88,12 @@ impl Write<'_> {
 }
 
 /// Binds the key and the fence of a write, `$1` to `$4`, and the lock timeout, `$5`.
-pub(crate) fn fenced<Q: Bind>(query: Q, claim: &Claim, lock_timeout: &str) -> Q {
+pub(crate) fn fenced<Q: Bind>(query: Q, id: &KeyId, fence: Fence, lock_timeout: &str) -> Q {
     query
-        .bind(claim.id().scope().as_str().to_owned())
-        .bind(claim.id().key().as_str().to_owned())
-        .bind(Uuid::from_bytes(claim.fence().operation.to_bytes()))
-        .bind(bigint(claim.fence().token))
+        .bind(id.scope().as_str().to_owned())
+        .bind(id.key().as_str().to_owned())
+        .bind(Uuid::from_bytes(fence.operation.to_bytes()))
+        .bind(bigint(fence.token))
         .bind(lock_timeout.to_owned())
 }
 

@@ -10,7 +10,7 @@ use sqlx::{
 use tokio::time::Instant;
 
 use crate::{
-    connection::{BEGIN, Backend, Failure, after_sending, in_time},
+    connection::{BEGIN, Backend, DENIED, Failure, after_sending, in_time},
     settings::{LOG, Settings},
     sql::BACKEND,
     store::PostgresStore,
@@ -119,8 +119,8 @@ impl PostgresStore {
             match self.try_to_migrate(migrations).await {
                 Ok(Some(applied)) => return applied.known_to(migrations.len()),
                 // A service whose tables a person migrates must still start.
-                Err(Failure::Is(_, error))
-                    if is_denied(&error) && self.needs_migration().await.is_ok_and(|it| !it) =>
+                Err(ref failure @ Failure::Is(_, ref error))
+                    if failure.has_code(DENIED) && self.needs_migration().await.is_ok_and(|it| !it) =>
                 {
                     tracing::warn!(%error, "a migration is pending, and this role may not apply it: run `idem migrate`");
                     return Ok(());
@@ -198,10 +198,6 @@ async fn migrate(
     let applied = Applied::read(&mut transaction, &log).await?;
     transaction.commit().await?;
     Ok(Some(applied))
-}
-
-fn is_denied(error: &sqlx::Error) -> bool {
-    error.as_database_error().is_some_and(|answer| answer.code().as_deref() == Some("42501"))
 }
 
 fn create_log(log: &str) -> String {
