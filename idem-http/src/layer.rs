@@ -17,7 +17,7 @@ use crate::{
     meaning::ending_with,
     response::refusal::overrule,
     run::{
-        Failed,
+        Failed, boxed,
         slot::{NOT_LAYERED, Slot},
         visit::missed,
     },
@@ -156,7 +156,7 @@ where
                 None => Ok(response),
             }
         };
-        Box::pin(async move { idem.respond(request, call).await })
+        Box::pin(async move { idem.respond(request, boxed(call)).await })
     }
 }
 

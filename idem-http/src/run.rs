@@ -45,6 +45,14 @@ type Call<B, C, E> = Box<
     dyn FnOnce(Option<Operation>, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send,
 >;
 
+pub(crate) fn boxed<B, C, E, F, Fut>(call: F) -> Call<B, C, E>
+where
+    F: FnOnce(Option<Operation>, Request<B>) -> Fut + Send + 'static,
+    Fut: Future<Output = Result<Response<C>, Failed<E>>> + Send + 'static,
+{
+    Box::new(|operation, request| Box::pin(call(operation, request)))
+}
+
 impl Idempotency {
     /// Answers a request from its record, or with the response of `call`.
     ///
@@ -53,25 +61,7 @@ impl Idempotency {
     ///
     /// # Cancel safety
     /// The same as for `Engine::run`: after the claim is sent, the work goes on even if the future is dropped.
-    pub(crate) async fn respond<B, C, E, F, Fut>(
-        &self,
-        request: Request<B>,
-        call: F,
-    ) -> Result<Response<ResponseBody<C>>, E>
-    where
-        F: FnOnce(Option<Operation>, Request<B>) -> Fut + Send + 'static,
-        Fut: Future<Output = Result<Response<C>, Failed<E>>> + Send + 'static,
-        E: Send + 'static,
-        B: Body + From<Bytes> + Send + 'static,
-        B::Data: Send,
-        B::Error: Into<BoxError> + Send,
-        C: Body<Data = Bytes> + Send + Unpin + 'static,
-        C::Error: Into<BoxError> + Send,
-    {
-        self.respond_by(request, Box::new(|operation, request| Box::pin(call(operation, request)))).await
-    }
-
-    async fn respond_by<B, C, E>(
+    pub(crate) async fn respond<B, C, E>(
         &self,
         request: Request<B>,
         call: Call<B, C, E>,

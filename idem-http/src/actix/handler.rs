@@ -6,11 +6,11 @@ use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, web:
 use futures_util::future::LocalBoxFuture;
 use idem_core::{Effect, Operation, engine::Ending};
 
-use super::{
-    Idempotency, convert,
-    local::{Call, Called},
+use super::{Idempotency, convert, local::Call};
+use crate::{
+    Rejection, idempotency::first_mark::FirstMark, meaning::Meaning, problem::rejection::Style,
+    response::refusal::refused, run::Failed,
 };
-use crate::{Rejection, idempotency::first_mark::FirstMark, problem::rejection::Style};
 
 /// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
 #[diagnostic::on_unimplemented(
@@ -129,20 +129,25 @@ where
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, errors_are_final, .. } = self.clone();
         let mark = idem.rules.settings.first_mark.clone();
-        let call: Call = Box::new(move |operation, request, mut payload| {
+        let call: Call = Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
                 let mark = if operation.is_some() { mark } else { FirstMark::Unknown };
                 let arguments = match mark.watch(Args::from_request(&request, &mut payload)).await {
                     Ok(arguments) => arguments,
-                    Err(error) => return Called::Refused(error.into(), operation, Ending::NotStarted),
+                    Err(error) => {
+                        let refusal = head.convert(HttpResponse::from_error(error));
+                        return Ok(refused(operation, refusal, Ending::NotStarted).await);
+                    }
                 };
-                if let Some(mut operation) = operation
-                    && let Err(error) = operation.at_most_once().await
-                {
-                    return Called::NotStarted(error);
+                if let Some(mut operation) = operation {
+                    operation.at_most_once().await.map_err(Failed::NotStarted)?;
                 }
                 let response = handler.call(arguments).await.respond_to(&request).map_into_boxed_body();
-                Called::Answered { response, is_final: errors_are_final }
+                let mut response = head.convert(response);
+                if errors_are_final {
+                    Meaning::of(&mut response).is_final = true;
+                }
+                Ok(response)
             })
         });
         Box::pin(idem.respond(request, payload.into_inner(), call))
@@ -157,21 +162,21 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, .. } = self.clone();
-        let call: Call = Box::new(move |operation, request, mut payload| {
+        let call: Call = Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
                 // Only a request that is not covered gets here without an operation.
                 let Some(operation) = operation else {
                     let response = convert::whole(Rejection::MissingKey.response(&Style::default()));
-                    return Called::Answered { response, is_final: false };
+                    return Ok(head.convert(response));
                 };
                 let answer = match Args::from_request(&request, &mut payload).await {
                     Ok(arguments) => handler.run(operation, arguments).await,
-                    Err(error) => return Called::Refused(error.into(), Some(operation), Ending::NotDone),
+                    Err(error) => {
+                        let refusal = head.convert(HttpResponse::from_error(error));
+                        return Ok(refused(Some(operation), refusal, Ending::NotDone).await);
+                    }
                 };
-                Called::Answered {
-                    response: answer.respond_to(&request).map_into_boxed_body(),
-                    is_final: false,
-                }
+                Ok(head.convert(answer.respond_to(&request).map_into_boxed_body()))
             })
         });
         Box::pin(idem.respond(request, payload.into_inner(), call))

@@ -11,36 +11,32 @@ use std::{
 use actix_web::{HttpRequest, HttpResponse, dev::Payload};
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
 use http::{Request, Response, StatusCode};
-use idem_core::{
-    Operation,
-    engine::{CurrentRun, Ending},
-};
+use idem_core::{Operation, engine::CurrentRun};
 use tokio::sync::oneshot;
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, convert, pipe::Pipe};
 use crate::{
     Problem,
-    meaning::Meaning,
-    response::refusal::refused,
-    run::{Failed, slot::Slot},
+    run::{Failed, boxed, slot::Slot},
 };
 
-/// How a call of a handler has ended.
-pub(super) enum Called {
-    Answered {
-        response: HttpResponse,
-        is_final: bool,
-    },
-    /// By an extractor.
-    Refused(actix_web::Error, Option<Operation>, Ending),
-    NotStarted(idem_core::Error),
-}
-
 pub(super) type Call =
-    Box<dyn FnOnce(Option<Operation>, HttpRequest, Payload) -> LocalBoxFuture<'static, Called>>;
+    Box<dyn FnOnce(Option<Operation>, HttpRequest, Payload, Head) -> LocalBoxFuture<'static, Answer>>;
 type Answer = Result<Response<Pipe>, Failed<Infallible>>;
-type Head = Rc<Cell<Option<HttpResponse<()>>>>;
+
+/// Keeps the head of the handler's response on its thread, because it is not `Send`.
+#[derive(Clone, Default)]
+pub(super) struct Head(Rc<Cell<Option<HttpResponse<()>>>>);
+
+impl Head {
+    /// Converts the response, and keeps its head.
+    pub(super) fn convert(&self, theirs: HttpResponse) -> Response<Pipe> {
+        let (head, ours) = convert::from_actix(theirs);
+        self.0.set(Some(head));
+        ours
+    }
+}
 
 struct Start {
     operation: Option<Operation>,
@@ -78,7 +74,7 @@ impl Idempotency {
         };
         let (head, (start, job)) = (Head::default(), oneshot::channel());
         // Only this task can spawn a local one, and it may be gone by the time that the key is claimed.
-        actix_web::rt::spawn(serve(job, theirs, call, Rc::clone(&head)));
+        actix_web::rt::spawn(serve(job, theirs, call, head.clone()));
         let remote = async move |operation, request: Request<Pipe>| {
             let (answer, answered) = oneshot::channel();
             let (run, span) = (CurrentRun::get(), Span::current());
@@ -89,34 +85,15 @@ impl Idempotency {
                 .unwrap_or_else(|stopped| Err(Box::new(stopped)))
                 .unwrap_or_else(|it| resume_unwind(it))
         };
-        let Ok(response) = self.rules.respond(request, remote).await;
-        convert::to_actix(response, head.take())
+        let Ok(response) = self.rules.respond(request, boxed(remote)).await;
+        convert::to_actix(response, head.0.take())
     }
 }
 
 /// Ends at once if the handler is not called, as for a replay. Drops the handler if the engine drops its work.
 async fn serve(job: oneshot::Receiver<Start>, request: HttpRequest, call: Call, head: Head) {
     let Ok(Start { operation, body, run, span, mut answer }) = job.await else { return };
-    let converted = |theirs| {
-        let (theirs, ours) = convert::from_actix(theirs);
-        head.set(Some(theirs));
-        ours
-    };
-    let work = async {
-        match call(operation, request, convert::payload(body)).await {
-            Called::Answered { response, is_final } => {
-                let mut response = converted(response);
-                if is_final {
-                    Meaning::of(&mut response).is_final = true;
-                }
-                Ok(response)
-            }
-            Called::Refused(error, operation, ending) => {
-                Ok(refused(operation, converted(HttpResponse::from_error(error)), ending).await)
-            }
-            Called::NotStarted(error) => Err(Failed::NotStarted(error)),
-        }
-    };
+    let work = async { call(operation, request, convert::payload(body), head).await };
     let ended = tokio::select! {
         biased;
         () = answer.closed() => return,

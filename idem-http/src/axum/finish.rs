@@ -1,4 +1,6 @@
 //! Lets a worker call a wrapped handler of axum directly.
+//!
+//! It gets a router of its own, so that neither a prefix nor a layer of the application changes the request.
 
 use axum::{Router, handler::Handler, routing::any};
 use idem_core::worker::{self, Wrapped};
@@ -20,7 +22,7 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        finisher(&self.idem, path, self.clone(), state)
+        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
     }
 }
 
@@ -68,18 +70,8 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        finisher(&self.idem, path, self.clone(), state)
+        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
     }
-}
-
-/// A router of its own, so that neither a prefix nor a layer of the application changes the request.
-fn finisher<T: 'static, S: Clone + Send + Sync + 'static>(
-    idem: &Idempotency,
-    path: &str,
-    handler: impl Handler<T, S>,
-    state: S,
-) -> worker::Handler {
-    idem.finisher_of(&Router::new().route(path, any(handler)).with_state(state))
 }
 
 impl<H: PlainHandler<T, S>, T: 'static, S: Clone + Send + Sync + 'static> Wrapped<S> for AtMostOnce<H, T, S> {

@@ -11,8 +11,11 @@ use axum::{
 use idem_core::{Effect, Operation, engine::Ending};
 
 use crate::{
-    Idempotency, Rejection, ResponseBody, idempotency::first_mark::FirstMark, meaning::Meaning,
-    response::refusal::refused, run::Failed,
+    Idempotency, Rejection, ResponseBody,
+    idempotency::first_mark::FirstMark,
+    meaning::Meaning,
+    response::refusal::refused,
+    run::{Failed, boxed},
 };
 
 /// The answer of a handler that has not started yet.
@@ -278,7 +281,7 @@ where
             }
             Ok(response)
         };
-        Box::pin(async move { answer(idem.respond(request, call).await) })
+        Box::pin(async move { answer(idem.respond(request, boxed(call)).await) })
     }
 }
 
@@ -300,7 +303,7 @@ where
                 Err(refusal) => Ok(refusal),
             }
         };
-        Box::pin(async move { answer(idem.respond(request, call).await) })
+        Box::pin(async move { answer(idem.respond(request, boxed(call)).await) })
     }
 }
 
