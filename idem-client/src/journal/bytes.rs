@@ -20,30 +20,32 @@ const V1: u8 = 1;
 const WITHOUT_HEADER: u8 = 0;
 
 /// The fields of an [`Entry`] in their order. Times are in milliseconds since 1970.
+///
+/// The parameters here and in [`ProgressV1`] are the fields in which a [`legacy`] entry differs.
 #[derive(Serialize, Deserialize)]
-struct EntryV1 {
+struct EntryV1<Header = (String, Bytes), P = ProgressV1> {
     name: String,
     key: String,
-    key_header: (String, Bytes),
+    key_header: Header,
     method: String,
     uri: String,
     headers: Vec<(String, Bytes)>,
     body: Bytes,
     horizon: u64,
     recorded_at: u64,
-    progress: ProgressV1,
+    progress: P,
 }
 
 #[derive(Serialize, Deserialize)]
-struct ProgressV1 {
+struct ProgressV1<Uptime = Option<(u128, i64)>, Mark = bool> {
     version: u64,
     attempts: u32,
     first_sent_at: Option<u64>,
-    first_sent_up: Option<(u128, i64)>,
+    first_sent_up: Uptime,
     noted_at: u64,
     busy_until: u64,
     attempt_id: u128,
-    is_unmarked: bool,
+    is_unmarked: Mark,
     answer: Option<(u16, Bytes, Bytes)>,
 }
 
