@@ -6,10 +6,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use http::{Request, Uri};
 use idem_core::{BoxError, StoredResponse, error::Invalid};
 
-use crate::{
-    Budget, Codec, Draft, Error, ErrorKind, Host, Intent, Journal, Retry, Sender, codec::Plain,
-    retry::Budgets,
-};
+use crate::{Budget, Codec, Draft, Error, ErrorKind, Host, Intent, Journal, Retry, Sender, retry::Budgets};
 
 mod attempt;
 mod exchange;
@@ -77,7 +74,7 @@ pub struct Client(Arc<Core>);
 struct Core {
     journal: Arc<dyn Journal>,
     sender: Arc<dyn Sender>,
-    codec: Arc<dyn Codec>,
+    codec: Option<Arc<dyn Codec>>,
     retry: Retry,
     budgets: Arc<Budgets>,
     max_request: usize,
@@ -108,7 +105,7 @@ impl Client {
         Self(Arc::new(Core {
             journal: Arc::new(journal),
             sender: Arc::new(sender),
-            codec: Arc::new(Plain),
+            codec: None,
             retry: Retry::default(),
             budgets: Arc::default(),
             max_request: 16 << 20,
@@ -166,7 +163,7 @@ impl Client {
     /// Changes requests before the journal stores them, for example to keep secrets out of it.
     #[must_use]
     pub fn codec(self, codec: impl Codec) -> Self {
-        self.set(|core| core.codec = Arc::new(codec))
+        self.set(|core| core.codec = Some(Arc::new(codec)))
     }
 
     /// Adds to each attempt the parts that are not stored, such as the current credentials. It must not change the method, the

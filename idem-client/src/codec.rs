@@ -25,18 +25,3 @@ pub trait Codec: Debug + Send + Sync + 'static {
     /// Any error. Then nothing is sent, and the intent stays as it is.
     async fn reveal(&self, written: Draft) -> Result<Draft, BoxError>;
 }
-
-/// Stores requests as they are.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Plain;
-
-#[async_trait]
-impl Codec for Plain {
-    async fn hide(&self, draft: Draft) -> Result<Draft, BoxError> {
-        Ok(draft)
-    }
-
-    async fn reveal(&self, written: Draft) -> Result<Draft, BoxError> {
-        Ok(written)
-    }
-}

@@ -75,13 +75,9 @@ impl From<Invalid> for Error {
 
 impl From<StoreError> for Error {
     fn from(error: StoreError) -> Self {
-        let mut cause: &(dyn error::Error + 'static) = &error;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
-        }
         // The store's own advice is about the journal, and a reader would take it for the operation.
         let (cause, advice) =
-            (cause.to_string(), StoreError::new(error.kind(), error.operation()).to_string());
+            (innermost(&error).to_string(), StoreError::new(error.kind(), error.operation()).to_string());
         let cause = cause.strip_prefix(&advice).map_or_else(|| format!(" ({cause})"), ToOwned::to_owned);
         let text = if error.kind() == StoreErrorKind::Corrupt {
             format!(
@@ -96,4 +92,9 @@ impl From<StoreError> for Error {
         };
         Self::new(ErrorKind::Journal, text).with_source(error)
     }
+}
+
+/// Returns the end of an error's chain of sources.
+pub(crate) fn innermost<'a>(error: &'a (dyn error::Error + 'static)) -> &'a (dyn error::Error + 'static) {
+    error.source().map_or(error, innermost)
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use idem_core::BoxError;
 
-use crate::retry::Failed;
+use crate::{error::innermost, retry::Failed};
 
 #[cfg(feature = "reqwest")]
 mod reqwest;
@@ -63,11 +63,7 @@ impl SendError {
 
     /// The innermost cause, such as "connection refused".
     pub(crate) fn cause(&self) -> &(dyn Error + 'static) {
-        let mut cause: &(dyn Error + 'static) = &*self.source;
-        while let Some(deeper) = cause.source() {
-            cause = deeper;
-        }
-        cause
+        innermost(&*self.source)
     }
 
     fn text(&self) -> &'static str {

@@ -20,7 +20,8 @@ const REDIRECTS: usize = 4;
 impl Core {
     /// The request of the intent, as it is sent.
     pub(super) async fn reveal(&self, intent: &Entry) -> Result<Draft, Error> {
-        self.codec.reveal(intent.draft.clone()).await.map_err(codec_failed)
+        let Some(codec) = &self.codec else { return Ok(intent.draft.clone()) };
+        codec.reveal(intent.draft.clone()).await.map_err(codec_failed)
     }
 
     /// Sends this request once with the key of the intent, within the time limit of an attempt.

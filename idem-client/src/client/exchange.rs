@@ -130,7 +130,7 @@ impl Call {
             spent: self.begun.elapsed(),
             age: intent.age(now),
             horizon: intent.horizon,
-            may_spend: core.budgets.with(&server, Budget::has_some),
+            may_spend: core.budgets.with(&server, |budget| budget.has_some()),
             may_have_arrived: lock.may_have_arrived(host),
             now,
         };

@@ -31,7 +31,10 @@ impl Core {
             return Err(Invalid::new("draft body", allowed).seen(draft.body.len()).into());
         }
         let key = draft.key.clone().unwrap_or_else(random_key);
-        let hidden = self.codec.hide(draft.clone()).await.map_err(codec_failed)?;
+        let hidden = match &self.codec {
+            Some(codec) => codec.hide(draft.clone()).await.map_err(codec_failed)?,
+            None => draft.clone(),
+        };
         if hidden.uri.authority() != draft.uri.authority() {
             return Err(Invalid::new(
                 "codec",

@@ -2,10 +2,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU32, Ordering::Relaxed},
-    },
+    sync::{Mutex, PoisonError},
 };
 
 /// The price of a retry. Each answered operation earns 1.
@@ -23,7 +20,7 @@ const SERVERS: usize = 10_000;
 /// **Source:** Amazon Builders' Library, "Timeouts, retries, and backoff with jitter" (token bucket).
 #[derive(Debug)]
 pub struct Budget {
-    left: AtomicU32,
+    left: u32,
     most: u32,
 }
 
@@ -31,27 +28,22 @@ impl Budget {
     /// A budget that allows so many retries at once.
     pub const fn new(retries: u32) -> Self {
         let most = retries.saturating_mul(PRICE);
-        Self { left: AtomicU32::new(most), most }
+        Self { left: most, most }
     }
 
     /// Whether the budget allows one more retry.
     pub fn has_some(&self) -> bool {
-        self.left.load(Relaxed) >= PRICE
+        self.left >= PRICE
     }
 
     /// Pays for one retry.
-    pub(crate) fn spend(&self) {
-        self.change(|left| left.saturating_sub(PRICE));
+    pub(crate) fn spend(&mut self) {
+        self.left = self.left.saturating_sub(PRICE);
     }
 
     /// Earns a tenth of a retry, for an answered operation.
-    pub(crate) fn earn(&self) {
-        self.change(|left| left.saturating_add(1).min(self.most));
-    }
-
-    fn change(&self, to: impl Fn(u32) -> u32) {
-        // This cannot fail, because the function always gives a value.
-        let _ = self.left.fetch_update(Relaxed, Relaxed, |left| Some(to(left)));
+    pub(crate) fn earn(&mut self) {
+        self.left = self.left.saturating_add(1).min(self.most);
     }
 }
 
@@ -74,12 +66,12 @@ impl Budgets {
         Self { each, used: Mutex::default() }
     }
 
-    pub(crate) fn with<T>(&self, server: &str, act: impl FnOnce(&Budget) -> T) -> T {
+    pub(crate) fn with<T>(&self, server: &str, act: impl FnOnce(&mut Budget) -> T) -> T {
         let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
         let most = self.each.most;
-        let budget = used.remove(server).unwrap_or(Budget { left: most.into(), most });
-        let result = act(&budget);
-        if budget.left.load(Relaxed) < most {
+        let mut budget = used.remove(server).unwrap_or(Budget { left: most, most });
+        let result = act(&mut budget);
+        if budget.left < most {
             if used.len() >= SERVERS {
                 used.clear();
             }
@@ -95,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_budget_runs_dry_and_fills_with_answers() {
-        let budget = Budget::new(2);
+        let mut budget = Budget::new(2);
         budget.spend();
         assert!(budget.has_some());
         budget.spend();

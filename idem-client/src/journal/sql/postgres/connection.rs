@@ -8,7 +8,10 @@ use std::{
     time::Duration,
 };
 
-use idem_core::error::{StoreError, StoreErrorKind};
+use idem_core::{
+    BoxError,
+    error::{StoreError, StoreErrorKind},
+};
 use sqlx::{
     AssertSqlSafe, Executor as _, FromRow as _, PgConnection, PgPool, Postgres, Row as _,
     pool::PoolConnection, postgres::PgRow,
@@ -71,14 +74,6 @@ enum Stage {
     Commit(Option<i32>),
 }
 
-#[derive(Debug, thiserror::Error)]
-enum Failure {
-    #[error(transparent)]
-    Driver(#[from] sqlx::Error),
-    #[error("{0}")]
-    Refused(&'static str),
-}
-
 /// One call. A connection that it holds at its end is spoiled or has a statement under way, and is closed.
 struct Call<'a> {
     connections: &'a Connections,
@@ -112,7 +107,7 @@ impl Connections {
             match timeout_at(until, call.run(others == 0)).await {
                 Ok(Ok(rows)) => return Ok(rows),
                 Ok(Err(failure)) if others > 0 && call.blames_connection(&failure) => others -= 1,
-                Ok(Err(failure)) => return Err(call.error(failure.text())),
+                Ok(Err(failure)) => return Err(call.error(text(&failure))),
                 Err(_) => {
                     let missing = match call.stage {
                         Stage::Connect => "no working connection",
@@ -150,18 +145,18 @@ impl Connections {
 }
 
 impl Call<'_> {
-    async fn run(&mut self, is_last: bool) -> Result<Rows, Failure> {
+    async fn run(&mut self, is_last: bool) -> Result<Rows, BoxError> {
         let writes = self.writes();
         let connection: &mut PgConnection = self.held.insert(self.connections.pool.acquire().await?);
         self.stage = Stage::Begin;
         let state = connection.fetch_all(begin(self.until)).await?.pop().ok_or(sqlx::Error::RowNotFound)?;
         let (is_ours, is_writable, has_standby, backend) = <(bool, bool, bool, i32)>::from_row(&state)?;
         if !is_ours {
-            return Err(Failure::Refused("the pool's connections are inside a transaction"));
+            return Err("the pool's connections are inside a transaction".into());
         }
         // A read prefers the primary too, because a standby may lag.
         if !is_writable && (writes || !is_last) {
-            return Err(Failure::Refused("the server or its connections are read-only"));
+            return Err("the server or its connections are read-only".into());
         }
         let needs_standby = has_standby && is_writable && self.kind != Kind::Catalog;
         if needs_standby {
@@ -194,9 +189,7 @@ impl Call<'_> {
         }
         self.held = None;
         if needs_standby && sent.elapsed() >= CONFIRMED_WITHIN {
-            return Err(Failure::Refused(
-                "the wait for the standby took over 2s, and may have been cancelled",
-            ));
+            return Err("the wait for the standby took over 2s, and may have been cancelled".into());
         }
         Ok(rows)
     }
@@ -206,11 +199,11 @@ impl Call<'_> {
     }
 
     /// Whether nothing was done, and another connection may do better.
-    fn blames_connection(&self, failure: &Failure) -> bool {
-        match (self.stage, failure) {
+    fn blames_connection(&self, failure: &BoxError) -> bool {
+        match (self.stage, failure.downcast_ref()) {
             (Stage::Connect | Stage::Commit(_), _) => false,
             // A lost connection, a shutdown, or a left-over role without rights.
-            (Stage::Statement, Failure::Driver(sqlx::Error::Database(answer))) => {
+            (Stage::Statement, Some(sqlx::Error::Database(answer))) => {
                 answer.code().is_some_and(|code| ["08", "57P", "42501"].iter().any(|it| code.starts_with(it)))
             }
             (Stage::Begin | Stage::Standby | Stage::Statement, _) => true,
@@ -235,14 +228,12 @@ impl Drop for Call<'_> {
     }
 }
 
-impl Failure {
-    /// The server's details are left out, because they quote rows.
-    fn text(&self) -> String {
-        if let Self::Driver(sqlx::Error::Database(answer)) = self {
-            return format!("{} (code {})", answer.message(), answer.code().unwrap_or_default());
-        }
-        self.to_string()
+/// The server's details are left out, because they quote rows.
+fn text(failure: &BoxError) -> String {
+    if let Some(sqlx::Error::Database(answer)) = failure.downcast_ref() {
+        return format!("{} (code {})", answer.message(), answer.code().unwrap_or_default());
     }
+    failure.to_string()
 }
 
 /// The server gives up shortly before the caller, so that no lock outlives the call. Under another encoding
