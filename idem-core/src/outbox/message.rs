@@ -1,6 +1,6 @@
 //! Messages to other systems.
 
-use std::{fmt, slice};
+use std::{collections::BTreeMap, fmt, slice};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -283,7 +283,7 @@ pub struct MessageCounter {
     id: KeyId,
     fingerprint: Fingerprint,
     step: String,
-    topics: Vec<(String, u64)>,
+    topics: BTreeMap<String, u64>,
     keyring: Option<Keyring>,
 }
 
@@ -292,7 +292,7 @@ impl MessageCounter {
     pub fn new(claim: &Claim, step: &str) -> Self {
         let (operation, id, fingerprint) = (claim.fence().operation, claim.id().clone(), claim.fingerprint());
         let keyring = claim.sealer.as_ref().map(|sealer| sealer.keyring.clone());
-        Self { operation, id, fingerprint, step: step.to_owned(), topics: Vec::new(), keyring }
+        Self { operation, id, fingerprint, step: step.to_owned(), topics: BTreeMap::new(), keyring }
     }
 
     /// Returns the operation that emits the messages.
@@ -310,14 +310,7 @@ impl MessageCounter {
     /// Counts a message and returns its id. [`for_outbox`](Self::for_outbox) also seals it.
     pub fn id(&mut self, message: &Message) -> MessageId {
         let topic = message.topic();
-        let known = self.topics.iter_mut().find(|(there, _)| there == topic);
-        let ordinal = known.map_or(0, |(_, next)| {
-            *next += 1;
-            *next
-        });
-        if ordinal == 0 {
-            self.topics.push((topic.to_owned(), 0));
-        }
+        let ordinal = *self.topics.entry(topic.to_owned()).and_modify(|last| *last += 1).or_insert(0);
         if !message.has_stable_id {
             return MessageId::of(self.operation, &self.step, topic, ordinal);
         }

@@ -90,7 +90,7 @@ impl<T> fmt::Debug for Finding<T> {
     }
 }
 
-type Found<T> = Pin<Box<dyn Future<Output = Result<Finding<T>, BoxError>> + Send>>;
+type Found<T> = Pin<Box<dyn Future<Output = Result<Option<T>, BoxError>> + Send>>;
 pub(super) type Effect = Box<dyn Fn(OpenEffect) -> Found<Box<RawValue>> + Send + Sync>;
 pub(super) type Answer = Box<dyn Fn(Record) -> Found<StoredResponse> + Send + Sync>;
 
@@ -121,16 +121,11 @@ impl Duty {
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
         let look: Effect = Box::new(move |case| {
-            let found = look(case);
+            let asking = look(case);
             Box::pin(async move {
-                Ok(match found.await? {
-                    // Otherwise the next run could not read it, or would read another value.
-                    Finding::Happened(result) => {
-                        Finding::Happened(round_trip(&result, Policy::MAX_RESULT)?.0)
-                    }
-                    Finding::DidNotHappen => Finding::DidNotHappen,
-                    Finding::StillUnknown => Finding::StillUnknown,
-                })
+                let Some(result) = found(asking).await? else { return Ok(None) };
+                // Otherwise the next run could not read it, or would read another value.
+                Ok(Some(round_trip(&result, Policy::MAX_RESULT)?.0))
             })
         });
         Self::LookUp { look, is_early }
@@ -141,7 +136,7 @@ impl Duty {
         F: Fn(Record) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
     {
-        Self::LookUpAnswer(Box::new(move |record| Box::pin(look(record))))
+        Self::LookUpAnswer(Box::new(move |record| Box::pin(found(look(record)))))
     }
 }
 
@@ -175,7 +170,7 @@ impl Worker {
             let known = self.findings.all().get(&version).and_then(|known| known.get(&effect).cloned());
             let finding = match known {
                 Some(finding) => finding,
-                None => found(&**look, open).await?,
+                None => look(open).await?,
             };
             doubt = match &finding {
                 Some(result) => doubt.happened(&effect, result)?,
@@ -214,7 +209,7 @@ impl Worker {
     /// Looks up a whole handler. If it did nothing, this worker runs it if it can, and the next request otherwise.
     pub(super) async fn look_up_handler(&self, seen: &Record, look: &Answer) -> Result<bool, BoxError> {
         let route = seen.request.as_ref().map(|request| WaitsFor::Client(request.route().to_owned()));
-        let decision = match found(&**look, seen.clone()).await? {
+        let decision = match look(seen.clone()).await? {
             Some(answer) => Decision::Complete(answer),
             None if route.is_some_and(|route| self.lane_for(&route).is_some()) => {
                 let mut journal = seen.journal()?;
@@ -248,8 +243,10 @@ impl Worker {
 }
 
 /// Asks the provider. Returns `None` if it did not happen.
-async fn found<C, T>(look: &(dyn Fn(C) -> Found<T> + Send + Sync), case: C) -> Result<Option<T>, BoxError> {
-    match in_time(look(case)).await? {
+async fn found<T>(
+    asking: impl Future<Output = Result<Finding<T>, BoxError>> + Send,
+) -> Result<Option<T>, BoxError> {
+    match in_time(asking).await? {
         Finding::Happened(result) => Ok(Some(result)),
         Finding::DidNotHappen => Ok(None),
         Finding::StillUnknown => Err("the provider cannot tell yet".into()),
