@@ -192,7 +192,7 @@ impl Tx {
         let (server, started) = (Arc::clone(&self.server), self.backend.started);
         let mut committed = in_time(until, Manager::commit(&mut self)).await;
         if committed.is_ok() {
-            committed = server.standby.confirm(&mut self, started, until).await;
+            committed = server.standby.confirm(&mut self, Some(started), until).await;
         }
         if committed.as_ref().is_err_and(|failure| !failure.spares_connection()) {
             Handle::current().spawn(async move {

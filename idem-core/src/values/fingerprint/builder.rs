@@ -8,10 +8,10 @@ use sha2::{Digest, Sha256};
 use super::{Fingerprint, Fingerprints};
 use crate::values::canonical::{canonical_json, canonical_pairs, ordered_pairs};
 
+mod legacy;
 #[cfg(test)]
 #[cfg(not(idem_schedules))]
 mod tests;
-mod legacy;
 
 /// The version that [`FingerprintBuilder::finish`] writes.
 const VERSION: u8 = 1;

@@ -86,7 +86,7 @@ impl Session {
     pub(crate) async fn confirm(&mut self, until: Instant) -> Result<(), Failure> {
         let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
         (own.is_ready, own.is_awaited) = (false, true);
-        let confirmed = self.sessions.server().standby.confirm(&mut own.place, own.started, until).await;
+        let confirmed = self.sessions.server().standby.confirm(&mut own.place, None, until).await;
         (own.is_ready, own.is_awaited) =
             (confirmed.is_ok(), confirmed.as_ref().is_err_and(Failure::is_timeout));
         confirmed
