@@ -128,13 +128,16 @@ impl Idempotency {
         mut request: Request<Bytes>,
     ) -> Result<Reported, BoxError> {
         add_key(self, operation.id(), &mut request);
-        let rebuilt = Rebuilt::take_from(&mut request);
         let scope = operation.id().scope().clone();
         if let Some(restore) = &self.settings.restore {
             restore(&scope, request.extensions_mut());
         }
         let (hand_over, mut handed_over) = oneshot::channel();
-        let visit = Arc::new(Visit { rebuilt, scope, hand_over: Mutex::new(Some(hand_over)) });
+        let visit = Arc::new(Visit {
+            rebuilt: Rebuilt::take_from(&mut request),
+            scope,
+            hand_over: Mutex::new(Some(hand_over)),
+        });
         let slot = Slot::of(Ok(Some(operation)), Some(Arc::clone(&visit)));
         request.extensions_mut().insert(slot.clone());
         let layers = AssertUnwindSafe(service(request)).catch_unwind();
@@ -168,7 +171,7 @@ impl Idempotency {
         layers.as_mut().await;
         let response = layers.take_output().ok_or("the service has not answered")??;
         // The service has taken the operation itself, so it is the handler.
-        let (reported, unsent) = Judge::of(self, &visit.rebuilt.head.method).ending(response).await;
+        let (reported, unsent) = Judge::of(self, &visit.rebuilt.method).ending(response).await;
         without_client(reported, &unsent)
     }
 }

@@ -3,7 +3,9 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Request, header::CONTENT_LENGTH, request::Parts};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header::CONTENT_LENGTH, request::Parts,
+};
 use idem_core::Scope;
 
 use crate::{
@@ -19,7 +21,9 @@ const OTHER_FINGERPRINT: &str = "the worker ran nothing, because the stored requ
 
 /// The stored request, as it was before the application's layers got it.
 pub(crate) struct Rebuilt {
-    pub(crate) head: Parts,
+    pub(crate) method: Method,
+    uri: Uri,
+    headers: HeaderMap,
     pub(crate) body: Bytes,
     /// The client's fingerprint, if it may rest on more than was stored.
     fingerprint: Option<HeaderValue>,
@@ -29,20 +33,23 @@ impl Rebuilt {
     pub(crate) fn take_from(request: &mut Request<Bytes>) -> Self {
         let headers = request.headers_mut();
         headers.remove(WRAPPER);
-        let fingerprint = headers.remove(FINGERPRINT);
-        let (head, body) = request.clone().into_parts();
-        Self { head, body, fingerprint }
+        Self {
+            fingerprint: headers.remove(FINGERPRINT),
+            headers: headers.clone(),
+            method: request.method().clone(),
+            uri: request.uri().clone(),
+            body: request.body().clone(),
+        }
     }
 
     /// Takes back what layers have changed in the head, and names one such change. Extensions and
     /// added headers stay.
     pub(crate) fn undo_changes(&self, parts: &mut Parts) -> Option<String> {
-        let head = &self.head;
-        let mut headers = head.headers.clone();
+        let mut headers = self.headers.clone();
         for (name, value) in &parts.headers {
             if name == CONTENT_LENGTH {
                 headers.insert(name, self.body.len().into());
-            } else if !head.headers.contains_key(name) {
+            } else if !self.headers.contains_key(name) {
                 headers.append(name, value.clone());
             }
         }
@@ -52,14 +59,14 @@ impl Rebuilt {
         let mut change =
             headers.keys().chain(parts.headers.keys()).find(differs).map(|name| format!("`{name}`"));
         // A nested router hides a prefix.
-        let (path, stored) = (parts.uri.path(), head.uri.path());
+        let (path, stored) = (parts.uri.path(), self.uri.path());
         let path = if path == "/" || stored.ends_with(path) { path } else { stored };
-        if (&parts.method, parts.uri.path(), parts.uri.query()) != (&head.method, path, head.uri.query()) {
-            let query = head.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-            parts.uri = format!("{path}{query}").parse().unwrap_or_else(|_| head.uri.clone());
+        if (&parts.method, parts.uri.path(), parts.uri.query()) != (&self.method, path, self.uri.query()) {
+            let query = self.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
+            parts.uri = format!("{path}{query}").parse().unwrap_or_else(|_| self.uri.clone());
             change = Some("the method, path or query".to_owned());
         }
-        (parts.method, parts.headers) = (head.method.clone(), headers);
+        (parts.method, parts.headers) = (self.method.clone(), headers);
         change
     }
 
