@@ -36,7 +36,6 @@ pub(crate) type HandlerCall =
 
 /// The extension of a request whose handler gets the framework's own head, which cannot be replaced.
 #[derive(Clone)]
-#[cfg_attr(not(feature = "actix"), allow(dead_code, reason = "only actix-web has such heads"))]
 pub(crate) struct FixedHead;
 
 pub(crate) struct Visit {
