@@ -172,11 +172,9 @@ impl Bench {
         let verdicts: Vec<_> = orders(seen)
             .iter()
             .map(|order| explain(before.as_ref(), order, after.as_ref(), window))
-            .take_while(Result::is_err)
             .collect();
-        let tried = (1..=steps.len()).product::<usize>();
         assert!(
-            verdicts.len() < tried,
+            verdicts.iter().any(Result::is_ok),
             "no order of the calls explains what was seen: {verdicts:#?}\n  calls: {steps:#?}\n  answers: {replies:#?}\n  record before: {before:?}\n  record after: {after:?}"
         );
         replies
@@ -229,6 +227,13 @@ impl Bench {
         (id, request, owner)
     }
 
+    /// A fresh key and its owner, after this time has passed for the whole store.
+    pub(crate) async fn claimed_ago(&self, ago: Duration) -> (KeyId, Arc<Claim>) {
+        let (id, owner) = self.fresh().await;
+        self.elapse(ago).await;
+        (id, owner)
+    }
+
     /// A fresh key whose owner has released its lease.
     pub(crate) async fn abandoned(&self) -> (KeyId, Arc<Claim>) {
         let (id, owner) = self.fresh().await;
@@ -272,6 +277,12 @@ impl Bench {
             Ok(ClaimOutcome::Claimed(claim)) => Arc::new(claim),
             other => panic!("a free key was answered with {other:?}: is it taken for another key?"),
         }
+    }
+
+    /// Releases the lease of `owner`, and returns the next owner of its key.
+    pub(crate) async fn take_over(&self, owner: &Arc<Claim>) -> Arc<Claim> {
+        self.release_lease(owner).await;
+        self.take(owner.id()).await
     }
 
     pub(crate) async fn write(&self, step: Step) -> Result<(), StoreErrorKind> {
@@ -340,6 +351,11 @@ pub(crate) fn request_of(id: &KeyId, same: Fingerprints) -> Arc<ClaimRequest> {
     Arc::new(ClaimRequest::new(id.clone(), same, LEASE, RETENTION).expect("valid spans"))
 }
 
+/// The default request with other spans.
+pub(crate) fn request_for(id: &KeyId, lease: Duration, retention: Duration) -> Arc<ClaimRequest> {
+    Arc::new(ClaimRequest::new(id.clone(), body("first"), lease, retention).expect("valid spans"))
+}
+
 /// A claim that carries a captured request.
 pub(crate) fn request_with(id: &KeyId, request: StoredRequest) -> Arc<ClaimRequest> {
     request_storing(id, body("first"), request)
@@ -359,7 +375,11 @@ pub(crate) fn answer(text: &str) -> StoredResponse {
 }
 
 pub(crate) fn point(number: u64, name: &str) -> RecoveryPoint {
-    RecoveryPoint::new(number, name, format!("data of {name}")).expect("a valid recovery point")
+    point_with(number, name, &format!("data of {name}"))
+}
+
+pub(crate) fn point_with(number: u64, name: &str, data: &str) -> RecoveryPoint {
+    RecoveryPoint::new(number, name, data.to_owned()).expect("a valid recovery point")
 }
 
 /// Names that a collation, a numeric column or a short column takes for the same.

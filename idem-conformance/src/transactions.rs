@@ -228,6 +228,13 @@ impl<H: Transactions> Stage<H> {
         (ran.await, told.await.ok())
     }
 
+    /// A plain step and its transaction go through, and each has written exactly one row and one message.
+    async fn step_succeeds(&self, rule: &str) {
+        let (ran, step) = self.step(Play::through()).await;
+        assert!(executed(&ran), "{ran:?}");
+        assert_eq!((step, self.counts().await), (Some(1), (2, 2)), "{rule}");
+    }
+
     /// The same store in another process.
     async fn another(&self) -> Self {
         Self { engine: Engine::new(self.harness.second().await), harness: Arc::clone(&self.harness) }
@@ -344,9 +351,7 @@ async fn transaction_that_is_repeated_keeps_its_message(stage: &Stage<impl Trans
 }
 
 async fn step_leaves_row_and_message(stage: &Stage<impl Transactions>) {
-    let (ran, step) = stage.step(Play::through()).await;
-    assert!(executed(&ran), "{ran:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "one of the step, one of the tx");
+    stage.step_succeeds("one of the step, one of the tx").await;
     let mut messages = stage.harness.written().await.messages;
     messages.dedup();
     assert_eq!(messages.len(), 2, "each has an id of its own");
@@ -368,9 +373,7 @@ async fn step_is_done_once(stage: &Stage<impl Transactions>) {
         State::InProgress,
         "an operation with a recorded step is not released"
     );
-    let (ran, step) = stage.step(Play::through()).await;
-    assert!(executed(&ran), "{ran:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "the second run got the result of the first");
+    stage.step_succeeds("the second run got the result of the first").await;
 }
 
 async fn step_keeps_an_open_effect(stage: &Stage<impl Transactions>) {
@@ -391,9 +394,7 @@ async fn step_that_is_rolled_back_leaves_nothing(stage: &Stage<impl Transactions
     let (ran, step) = stage.step(Play::rolled_back()).await;
     assert_eq!((told(&ran), step), (Some(ErrorKind::RolledBack), None), "{ran:?}");
     assert_eq!(stage.counts().await, (0, 0), "rows and messages");
-    let (ran, step) = stage.step(Play::through()).await;
-    assert!(executed(&ran), "{ran:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "result, rows and messages");
+    stage.step_succeeds("result, rows and messages").await;
 }
 
 async fn step_whose_commit_was_lost_is_settled(stage: &Stage<impl Transactions>) {
@@ -402,7 +403,5 @@ async fn step_whose_commit_was_lost_is_settled(stage: &Stage<impl Transactions>)
     assert_eq!((told(&vanished), step), (Some(ErrorKind::RolledBack), None), "{vanished:?}");
     assert_eq!(stage.counts().await, (0, 0), "rows and messages");
     stage.harness.lose_commit(true).await;
-    let (hidden, step) = stage.step(Play::through()).await;
-    assert!(executed(&hidden), "{hidden:?}");
-    assert_eq!((step, stage.counts().await), (Some(1), (2, 2)), "result, rows and messages");
+    stage.step_succeeds("result, rows and messages").await;
 }

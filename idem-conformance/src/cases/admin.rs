@@ -2,14 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use idem_core::{
-    KeyId,
-    admin::Stuck,
-    store::{ClaimRequest, Repeat},
-};
+use idem_core::{KeyId, admin::Stuck, store::Repeat};
 
 use crate::{
-    bench::{Bench, LEASE, MARGIN, RETENTION, answer, asked, body, point, request, request_with},
+    bench::{Bench, LEASE, MARGIN, RETENTION, answer, asked, point, request, request_for, request_with},
     step::Step,
 };
 
@@ -60,8 +56,7 @@ pub(super) async fn admin_stuck_lists_the_longest_first(bench: &Bench) {
     // The later an operation was claimed, the shorter its lease, so the longer it is stuck.
     for lease in (1..=4).rev() {
         let id = bench.id();
-        let request = ClaimRequest::new(id.clone(), body("first"), LEASE * lease, RETENTION);
-        let _owner = bench.take_by(&Arc::new(request.expect("valid spans"))).await;
+        let _owner = bench.take_by(&request_for(&id, LEASE * lease, RETENTION)).await;
         expected.insert(0, id);
     }
     bench.elapse(LEASE * 5).await;
@@ -103,8 +98,7 @@ pub(super) async fn admin_stuck_lists_each_kind(bench: &Bench) {
 }
 
 pub(super) async fn admin_stuck_says_for_how_long(bench: &Bench) {
-    let (id, _owner) = bench.fresh().await;
-    bench.elapse(LEASE * 4).await;
+    let (id, _owner) = bench.claimed_ago(LEASE * 4).await;
     let listed = stuck(bench, 10).await;
     assert_eq!(ids(&listed), [&id]);
     assert!(listed[0].stuck_for.abs_diff(LEASE * 3) < MARGIN, "{:?}", listed[0].stuck_for);

@@ -135,8 +135,7 @@ pub(super) async fn ambiguity_late_renewal_lands_nowhere(bench: &Bench) {
         let (id, owner) = bench.fresh().await;
         let renewal = || Step::Renew(Arc::clone(&owner), span);
         let (before, after) = (delayed(bench, &renewal()).await, delayed(bench, &renewal()).await);
-        bench.release_lease(&owner).await;
-        let taker = bench.take(&id).await;
+        let taker = bench.take_over(&owner).await;
         lands_nowhere(bench, &id, before).await;
         bench.complete(&taker, &answer("done")).await.expect("complete");
         lands_nowhere(bench, &id, after).await;
@@ -150,8 +149,7 @@ pub(super) async fn ambiguity_late_checkpoint_lands_nowhere(bench: &Bench) {
     // The owner does not know that the mark was written, and withdraws it with the next number.
     bench.checkpoint(&owner, &point(2, "not charging"), Repeat::Always).await.expect("checkpoint");
     lands_nowhere(bench, &id, first).await;
-    bench.release_lease(&owner).await;
-    let taker = bench.take(&id).await;
+    let taker = bench.take_over(&owner).await;
     lands_nowhere(bench, &id, second).await;
     assert_eq!(bench.release(&taker).await, Ok(()), "no effect is open");
 }
@@ -160,8 +158,7 @@ pub(super) async fn ambiguity_late_completion_lands_nowhere(bench: &Bench) {
     let (id, owner) = bench.fresh().await;
     let end = || Step::Complete(Arc::clone(&owner), answer("slow"), RETENTION * 9);
     let (first, second) = (delayed(bench, &end()).await, delayed(bench, &end()).await);
-    bench.release_lease(&owner).await;
-    let taker = bench.take(&id).await;
+    let taker = bench.take_over(&owner).await;
     lands_nowhere(bench, &id, first).await;
     bench.complete(&taker, &answer("done")).await.expect("complete");
     lands_nowhere(bench, &id, second).await;

@@ -48,13 +48,9 @@ async fn dropped_at_each_poll(bench: &Bench, scene: Scene) {
         let seen = Some(&again);
         let histories: [&[(&Step, Option<&Reply>)]; 3] =
             [&[(&step, seen)], &[(&step, None), (&step, seen)], &[(&step, seen), (&step, None)]];
-        let verdicts: Vec<_> = histories
-            .iter()
-            .map(|history| explain(before.as_ref(), history, after.as_ref(), window))
-            .take_while(Result::is_err)
-            .collect();
+        let verdicts = histories.map(|history| explain(before.as_ref(), history, after.as_ref(), window));
         assert!(
-            verdicts.len() < histories.len(),
+            verdicts.iter().any(Result::is_ok),
             "{scene:?} dropped after {polls} polls and sent again: {verdicts:#?}\n  answer: {again:?}\n  record before: {before:?}\n  record after: {after:?}"
         );
         assert_eq!(again.error(), None, "{scene:?} dropped after {polls} polls and sent again");

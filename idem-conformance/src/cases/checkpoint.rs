@@ -9,7 +9,7 @@ use idem_core::{
 };
 
 use crate::{
-    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, point_with, request},
     step::Step,
 };
 
@@ -28,20 +28,18 @@ pub(super) async fn checkpoint_is_kept_whole(bench: &Bench) {
         RecoveryPoint::new(4, "large", vec![0xfe; RecoveryPoint::MAX_DATA]),
         RecoveryPoint::new(i64::MAX.unsigned_abs(), "last", "x"),
     ];
-    let (id, mut owner) = bench.fresh().await;
+    let (_, mut owner) = bench.fresh().await;
     for point in points {
         let point = point.expect("a valid recovery point");
         assert_eq!(bench.checkpoint(&owner, &point, Repeat::Always).await, Ok(()), "{point:?}");
-        bench.release_lease(&owner).await;
-        owner = bench.take(&id).await;
+        owner = bench.take_over(&owner).await;
         assert!(owner.point() == Some(&point), "{point:?} is handed over whole");
         assert_eq!(owner.checkpoint(), point.checkpoint());
     }
 }
 
 pub(super) async fn checkpoint_changes_nothing_else(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(MARGIN).await;
+    let (id, owner) = bench.claimed_ago(MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.checkpoint(&owner, &point(4, "charging"), Repeat::Never).await.expect("checkpoint");
     let after = bench.record(&id).await.expect("there is a record");
@@ -73,9 +71,8 @@ pub(super) async fn checkpoint_again_is_taken_for_itself(bench: &Bench) {
 pub(super) async fn checkpoint_number_is_used_once(bench: &Bench) {
     let (id, owner) = bench.checkpointed(&point(2, "step"), Repeat::Never).await;
     let before = bench.record(&id).await;
-    let data = RecoveryPoint::new(2, "step", "other data").expect("a valid recovery point");
-    let name =
-        RecoveryPoint::new(2, "other", point(2, "step").data().to_vec()).expect("a valid recovery point");
+    let data = point_with(2, "step", "other data");
+    let name = point_with(2, "other", "data of step");
     for other in [point(2, "other"), data, name] {
         assert_eq!(bench.checkpoint(&owner, &other, Repeat::Always).await, INVALID);
     }
@@ -93,8 +90,7 @@ pub(super) async fn checkpoint_late_undoes_nothing(bench: &Bench) {
 
 pub(super) async fn checkpoint_numbers_run_over_all_owners(bench: &Bench) {
     let (id, first) = bench.checkpointed(&point(3, "step"), Repeat::Always).await;
-    bench.release_lease(&first).await;
-    let second = bench.take(&id).await;
+    let second = bench.take_over(&first).await;
     assert_eq!(bench.checkpoint(&second, &point(1, "again"), Repeat::Always).await, INVALID);
     assert_eq!(bench.checkpoint(&second, &point(4, "on"), Repeat::Always).await, Ok(()));
     bench.release(&second).await.expect("release");
@@ -231,8 +227,7 @@ pub(super) async fn checkpoint_doubt_dates_from_the_later_end(bench: &Bench) {
 pub(super) async fn checkpoint_survives_takeover_and_retry(bench: &Bench) {
     let (id, owner) = bench.charging(Repeat::Until(LEASE * 9)).await;
     let end = repeat_until(bench, &id).await;
-    bench.release_lease(&owner).await;
-    let taker = bench.take(&id).await;
+    let taker = bench.take_over(&owner).await;
     assert_eq!(repeat_until(bench, &id).await, end, "the mark is still open for the new owner");
     assert_eq!(bench.release(&taker).await, INVALID);
 }

@@ -98,8 +98,7 @@ pub(super) async fn claim_again_hands_over_the_checkpoint(bench: &Bench) {
 
 pub(super) async fn claim_again_after_a_takeover_waits(bench: &Bench) {
     let (id, request, claim) = bench.fresh_with_request().await;
-    bench.release_lease(&claim).await;
-    let taker = bench.take(&id).await;
+    let taker = bench.take_over(&claim).await;
     assert!(matches!(bench.claim(&request).await, Ok(ClaimOutcome::InProgress { .. })));
     assert_eq!(bench.record(&id).await.map(|record| record.fence()), Some(taker.fence()));
 }
@@ -237,8 +236,7 @@ pub(super) async fn claim_of_an_expired_record_has_one_winner(bench: &Bench) {
 }
 
 pub(super) async fn claim_never_expires_what_is_in_progress(bench: &Bench) {
-    let (id, claim) = bench.fresh().await;
-    bench.elapse(RETENTION * 400).await;
+    let (id, claim) = bench.claimed_ago(RETENTION * 400).await;
     let taker = bench.take(&id).await;
     assert_eq!(taker.origin(), Origin::TakenOver);
     assert_eq!(taker.fence().operation, claim.fence().operation);

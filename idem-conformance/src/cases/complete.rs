@@ -110,8 +110,7 @@ pub(super) async fn complete_never_shrinks_what_was_promised(bench: &Bench) {
 
 pub(super) async fn complete_for_no_time_is_over_at_once(bench: &Bench) {
     for swept in [false, true] {
-        let (id, owner) = bench.fresh().await;
-        bench.elapse(RETENTION + LEASE + MARGIN).await;
+        let (id, owner) = bench.claimed_ago(RETENTION + LEASE + MARGIN).await;
         assert_eq!(bench.write(Step::Complete(owner, answer("done"), Duration::ZERO)).await, Ok(()));
         let origin = if swept { Origin::New } else { Origin::Expired };
         assert_eq!(bench.store.sweep(u32::from(swept)).await.ok(), Some(u64::from(swept)));

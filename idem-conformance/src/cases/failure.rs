@@ -37,8 +37,7 @@ pub(super) async fn failure_keeps_the_recovery_point(bench: &Bench) {
 }
 
 pub(super) async fn failure_keeps_the_rest_of_the_record(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(MARGIN).await;
+    let (id, owner) = bench.claimed_ago(MARGIN).await;
     let before = bench.record(&id).await.expect("there is a record");
     bench.release(&owner).await.expect("release");
     let after = bench.record(&id).await.expect("there is a record");
@@ -84,15 +83,13 @@ pub(super) async fn failure_is_taken_after_the_effect_was_withdrawn(bench: &Benc
 }
 
 pub(super) async fn failure_past_the_lease_is_taken(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(LEASE * 3).await;
+    let (id, owner) = bench.claimed_ago(LEASE * 3).await;
     assert_eq!(bench.release(&owner).await, Ok(()), "no takeover");
     assert_eq!(bench.take(&id).await.origin(), Origin::Retried);
 }
 
 pub(super) async fn failure_is_kept_from_its_end(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(RETENTION * 3).await;
+    let (id, owner) = bench.claimed_ago(RETENTION * 3).await;
     bench.release(&owner).await.expect("release");
     let record = bench.record(&id).await.expect("there is a record");
     let ended = record.state.ended_at().expect("it has ended");

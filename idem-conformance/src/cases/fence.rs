@@ -35,8 +35,7 @@ pub(super) async fn all_lost(bench: &Bench, claim: &Arc<Claim>) {
 }
 
 pub(super) async fn fence_after_a_takeover_is_lost(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(LEASE + MARGIN).await;
+    let (id, owner) = bench.claimed_ago(LEASE + MARGIN).await;
     let taker = bench.take(&id).await;
     all_lost(bench, &owner).await;
     bench.elapse(LEASE + MARGIN).await;
@@ -91,16 +90,15 @@ pub(super) async fn fence_that_was_never_given_is_lost(bench: &Bench) {
 pub(super) async fn fence_of_another_key_is_lost(bench: &Bench) {
     let (one, two) = (bench.id(), bench.id());
     let (first, _second) = (bench.take(&one).await, bench.take(&two).await);
-    let crossed = Arc::new(Claim::new(two, first.fence(), first.fingerprint(), Origin::New));
-    all_lost(bench, &crossed).await;
-    let nowhere = Arc::new(Claim::new(bench.id(), first.fence(), first.fingerprint(), Origin::New));
-    all_lost(bench, &nowhere).await;
-    assert_eq!(bench.record(nowhere.id()).await, None);
+    let claim =
+        |id: &KeyId| Arc::new(Claim::new(id.clone(), first.fence(), first.fingerprint(), Origin::New));
+    all_lost(bench, &claim(&two)).await;
+    let nowhere = bench.id();
+    all_lost(bench, &claim(&nowhere)).await;
+    assert_eq!(bench.record(&nowhere).await, None);
 
     // The same key in another scope is a different key.
     let elsewhere = key("another scope", one.key().as_str());
-    let claim =
-        |id: &KeyId| Arc::new(Claim::new(id.clone(), first.fence(), first.fingerprint(), Origin::New));
     all_lost(bench, &claim(&elsewhere)).await;
     let _third = bench.take(&elsewhere).await;
     all_lost(bench, &claim(&elsewhere)).await;

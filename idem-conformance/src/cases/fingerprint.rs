@@ -21,9 +21,14 @@ fn of_version(version: u8, digest: u8) -> Fingerprint {
     Fingerprint::from_bytes(bytes)
 }
 
+/// A claim for a request with another body.
+fn other(id: &KeyId) -> Arc<ClaimRequest> {
+    request_of(id, body("second"))
+}
+
 /// Sends a request with another body. The answer is checked, and that the record is unchanged.
 async fn is_refused(bench: &Bench, id: &KeyId) {
-    let outcome = bench.claim(&request_of(id, body("second"))).await;
+    let outcome = bench.claim(&other(id)).await;
     assert!(matches!(outcome, Ok(ClaimOutcome::Mismatch)), "{outcome:?}");
 }
 
@@ -51,8 +56,7 @@ pub(super) async fn fingerprint_of_another_request_is_refused_at_once(bench: &Be
 }
 
 pub(super) async fn fingerprint_of_another_request_takes_nothing_over(bench: &Bench) {
-    let (id, _owner) = bench.fresh().await;
-    bench.elapse(LEASE + MARGIN).await;
+    let (id, _owner) = bench.claimed_ago(LEASE + MARGIN).await;
     is_refused(bench, &id).await;
     assert_eq!(bench.take(&id).await.origin(), Origin::TakenOver, "the first request still can");
 }
@@ -86,7 +90,7 @@ pub(super) async fn fingerprint_refusals_write_nothing(bench: &Bench) {
     for id in every_state(bench).await {
         let before = bench.record(&id).await;
         for _ in 0..10 {
-            Step::Claim(request_of(&id, body("second"))).call(&*bench.store).await;
+            Step::Claim(other(&id)).call(&*bench.store).await;
             Step::Claim(request_of(&id, Fingerprints::new(of_version(200, 1)))).call(&*bench.store).await;
         }
         assert_eq!(bench.record(&id).await, before);
@@ -158,8 +162,7 @@ pub(super) async fn fingerprint_keeps_all_its_bytes(bench: &Bench) {
 pub(super) async fn fingerprint_of_the_winner_decides(bench: &Bench) {
     for _ in bench.rounds(60) {
         let id = bench.id();
-        let replies =
-            bench.race(&[Step::Claim(request(&id)), Step::Claim(request_of(&id, body("second")))]).await;
+        let replies = bench.race(&[Step::Claim(request(&id)), Step::Claim(other(&id))]).await;
         let refused = |reply: &Reply| matches!(reply, Reply::Claim(Ok(ClaimOutcome::Mismatch)));
         assert_eq!(replies.iter().filter(|reply| refused(reply)).count(), 1);
     }
@@ -169,11 +172,7 @@ pub(super) async fn fingerprint_is_compared_by_the_write(bench: &Bench) {
     for _ in bench.rounds(60) {
         let (id, owner) = bench.abandoned().await;
         let replies = bench
-            .race(&[
-                Step::Claim(request(&id)),
-                Step::Claim(request_of(&id, body("second"))),
-                Step::Renew(owner, LEASE),
-            ])
+            .race(&[Step::Claim(request(&id)), Step::Claim(other(&id)), Step::Renew(owner, LEASE)])
             .await;
         assert!(matches!(replies[1], Reply::Claim(Ok(ClaimOutcome::Mismatch))), "{replies:?}");
     }

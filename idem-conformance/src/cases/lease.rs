@@ -5,25 +5,23 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem_core::store::{ClaimOutcome, ClaimRequest, MAX_SPAN, MIN_LEASE, Origin, Record, Repeat, State};
+use idem_core::store::{ClaimOutcome, MAX_SPAN, MIN_LEASE, Origin, Record, Repeat, State};
 
 use super::claim::{one_winner, rest_of_lease};
 use crate::{
-    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, body, point, request},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, point, request, request_for},
     step::{Reply, Step},
     trail::Trail,
 };
 
 pub(super) async fn lease_live_is_not_taken_over(bench: &Bench) {
-    let (id, claim) = bench.fresh().await;
-    bench.elapse(LEASE.saturating_sub(MARGIN)).await;
+    let (id, claim) = bench.claimed_ago(LEASE.saturating_sub(MARGIN)).await;
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }));
     assert_eq!(bench.record(&id).await.map(|record| record.fence()), Some(claim.fence()));
 }
 
 pub(super) async fn lease_over_is_taken_over(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(LEASE + MARGIN).await;
+    let (id, owner) = bench.claimed_ago(LEASE + MARGIN).await;
     let taker = bench.take(&id).await;
     assert_eq!(taker.origin(), Origin::TakenOver);
     assert_eq!((taker.fence().operation, taker.fence().token), (owner.fence().operation, 2));
@@ -44,17 +42,12 @@ pub(super) async fn lease_takeover_keeps_the_operation(bench: &Bench) {
     let before = bench.record(&id).await.expect("there is a record");
     bench.take(&id).await;
     let after = bench.record(&id).await.expect("there is a record");
-    assert_eq!(
-        (
-            after.operation,
-            after.fingerprint,
-            after.created_at,
-            after.expires_at,
-            after.repeat_until,
-            after.checkpoint
-        ),
-        (before.operation, before.fingerprint, before.created_at, before.expires_at, before.repeat_until, 3)
-    );
+    assert_eq!(after.operation, before.operation);
+    assert_eq!(after.fingerprint, before.fingerprint);
+    assert_eq!(after.created_at, before.created_at);
+    assert_eq!(after.expires_at, before.expires_at);
+    assert_eq!(after.repeat_until, before.repeat_until);
+    assert_eq!(after.checkpoint, 3);
     assert_eq!(after.version, before.version + 1);
     assert!(after.claimed_at > before.claimed_at, "the new owner's claim is younger");
 }
@@ -102,13 +95,12 @@ pub(super) async fn lease_takeovers_count_the_owners(bench: &Bench) {
 pub(super) async fn lease_of_the_taker_does_not_matter(bench: &Bench) {
     for lease in [MIN_LEASE, MAX_SPAN] {
         let (id, _owner) = bench.fresh().await;
-        let taker =
-            |same| Arc::new(ClaimRequest::new(id.clone(), same, lease, RETENTION).expect("valid spans"));
+        let taker = || request_for(&id, lease, RETENTION);
         bench.elapse(LEASE.saturating_sub(MARGIN)).await;
-        let early = bench.claim(&taker(body("first"))).await;
+        let early = bench.claim(&taker()).await;
         assert!(matches!(early, Ok(ClaimOutcome::InProgress { .. })), "{early:?}");
         bench.elapse(MARGIN * 2).await;
-        assert_eq!(bench.take_by(&taker(body("first"))).await.origin(), Origin::TakenOver);
+        assert_eq!(bench.take_by(&taker()).await.origin(), Origin::TakenOver);
     }
 }
 
@@ -163,8 +155,7 @@ pub(super) async fn lease_renewed_with_zero_is_released(bench: &Bench) {
 }
 
 pub(super) async fn lease_over_can_be_renewed_by_its_owner(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(LEASE + MARGIN).await;
+    let (id, owner) = bench.claimed_ago(LEASE + MARGIN).await;
     assert_eq!(bench.renew(&owner, LEASE).await, Ok(()), "no takeover");
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }));
 }
@@ -191,8 +182,7 @@ pub(super) async fn lease_renewal_races_a_takeover(bench: &Bench) {
 pub(super) async fn lease_takes_the_shortest_and_the_longest(bench: &Bench) {
     for lease in [MIN_LEASE, MAX_SPAN] {
         let id = bench.id();
-        let request = ClaimRequest::new(id.clone(), body("first"), lease, MAX_SPAN).expect("valid spans");
-        let owner = bench.take_by(&Arc::new(request)).await;
+        let owner = bench.take_by(&request_for(&id, lease, MAX_SPAN)).await;
         assert_eq!(bench.renew(&owner, lease).await, Ok(()));
         assert_eq!(bench.renew(&owner, MAX_SPAN).await, Ok(()));
         assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }));
@@ -207,8 +197,7 @@ pub(super) async fn lease_refuses_absurd_renewals(bench: &Bench) {
 }
 
 pub(super) async fn lease_over_does_not_end_the_work(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(LEASE * 3).await;
+    let (id, owner) = bench.claimed_ago(LEASE * 3).await;
     assert_eq!(bench.checkpoint(&owner, &point(1, "slow"), Repeat::Always).await, Ok(()));
     assert_eq!(bench.complete(&owner, &answer("slow")).await, Ok(()));
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::Completed(stored) if stored == answer("slow")));

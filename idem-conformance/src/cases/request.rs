@@ -68,8 +68,7 @@ pub(super) async fn request_of_the_first_claim_stays(bench: &Bench) {
     bench.release(&taker).await.expect("release");
     let retry = bench.take_by(&other(&id)).await;
     assert_eq!((retry.origin(), stored(bench, &id).await.as_ref()), (Origin::Retried, Some(&first)));
-    bench.release_lease(&retry).await;
-    let last = bench.take(&id).await;
+    let last = bench.take_over(&retry).await;
     assert_eq!((last.fence().token, stored(bench, &id).await), (4, Some(first)), "it is not deleted either");
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_core::{
     KeyId, StoredResponse,
     admin::{Decided, Decision, LoggedDecision},
-    store::{ClaimOutcome, MAX_SPAN, OperationId, Origin, Record, RecoveryPoint, Repeat, RepeatUntil, State},
+    store::{ClaimOutcome, MAX_SPAN, OperationId, Origin, Record, Repeat, RepeatUntil, State},
 };
 
 use super::{
@@ -13,7 +13,7 @@ use super::{
     scene::{Doubt, decisions, doubt},
 };
 use crate::{
-    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, key, point},
+    bench::{Bench, INVALID, LEASE, LOST, MARGIN, RETENTION, answer, key, point, point_with},
     step::{Reply, Step},
 };
 
@@ -39,14 +39,12 @@ pub(super) async fn resolve_fails_and_the_next_starts_anew(bench: &Bench) {
 pub(super) async fn resolve_forgets_no_recorded_effect(bench: &Bench) {
     // The engine writes such a point: the refund is done, and the fax may have been sent.
     const NOTED: &str = r#"{"v":1,"effects":[{"name":"refund","result":7},{"name":"fax","open":"never"}]}"#;
-    let half_done = RecoveryPoint::new(1, "fax", NOTED).expect("a valid recovery point");
+    let half_done = point_with(1, "fax", NOTED);
     let (id, owner) = bench.checkpointed(&half_done, Repeat::Never).await;
     bench.release_lease(&owner).await;
     let seen = bench.record(&id).await.expect("there is a record");
     assert_eq!(bench.resolve(&seen, &Decision::NotDone).await, INVALID, "the next run would refund again");
-    let resume = |data: &str| {
-        Decision::Resume(RecoveryPoint::new(2, "settled", data.to_owned()).expect("a valid recovery point"))
-    };
+    let resume = |data| Decision::Resume(point_with(2, "settled", data));
     for forgets in ["", r#"{"v":1,"effects":[]}"#, r#"{"v":1,"effects":[{"name":"refund","result":8}]}"#] {
         assert_eq!(bench.resolve(&seen, &resume(forgets)).await, INVALID, "{forgets:?}");
     }
@@ -76,16 +74,13 @@ pub(super) async fn resolve_again_is_the_same(bench: &Bench) {
 
 pub(super) async fn resolve_by_another_decision_is_lost(bench: &Bench) {
     let charged = |status| StoredResponse::new(status, "charged".to_owned()).expect("a valid status");
-    let resumed = |name, data: &str| {
-        Decision::Resume(RecoveryPoint::new(2, name, data.to_owned()).expect("a valid recovery point"))
-    };
     let others = [
         Decision::Complete(answer("not charged")),
         Decision::Complete(charged(202).header("content-type", "text/plain")),
         Decision::Complete(charged(201)),
         Decision::Resume(point(2, "other")),
-        resumed("other", "data of charged"),
-        resumed("charged", "other data"),
+        Decision::Resume(point_with(2, "other", "data of charged")),
+        Decision::Resume(point_with(2, "charged", "other data")),
     ];
     for decision in decisions() {
         let Doubt { seen, .. } = doubt(bench).await;
@@ -115,12 +110,8 @@ pub(super) async fn resolve_is_never_taken_for_an_owners_step(bench: &Bench) {
     bench.release_lease(&owner).await;
     let seen = bench.record(&id).await.expect("there is a record");
     let next = bench.take(&id).await;
-    let resume = RecoveryPoint::new(2, "step", "data of step").expect("a valid recovery point");
-    assert_eq!(
-        bench.resolve(&seen, &Decision::Resume(resume)).await,
-        LOST,
-        "the point of old under its old number"
-    );
+    let resume = Decision::Resume(point(2, "step"));
+    assert_eq!(bench.resolve(&seen, &resume).await, LOST, "the point of old under its old number");
     assert_eq!(bench.complete(&next, &answer("charged")).await, Ok(()));
     assert_eq!(bench.resolve(&seen, &same).await, LOST);
 }

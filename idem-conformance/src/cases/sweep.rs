@@ -46,8 +46,7 @@ pub(super) async fn sweep_keeps_what_is_retained(bench: &Bench) {
 }
 
 pub(super) async fn sweep_counts_retention_from_the_end(bench: &Bench) {
-    let (id, owner) = bench.fresh().await;
-    bench.elapse(RETENTION * 3).await;
+    let (id, owner) = bench.claimed_ago(RETENTION * 3).await;
     bench.complete(&owner, &answer("late")).await.expect("complete");
     assert_eq!(sweep(bench, 100).await, 0, "the operation ended just now");
     bench.elapse(RETENTION.saturating_sub(MARGIN)).await;
@@ -58,8 +57,7 @@ pub(super) async fn sweep_counts_retention_from_the_end(bench: &Bench) {
 }
 
 pub(super) async fn sweep_never_takes_what_is_in_progress(bench: &Bench) {
-    let owner = bench.take(&bench.id()).await;
-    bench.elapse(RETENTION * 4000).await;
+    let (_, owner) = bench.claimed_ago(RETENTION * 4000).await;
     assert_eq!(sweep(bench, 100).await, 0);
     assert_eq!(bench.complete(&owner, &answer("at last")).await, Ok(()));
 }
