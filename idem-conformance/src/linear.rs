@@ -132,12 +132,7 @@ fn explain(before: Option<&Record>, ops: &[Op], window: Window) -> Result<(), St
 /// The part of the history up to this moment: calls that had begun, and answers that had arrived.
 fn cut(ops: &[Op], until: u64) -> Vec<Seen<'_>> {
     let called = ops.iter().take_while(|op| op.begun < until);
-    let seen = called.map(|op| Seen {
-        step: &op.step,
-        begun: op.begun,
-        reply: op.reply.as_ref().filter(|(_, end)| *end <= until).map(|(reply, end)| (reply, *end)),
-    });
-    seen.collect()
+    called.map(|op| Seen { step: &op.step, begun: op.begun, reply: op.reply_by(until) }).collect()
 }
 
 /// A history that no order of its calls explains.
@@ -171,11 +166,9 @@ impl fmt::Display for List<'_> {
         for (number, op) in self.0.iter().take_while(|op| op.begun < self.1).enumerate() {
             write!(f, "{number:>4}. caller {}, {} to ", op.caller, op.begun)?;
             let call = show::step(&op.step);
-            match &op.reply {
-                Some((reply, end)) if *end <= self.1 => {
-                    writeln!(f, "{end}: {call} -> {}", show::reply(reply))?;
-                }
-                Some(_) | None => writeln!(f, "?: {call} -> ?")?,
+            match op.reply_by(self.1) {
+                Some((reply, end)) => writeln!(f, "{end}: {call} -> {}", show::reply(reply))?,
+                None => writeln!(f, "?: {call} -> ?")?,
             }
         }
         Ok(())

@@ -133,36 +133,30 @@ impl Step {
         now: SystemTime,
         drawn: &Random,
     ) -> (Option<Record>, Reply) {
-        let write = |record: Option<Record>, command: &Command<'_>| {
-            let step = state::write(record.as_ref(), command, now);
-            (step.write.or(record), Reply::Write(step.answer.map_err(|error| error.kind())))
-        };
-        match self {
+        let command = match self {
             Self::Claim(request) => {
                 let step = state::claim(record.as_ref(), request, now, drawn.operation);
-                (step.write.or(record), Reply::Claim(step.answer.map_err(|error| error.kind())))
+                return (step.write.or(record), Reply::Claim(step.answer.map_err(|error| error.kind())));
             }
             Self::Look(request) => {
                 let seen = state::look(record.as_ref(), request, now).map_err(|error| error.kind());
-                (record, Reply::Looked(seen))
+                return (record, Reply::Looked(seen));
             }
-            Self::Renew(claim, lease) => write(record, &Command::Renew(claim, *lease)),
-            Self::Checkpoint(claim, point, repeat) => {
-                write(record, &Command::Checkpoint(claim, point, *repeat))
+            Self::Find(_) => return (record.clone(), Reply::Found(Ok(record.map(Box::new)))),
+            Self::Sweep(_) => {
+                let is_swept = !drawn.passed_over && record.as_ref().is_some_and(|it| it.is_expired(now));
+                return if is_swept { (None, Reply::Swept(Ok(1))) } else { (record, Reply::Swept(Ok(0))) };
             }
-            Self::Complete(claim, response, retention) => {
-                write(record, &Command::Complete(claim, response, *retention))
-            }
-            Self::Release(claim, retention) => write(record, &Command::Release(claim, *retention)),
+            Self::Renew(claim, lease) => Command::Renew(claim, *lease),
+            Self::Checkpoint(claim, point, repeat) => Command::Checkpoint(claim, point, *repeat),
+            Self::Complete(claim, response, retention) => Command::Complete(claim, response, *retention),
+            Self::Release(claim, retention) => Command::Release(claim, *retention),
             Self::Resolve(seen, decision, retention) => {
-                write(record, &Command::Resolve(seen, decision, *retention, drawn.attempt))
+                Command::Resolve(seen, decision, *retention, drawn.attempt)
             }
-            Self::Find(_) => (record.clone(), Reply::Found(Ok(record.map(Box::new)))),
-            Self::Sweep(_) => match record {
-                Some(record) if record.is_expired(now) && !drawn.passed_over => (None, Reply::Swept(Ok(1))),
-                kept => (kept, Reply::Swept(Ok(0))),
-            },
-        }
+        };
+        let step = state::write(record.as_ref(), &command, now);
+        (step.write.or(record), Reply::Write(step.answer.map_err(|error| error.kind())))
     }
 }
 

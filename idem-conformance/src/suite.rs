@@ -74,15 +74,17 @@ pub(crate) async fn judge(name: &str, promise: &str, trial: impl Future<Output =
 pub(crate) async fn guarded<T>(trail: &Arc<Trail>, trial: impl Future<Output = T>) -> Result<T, String> {
     let trial = TRAIL.scope(Arc::clone(trail), trial);
     match tokio::time::timeout(PATIENCE, AssertUnwindSafe(trial).catch_unwind()).await {
-        Ok(ended) => ended.map_err(|panic| message(&*panic)),
+        Ok(ended) => {
+            ended.map_err(|panic| message(&*panic).unwrap_or("a panic without a message").to_owned())
+        }
         Err(_) => Err(format!("not answered within {PATIENCE:?}")),
     }
 }
 
 /// The message of a panic.
-pub(crate) fn message(panic: &(dyn Any + Send)) -> String {
+pub(crate) fn message(panic: &(dyn Any + Send)) -> Option<&str> {
     let text = panic.downcast_ref::<String>().map(String::as_str);
-    text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic without a message").to_owned()
+    text.or_else(|| panic.downcast_ref::<&str>().copied())
 }
 
 /// Runs one case in a runtime of its own. [`suite!`](crate::suite!) calls it in each test.

@@ -37,7 +37,7 @@ mod store;
 mod trial;
 mod writes;
 
-use std::panic::AssertUnwindSafe;
+use std::{panic::AssertUnwindSafe, sync::OnceLock};
 
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
@@ -96,14 +96,11 @@ async fn play<H: Harness>(
     stage: Stage,
     test: &mut impl AsyncFnMut(&Trial<H>) -> Result<(), BoxError>,
 ) -> (H, Seen) {
-    let trial = Trial::new(harness.emptied().await, stage.clone());
+    let trial = Trial { harness: harness.emptied().await, stage: stage.clone(), worker: OnceLock::new() };
     let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(format!("the test returned an error: {error}")),
-        Err(panic) => {
-            let message = panic.downcast_ref::<String>().map(String::as_str);
-            Some(message.or_else(|| panic.downcast_ref().copied()).unwrap_or("the test panicked").to_owned())
-        }
+        Err(panic) => Some(crate::suite::message(&*panic).unwrap_or("the test panicked").to_owned()),
     };
     match stage.verdict(verdict) {
         Ok(seen) => (trial.harness, seen),

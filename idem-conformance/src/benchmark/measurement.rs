@@ -46,22 +46,3 @@ pub struct Measurement {
     /// The 99th percentile of the latency, by nearest rank.
     pub p99: Duration,
 }
-
-impl Measurement {
-    #[expect(clippy::cast_precision_loss, reason = "a round has far fewer than 2^52 operations")]
-    pub(super) fn of(
-        store: &str,
-        workload: Workload,
-        in_flight: usize,
-        mut latencies: Vec<Duration>,
-        elapsed: Duration,
-    ) -> Self {
-        latencies.sort_unstable();
-        let operations = latencies.len();
-        let [p50, p99] = [50, 99].map(|percent| {
-            latencies.get((operations * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
-        });
-        let rate = operations as f64 / elapsed.max(Duration::from_nanos(1)).as_secs_f64();
-        Self { store: store.to_owned(), workload, in_flight, operations, rate, p50, p99 }
-    }
-}

@@ -98,7 +98,19 @@ impl Load {
         for owner in &owners {
             self.store.complete(owner, &self.answer, RETENTION).await?;
         }
-        Ok(Measurement::of(name, self.workload, self.in_flight, latencies, elapsed))
+        Ok(self.figures(name, latencies, elapsed))
+    }
+
+    #[expect(clippy::cast_precision_loss, reason = "a round has far fewer than 2^52 operations")]
+    fn figures(&self, name: &str, mut latencies: Vec<Duration>, elapsed: Duration) -> Measurement {
+        let Self { workload, in_flight, .. } = *self;
+        latencies.sort_unstable();
+        let operations = latencies.len();
+        let [p50, p99] = [50, 99].map(|percent| {
+            latencies.get((operations * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
+        });
+        let rate = operations as f64 / elapsed.max(Duration::from_nanos(1)).as_secs_f64();
+        Measurement { store: name.to_owned(), workload, in_flight, operations, rate, p50, p99 }
     }
 
     /// Returns the latency of each operation, and the contended keys that this caller has won.

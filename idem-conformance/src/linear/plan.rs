@@ -50,9 +50,8 @@ pub(super) struct Move {
 
 #[derive(Clone, Debug)]
 pub(super) enum Act {
-    Claim {
-        body: &'static str,
-    },
+    /// With this body.
+    Claim(&'static str),
     Look,
     Renew(FenceOf, Duration),
     Checkpoint(FenceOf, u64, Repeat),
@@ -133,7 +132,7 @@ fn act() -> impl Strategy<Value = Act> {
     let repeat =
         select(&[Repeat::Always, Repeat::Never, Repeat::Until(Duration::ZERO), Repeat::Again, Repeat::Keep]);
     prop_oneof![
-        8 => prop_oneof![9 => Just("pay 10"), 1 => Just("pay 99")].prop_map(|body| Act::Claim { body }),
+        8 => prop_oneof![9 => Just("pay 10"), 1 => Just("pay 99")].prop_map(Act::Claim),
         2 => Just(Act::Look),
         4 => (whose(), select(&[Duration::ZERO, LEASE]))
             .prop_map(|(whose, lease)| Act::Renew(whose, lease)),
@@ -190,7 +189,7 @@ impl Act {
             FenceOf::Latest => latest.claim.clone(),
         };
         let step = match self {
-            Self::Claim { body: text } => {
+            Self::Claim(text) => {
                 Some(Step::Claim(request_storing(id, body(text), asked("charges", mark.as_bytes()))))
             }
             Self::Look => Some(Step::Look(request_of(id, body("pay 10")))),

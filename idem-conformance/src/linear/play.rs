@@ -30,6 +30,13 @@ pub(super) struct Op {
     pub(super) reply: Option<(Reply, u64)>,
 }
 
+impl Op {
+    /// The answer and the moment of its arrival, if it had arrived by `until`.
+    pub(super) fn reply_by(&self, until: u64) -> Option<(&Reply, u64)> {
+        self.reply.as_ref().filter(|(_, end)| *end <= until).map(|(reply, end)| (reply, *end))
+    }
+}
+
 /// Runs the callers on the key, and reads the key over both handles afterwards. `answers` holds the answers from the preparation.
 pub(super) async fn play(
     handles: &[Arc<dyn Admin>; 2],

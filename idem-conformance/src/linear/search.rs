@@ -157,13 +157,10 @@ impl Search<'_> {
         let passed_over = matches!(reply, Some(Reply::Swept(Ok(0))));
         let unnamed = unnamed(number);
         let shown = reply.and_then(Reply::claim).filter(|claim| is_fresh(claim.origin()));
-        if let Some(shown) = shown {
-            let operation = shown.fence().operation;
-            if self.given.iter().filter(|given| **given == operation).count() > 1 {
-                return Err("got an operation id that another operation had before".to_owned());
-            }
-        }
         let operation = shown.map_or(OperationId::from_bytes(unnamed), |claim| claim.fence().operation);
+        if shown.is_some() && self.given.iter().filter(|given| **given == operation).count() > 1 {
+            return Err("got an operation id that another operation had before".to_owned());
+        }
         Ok(Random { passed_over, operation, attempt: AttemptId::from_bytes(unnamed) })
     }
 

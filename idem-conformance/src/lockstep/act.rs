@@ -4,11 +4,13 @@
 use std::{fmt, sync::LazyLock, time::Duration};
 
 use idem_core::{
-    Fingerprint, KeyId, Scope, StoredResponse,
+    Fingerprint, KeyId, StoredResponse,
     admin::Decision,
     fingerprint::Fingerprints,
     store::{Key, Record, RecoveryPoint, Repeat, StoredRequest},
 };
+
+use crate::bench;
 
 /// One call, and the handle of the store through which it is made.
 #[derive(Clone)]
@@ -164,8 +166,7 @@ static IDS: LazyLock<Vec<(Name, KeyId)>> = LazyLock::new(|| {
     let all = SCOPES.into_iter().flat_map(|scope| KEYS.into_iter().map(move |key| Name { scope, key }));
     all.map(|name| {
         let key = name.key.replace('…', &"k".repeat(Key::MAX - 2));
-        let scope = Scope::new(name.scope).expect("a valid scope");
-        (name, KeyId::new(scope, key.parse().expect("a valid key")))
+        (name, bench::key(name.scope, &key))
     })
     .collect()
 });

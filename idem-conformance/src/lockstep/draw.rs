@@ -50,30 +50,27 @@ const TOO_LONG: Duration = MAX_SPAN.saturating_add(Duration::from_secs(1));
 const LIMITS: [u32; 4] = [100, 0, 1, 2];
 
 /// The walk that runs ahead on the state functions.
-#[derive(Debug)]
-pub(super) struct ModelWalk;
-
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct ModelWalk {
     world: World,
     now: SystemTime,
 }
 
 impl ReferenceStateMachine for ModelWalk {
-    type State = Place;
+    type State = Self;
     type Transition = Move;
 
-    fn init_state() -> BoxedStrategy<Place> {
+    fn init_state() -> BoxedStrategy<Self> {
         let start = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
-        Just(Place { world: World::default(), now: start }).boxed()
+        Just(Self { world: World::default(), now: start }).boxed()
     }
 
-    fn transitions(place: &Place) -> BoxedStrategy<Move> {
+    fn transitions(place: &Self) -> BoxedStrategy<Move> {
         let second = prop_oneof![Just(false), Just(true)];
         (act(place), second).prop_map(|(act, second)| Move { act, second }).boxed()
     }
 
-    fn apply(mut place: Place, next: &Move) -> Place {
+    fn apply(mut place: Self, next: &Move) -> Self {
         if let Some(by) = place.world.too_close(place.now, Duration::ZERO) {
             place.now += by;
         }
@@ -83,10 +80,7 @@ impl ReferenceStateMachine for ModelWalk {
                     step.decide(place.world.record(step.id()).cloned(), place.now, &Random::afresh());
                 place.world.put(step.id(), record);
             }
-            Action::Sweep(_) => {
-                let now = place.now;
-                place.world.records.retain(|_, record| !record.is_expired(now));
-            }
+            Action::Sweep(_) => place.world.records.retain(|_, record| !record.is_expired(place.now)),
             Action::Elapse(by) => place.now += by,
             Action::Stuck(_) | Action::Nothing => {}
         }
@@ -94,7 +88,7 @@ impl ReferenceStateMachine for ModelWalk {
     }
 }
 
-fn act(place: &Place) -> BoxedStrategy<Act> {
+fn act(place: &ModelWalk) -> BoxedStrategy<Act> {
     let known = near(place.world.names(|_| true));
     let open = place.world.names(|record| record.state == State::InProgress);
     let owned = if open.is_empty() { 1 } else { 4 };

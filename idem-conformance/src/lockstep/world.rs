@@ -88,7 +88,16 @@ impl World {
         let step = match act {
             Act::Find(id) => Step::Find(id.id()),
             Act::Claim { id, caller, asks, lease, retention } => {
-                let request = self.request(*id, *caller, *asks, *lease, *retention);
+                let fitting = Duration::from_secs(90);
+                let mut request = ClaimRequest::new(id.id(), asks.fingerprints(), fitting, fitting)
+                    .expect("spans within their limits");
+                // The store itself must refuse absurd spans.
+                (request.lease, request.retention) = (*lease, *retention);
+                request.request = stored(*lease);
+                if let (Caller::Last, Some(last)) = (caller, self.requests_of(&request.id).next()) {
+                    request.attempt = last.attempt;
+                }
+                let request = Arc::new(request);
                 self.requests.push(Arc::clone(&request));
                 Step::Claim(request)
             }
@@ -115,26 +124,6 @@ impl World {
             Act::SameAgain => return Some(self.last.clone()),
         };
         Some(Action::Step(step))
-    }
-
-    fn request(
-        &self,
-        id: Name,
-        caller: Caller,
-        asks: Body,
-        lease: Duration,
-        retention: Duration,
-    ) -> Arc<ClaimRequest> {
-        let fitting = Duration::from_secs(90);
-        let mut request = ClaimRequest::new(id.id(), asks.fingerprints(), fitting, fitting)
-            .expect("spans within their limits");
-        // The store itself must refuse absurd spans.
-        (request.lease, request.retention) = (lease, retention);
-        request.request = stored(lease);
-        if let (Caller::Last, Some(last)) = (caller, self.requests_of(&request.id).next()) {
-            request.attempt = last.attempt;
-        }
-        Arc::new(request)
     }
 
     /// The claims of a key, the last one first.

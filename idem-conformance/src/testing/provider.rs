@@ -65,6 +65,14 @@ pub enum ProviderError {
     Pending,
 }
 
+/// A call that has reached a provider.
+struct Call<'a> {
+    /// How the story names it.
+    name: &'a str,
+    key: String,
+    input: String,
+}
+
 impl Provider {
     pub(super) fn new(stage: Stage, name: String) -> Self {
         Self {
@@ -137,7 +145,7 @@ impl Provider {
         let name = format!("the call {}({input:?})", self.name);
         let plan = stage.reach(Point::Call);
         stage.pass(plan, Side::Before, &name).await.map_err(failed)?;
-        let id = stage.change(|state| self.answer(state, &name, &key, input));
+        let id = stage.change(|state| self.answer(state, Call { name: &name, key: key.clone(), input }));
         stage.pass(plan, Side::After, &name).await.map_err(failed)?;
         id
     }
@@ -183,48 +191,33 @@ impl Provider {
         self.own(&state.seen.ledger).filter(stands)
     }
 
-    fn answer(
-        &self,
-        state: &mut State,
-        call: &str,
-        key: &str,
-        input: String,
-    ) -> Result<String, ProviderError> {
-        let named = (self.name.clone(), key.to_owned());
+    fn answer(&self, state: &mut State, call: Call<'_>) -> Result<String, ProviderError> {
+        let named = (self.name.clone(), call.key.clone());
         if state.voids.contains_key(&named) {
             state.blame(format!(
                 "{} got a call again after its void was sent; use `Operation::void`",
                 self.name
             ));
         }
-        let is_known = self.has_keys && self.own(&state.seen.ledger).any(|entry| entry.key == key);
+        let is_known = self.has_keys && self.own(&state.seen.ledger).any(|entry| entry.key == call.key);
         let refusal = match self.quirk {
             _ if self.has_keys && state.stored_errors.contains(&named) => ProviderError::Internal,
             Some(Quirk::Rejects) => ProviderError::Rejected,
             Some(Quirk::RejectsRepeats) if is_known => ProviderError::Rejected,
-            Some(Quirk::Pending) => {
-                return self.book(state, call, named.1, input).and(Err(ProviderError::Pending));
-            }
+            Some(Quirk::Pending) => return self.book(state, call).and(Err(ProviderError::Pending)),
             Some(Quirk::LosesReplies) => {
                 state.needs_finding = true;
-                return self.book(state, call, named.1, input).and(Err(ProviderError::TimedOut));
+                return self.book(state, call).and(Err(ProviderError::TimedOut));
             }
-            Some(Quirk::RejectsRepeats | Quirk::ReplaysErrors) | None => {
-                return self.book(state, call, named.1, input);
-            }
+            Some(Quirk::RejectsRepeats | Quirk::ReplaysErrors) | None => return self.book(state, call),
         };
-        state.note(&format!("{call}: {refusal}"));
+        state.note(&format!("{}: {refusal}", call.name));
         state.needs_finding = true;
         Err(refusal)
     }
 
-    fn book(
-        &self,
-        state: &mut State,
-        call: &str,
-        key: String,
-        input: String,
-    ) -> Result<String, ProviderError> {
+    fn book(&self, state: &mut State, call: Call<'_>) -> Result<String, ProviderError> {
+        let Call { name: call, key, input } = call;
         let name = &self.name;
         if self.could_be_shared(state, &key) {
             state.blame(format!(

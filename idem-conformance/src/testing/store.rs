@@ -143,13 +143,10 @@ fn asked_for_job(state: &mut State, id: &KeyId) {
 fn passed_over(state: &State) -> Vec<KeyId> {
     let is_extra = state.plan.is_some() && state.seen.jobs.len() > state.usual.jobs.len();
     let is_loop = matches!(state.turn, Some(Turn::Request | Turn::Retry));
-    state
-        .seen
-        .jobs
-        .iter()
-        .filter(|id| is_extra && is_loop && !state.asked_jobs.contains(*id))
-        .cloned()
-        .collect()
+    if !is_extra || !is_loop {
+        return Vec::new();
+    }
+    state.seen.jobs.iter().filter(|id| !state.asked_jobs.contains(*id)).cloned().collect()
 }
 
 /// Tells what has become of the effects that were open before the worker came.
@@ -194,7 +191,7 @@ async fn write(
     fence: Fence,
     point: Point,
     name: &str,
-    write: BoxFuture<'_, Result<(), StoreError>>,
+    write: impl Future<Output = Result<(), StoreError>>,
 ) -> Result<(), StoreError> {
     let _write = stage.count(|state| &mut state.writes);
     let plan = stage.reach(point);
@@ -307,17 +304,15 @@ impl Probe for Run {
         step: Option<String>,
         commit: BoxFuture<'static, Result<(), StoreError>>,
     ) -> Result<(), StoreError> {
-        // The reply to such a write may have come in the poll that began this commit.
         if let Some(writes) = &self.writes {
+            // The reply to such a write may have come in the poll that began this commit.
             self.wrote(writes.changed_before_commit().await).await;
         }
-        let commit: BoxFuture<'_, _> = match &self.writes {
-            Some(writes) => Box::pin(async move {
-                let (committed, tables) = writes.without(commit).await;
-                self.stage.change(|state| state.seen.inside.extend(tables));
-                committed
-            }),
-            None => commit,
+        let commit = async move {
+            let Some(writes) = &self.writes else { return commit.await };
+            let (committed, tables) = writes.without(commit).await;
+            self.stage.change(|state| state.seen.inside.extend(tables));
+            committed
         };
         let Some(step) = step else {
             return write(&self.stage, self.fence, Point::Commit, ANSWER, commit).await;

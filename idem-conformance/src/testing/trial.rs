@@ -34,10 +34,6 @@ pub struct Trial<H> {
 }
 
 impl<H: Harness> Trial<H> {
-    pub(super) fn new(harness: H, stage: Stage) -> Self {
-        Self { harness, stage, worker: OnceLock::new() }
-    }
-
     /// Returns the harness, which has the store and lets time pass.
     pub fn harness(&self) -> &H {
         &self.harness
