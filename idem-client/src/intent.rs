@@ -1,7 +1,5 @@
 //! A request with its key, on disk before it is sent.
 
-use std::fmt;
-
 use idem_core::{StoredResponse, store::Key};
 
 use crate::{journal::Entry, retry::Doubt};
@@ -10,6 +8,7 @@ use crate::{journal::Entry, retry::Doubt};
 ///
 /// [`Client::record`](crate::Client::record) and the journal's lists create it, and [`Client::send`](crate::Client::send) takes
 /// it. So no retry loop can create a key, and no key is sent that a crash could lose.
+#[derive(Debug)]
 #[must_use = "the intent is on disk, but it is not sent yet"]
 pub struct Intent {
     pub(crate) entry: Box<Entry>,
@@ -57,16 +56,6 @@ impl Intent {
             self.doubt,
             Some(Doubt::TooOld | Doubt::DoneBefore | Doubt::Unmarked | Doubt::Indeterminate(_))
         )
-    }
-}
-
-/// Shows neither the request nor the key.
-impl fmt::Debug for Intent {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Intent")
-            .field("entry", &self.entry)
-            .field("doubt", &self.doubt)
-            .finish_non_exhaustive()
     }
 }
 

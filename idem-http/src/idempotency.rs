@@ -70,7 +70,7 @@ pub const IDEMPOTENCY_ATTEMPT: HeaderName = HeaderName::from_static("idempotency
 /// let idem = idem_http::Idempotency::new(engine);
 /// # }
 /// ```
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Idempotency {
     pub(crate) engine: Engine,
     pub(crate) settings: Arc<Settings>,
@@ -407,16 +407,7 @@ impl Idempotency {
     }
 }
 
-/// Shows settings, but no key and no secret.
-impl fmt::Debug for Idempotency {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Idempotency")
-            .field("engine", &self.engine)
-            .field("settings", &self.settings)
-            .finish_non_exhaustive()
-    }
-}
-
+/// Shows no key and no secret.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings")

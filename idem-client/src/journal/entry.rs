@@ -36,7 +36,7 @@ pub struct Entry {
 }
 
 /// The state of an intent: the part of an [`Entry`] that changes.
-#[derive(Clone, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Progress {
     /// 1 in a new entry, and 1 more with every write.
     pub version: u64,
@@ -176,16 +176,6 @@ impl fmt::Debug for Entry {
             .field("key", &self.key)
             .field("draft", &self.draft)
             .field("progress", &self.progress)
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Progress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Progress")
-            .field("version", &self.version)
-            .field("attempts", &self.attempts)
-            .field("answer", &self.answer)
             .finish_non_exhaustive()
     }
 }

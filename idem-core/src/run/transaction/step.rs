@@ -92,6 +92,7 @@ impl<T> fmt::Debug for Step<T> {
 }
 
 /// An operation during a step in a transaction of its store. See [`InTransaction`] for the rules.
+#[derive(Debug)]
 pub struct InStep {
     inner: InTransaction,
     name: String,
@@ -199,14 +200,5 @@ impl InStep {
     pub fn failed(mut self, error: StoreError) -> Error {
         let error = self.inner.run.failed_in_transaction(&mut self.inner.progress, error, false);
         self.inner.run.noted(error.in_effect(&self.name))
-    }
-}
-
-impl fmt::Debug for InStep {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("InStep")
-            .field("name", &self.name)
-            .field("claim", self.claim())
-            .finish_non_exhaustive()
     }
 }
