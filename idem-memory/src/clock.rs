@@ -47,11 +47,9 @@ impl Default for ManualClock {
     }
 }
 
+/// The clock of a test, or else that of the system.
 #[derive(Clone, Debug)]
-pub(crate) enum Clock {
-    System,
-    Manual(ManualClock),
-}
+pub(crate) struct Clock(pub(crate) Option<ManualClock>);
 
 impl Clock {
     #[expect(
@@ -59,9 +57,6 @@ impl Clock {
         reason = "this is the store's clock, the one place that reads the time of day"
     )]
     pub(crate) fn now(&self) -> SystemTime {
-        match self {
-            Self::System => SystemTime::now(),
-            Self::Manual(clock) => clock.now(),
-        }
+        self.0.as_ref().map_or_else(SystemTime::now, ManualClock::now)
     }
 }

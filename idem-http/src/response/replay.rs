@@ -22,7 +22,7 @@ pub const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-
 /// # Errors
 /// [`Rejection::Corrupt`] if the stored answer is not a valid HTTP message.
 pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
-    let mut response = marked(response_of(stored)?, "true");
+    let mut response = marked(response_of(stored).ok_or(Rejection::Corrupt)?, "true");
     // With the header, a client that does not know this problem would take it for the operation's refusal.
     if stored.status() == 409 && *stored == StoredResponse::expired() {
         response.headers_mut().remove(IDEMPOTENT_REPLAYED);
@@ -49,7 +49,7 @@ pub(crate) fn executed<B: From<Bytes>>(
     inner: Option<Parts>,
     settings: &Settings,
 ) -> Result<Response<B>, Rejection> {
-    let mut response = response_of(stored)?;
+    let mut response = response_of(stored).ok_or(Rejection::Corrupt)?;
     // If the handler returned another answer than the committed one, nothing of the returned answer is sent.
     let inner = inner.filter(|inner| inner.status.is_success() || inner.status == response.status());
     if let Some(inner) = inner {
@@ -75,18 +75,14 @@ pub(crate) fn executed<B: From<Bytes>>(
     Ok(marked(response, "false"))
 }
 
-fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
+fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Option<Response<B>> {
     let mut response = Response::new(B::from(stored.body().clone()));
-    *response.status_mut() = StatusCode::from_u16(stored.status()).map_err(|_| Rejection::Corrupt)?;
-    *response.headers_mut() = headers_of(stored).ok_or(Rejection::Corrupt)?;
-    Ok(response)
-}
-
-fn headers_of(stored: &StoredResponse) -> Option<HeaderMap> {
+    *response.status_mut() = StatusCode::from_u16(stored.status()).ok()?;
     let mut headers = HeaderMap::try_with_capacity(stored.headers().len() + 2).ok()?;
     for (name, value) in stored.headers() {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
         headers.append(name, HeaderValue::from_maybe_shared(value.clone()).ok()?);
     }
-    Some(headers)
+    *response.headers_mut() = headers;
+    Some(response)
 }

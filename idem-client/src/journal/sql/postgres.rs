@@ -26,10 +26,7 @@ use connection::{Connections, Kind};
 /// Each call is a transaction of its own, and works behind a pooler. A connection of the pool that is inside
 /// a transaction, read-only or silent is closed. Opening the journal briefly needs one more connection.
 #[derive(Clone, Debug)]
-pub struct PostgresJournal(Postgres);
-
-#[derive(Clone, Debug)]
-struct Postgres {
+pub struct PostgresJournal {
     connections: Connections,
     /// The quoted name of the table with its schema, so that a search path that changes later cannot lead to another table.
     table: String,
@@ -94,7 +91,7 @@ impl PostgresJournal {
     /// counts as an hour.
     #[must_use]
     pub fn call_timeout(mut self, call_timeout: Duration) -> Self {
-        self.0.connections.call_timeout = call_timeout.min(LONGEST_CALL);
+        self.connections.call_timeout = call_timeout.min(LONGEST_CALL);
         self
     }
 
@@ -110,7 +107,7 @@ impl PostgresJournal {
             ));
         }
         let opened_at = from_millis(theirs.unsigned_abs());
-        let mut journal = Postgres { connections: fresh, table, opened_at, since: Instant::now() };
+        let mut journal = Self { connections: fresh, table, opened_at, since: Instant::now() };
         let create = CREATE.replace("{bytes}", "bytea");
         // Two processes that create the table at the same time can disturb each other. The second try finds the table.
         if !is_there && journal.run(Kind::Script, &create, &[]).await.is_err() {
@@ -126,11 +123,9 @@ impl PostgresJournal {
                 return Err(error);
             }
         }
-        Ok(Self(Postgres { connections: Connections::new(pool), ..journal }))
+        Ok(Self { connections: Connections::new(pool), ..journal })
     }
-}
 
-impl Postgres {
     async fn layout(&self) -> Result<Layout, StoreError> {
         let sql = "SELECT ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = to_regclass($1))";
         let (columns,): (Vec<String>,) =
@@ -157,16 +152,16 @@ where
 #[async_trait]
 impl Database for PostgresJournal {
     fn now(&self) -> SystemTime {
-        whole(self.0.opened_at + self.0.since.elapsed())
+        whole(self.opened_at + self.since.elapsed())
     }
 
     async fn write(&self, sql: &'static str, values: Vec<Value>, _: bool) -> Result<usize, StoreError> {
-        let (written, _) = self.0.run(Kind::Write, sql, &values).await?;
+        let (written, _) = self.run(Kind::Write, sql, &values).await?;
         Ok(usize::try_from(written).unwrap_or(usize::MAX))
     }
 
     async fn read(&self, sql: &'static str, values: Vec<Value>) -> Result<Vec<Vec<u8>>, StoreError> {
-        let (_, rows) = self.0.run(Kind::Read, sql, &values).await?;
+        let (_, rows) = self.run(Kind::Read, sql, &values).await?;
         rows.iter().map(|row| row.try_get_unchecked(0).map_err(corrupt)).collect()
     }
 }
