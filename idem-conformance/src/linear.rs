@@ -11,7 +11,7 @@ mod tests;
 use std::{fmt, ops::Range, sync::Arc, time::Duration};
 
 use idem_core::store::Record;
-use plan::{Answers, Plan};
+use plan::Answers;
 use play::{Op, play};
 use proptest::{
     strategy::{Strategy, ValueTree},
@@ -79,7 +79,7 @@ pub fn check<H: Harness>(seeds: Range<u64>) -> Result<Tally, Unexplained> {
 
 async fn history(bench: &Bench, seed: u64, tally: &mut Tally) -> Result<(), String> {
     let mut runner = TestRunner::new(seed::config(seed));
-    let Plan { opening, callers } = plan::plan().new_tree(&mut runner).expect("a plan").current();
+    let (opening, callers) = plan::plan().new_tree(&mut runner).expect("a plan").current();
     let id = bench.id();
     let claim = opening.arrange(bench, &id).await;
     let handles = [Arc::clone(&bench.store), Arc::clone(&bench.other)];

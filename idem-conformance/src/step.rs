@@ -90,28 +90,23 @@ impl Step {
             trail.error(&error);
             error.kind()
         };
-        match self {
-            Self::Claim(request) => Reply::Claim(store.claim(request).await.map_err(kind)),
-            Self::Look(request) => Reply::Looked(store.look(request).await.map_err(kind)),
-            Self::Renew(claim, lease) => Reply::Write(store.renew(claim, *lease).await.map_err(kind)),
-            Self::Checkpoint(claim, point, repeat) => {
-                Reply::Write(store.checkpoint(claim, point, *repeat).await.map_err(kind))
-            }
-            Self::Complete(claim, response, retention) => {
-                Reply::Write(store.complete(claim, response, *retention).await.map_err(kind))
-            }
-            Self::Release(claim, retention) => {
-                Reply::Write(store.release(claim, *retention).await.map_err(kind))
-            }
-            Self::Resolve(seen, decision, retention) => {
-                Reply::Write(store.resolve(seen, decision, &decided(), *retention).await.map_err(kind))
-            }
+        let written = match self {
+            Self::Claim(request) => return Reply::Claim(store.claim(request).await.map_err(kind)),
+            Self::Look(request) => return Reply::Looked(store.look(request).await.map_err(kind)),
             Self::Find(id) => {
                 let found = store.find(id).await.map_err(kind);
-                Reply::Found(found.map(|record| record.map(Box::new)))
+                return Reply::Found(found.map(|record| record.map(Box::new)));
             }
-            Self::Sweep(_) => Reply::Swept(store.sweep(1000).await.map_err(kind)),
-        }
+            Self::Sweep(_) => return Reply::Swept(store.sweep(1000).await.map_err(kind)),
+            Self::Renew(claim, lease) => store.renew(claim, *lease).await,
+            Self::Checkpoint(claim, point, repeat) => store.checkpoint(claim, point, *repeat).await,
+            Self::Complete(claim, response, retention) => store.complete(claim, response, *retention).await,
+            Self::Release(claim, retention) => store.release(claim, *retention).await,
+            Self::Resolve(seen, decision, retention) => {
+                store.resolve(seen, decision, &decided(), *retention).await
+            }
+        };
+        Reply::Write(written.map_err(kind))
     }
 
     /// Makes the call, and repeats it while the store says that it did not do the call.

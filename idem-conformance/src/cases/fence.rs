@@ -13,22 +13,18 @@ use crate::{
     step::{Reply, Step},
 };
 
-/// Every write that shows a fence.
-pub(super) fn writes(claim: &Arc<Claim>) -> [Step; 6] {
+/// Sends every write that shows a fence. Each one must be refused, and the record must stay the same.
+pub(super) async fn all_lost(bench: &Bench, claim: &Arc<Claim>) {
     let claim = || Arc::clone(claim);
-    [
+    let writes = [
         Step::Renew(claim(), LEASE * 2),
         Step::Renew(claim(), Duration::ZERO),
         Step::Checkpoint(claim(), point(90, "late"), Repeat::Never),
         Step::Checkpoint(claim(), point(91, "late"), Repeat::Always),
         Step::Complete(claim(), answer("late"), RETENTION),
         Step::Release(claim(), RETENTION),
-    ]
-}
-
-/// Sends every write. Each one must be refused, and the record must stay the same.
-pub(super) async fn all_lost(bench: &Bench, claim: &Arc<Claim>) {
-    for step in writes(claim) {
+    ];
+    for step in writes {
         let call = format!("{step:?}");
         assert_eq!(bench.write(step).await, LOST, "{call}");
     }

@@ -94,9 +94,8 @@ pub(super) async fn lease_takeovers_count_the_owners(bench: &Bench) {
 
 pub(super) async fn lease_of_the_taker_does_not_matter(bench: &Bench) {
     for lease in [MIN_LEASE, MAX_SPAN] {
-        let (id, _owner) = bench.fresh().await;
+        let (id, _owner) = bench.claimed_ago(LEASE.saturating_sub(MARGIN)).await;
         let taker = || request_for(&id, lease, RETENTION);
-        bench.elapse(LEASE.saturating_sub(MARGIN)).await;
         let early = bench.claim(&taker()).await;
         assert!(matches!(early, Ok(ClaimOutcome::InProgress { .. })), "{early:?}");
         bench.elapse(MARGIN * 2).await;

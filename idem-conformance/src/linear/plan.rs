@@ -19,13 +19,6 @@ use crate::{
     step::Step,
 };
 
-#[derive(Clone, Debug)]
-pub(super) struct Plan {
-    pub(super) opening: Opening,
-    /// The calls of each caller, in order.
-    pub(super) callers: Vec<Vec<Move>>,
-}
-
 /// The state of the key at the start.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Opening {
@@ -95,8 +88,8 @@ pub(super) struct Answers {
     pub(super) found: Option<Record>,
 }
 
-/// Two to four callers with at most 24 calls together.
-pub(super) fn plan() -> impl Strategy<Value = Plan> {
+/// The opening, and the calls of two to four callers: at most 24 together.
+pub(super) fn plan() -> impl Strategy<Value = (Opening, Vec<Vec<Move>>)> {
     let opening = select(&[
         Opening::Free,
         Opening::Claimed,
@@ -109,7 +102,7 @@ pub(super) fn plan() -> impl Strategy<Value = Plan> {
         Opening::Completed,
         Opening::Expired,
     ]);
-    (opening, vec(vec(one_move(), 2..=6), 2..=4)).prop_map(|(opening, callers)| Plan { opening, callers })
+    (opening, vec(vec(one_move(), 2..=6), 2..=4))
 }
 
 fn one_move() -> impl Strategy<Value = Move> {

@@ -77,7 +77,7 @@ impl ReferenceStateMachine for ModelWalk {
         match place.world.action(&next.act, place.now) {
             Action::Step(step) => {
                 let (record, _) =
-                    step.decide(place.world.record(step.id()).cloned(), place.now, &Random::afresh());
+                    step.decide(place.world.records.get(step.id()).cloned(), place.now, &Random::afresh());
                 place.world.put(step.id(), record);
             }
             Action::Sweep(_) => place.world.records.retain(|_, record| !record.is_expired(place.now)),

@@ -120,7 +120,7 @@ impl Model {
 
     async fn step(&mut self, step: &Step, store: &dyn Admin) -> Result<&'static str, String> {
         let id = step.id().clone();
-        let before = self.world.record(&id).cloned();
+        let before = self.world.records.get(&id).cloned();
         let called = Instant::now();
         let reply = step.call(store).await;
         let after = look(&*self.handles[self.calls % 2], &id).await?;
@@ -217,9 +217,9 @@ impl Model {
         let Window { before, after, .. } = self.clock.window();
         let due = self.world.records.values().filter(|record| record.is_stuck(before));
         let due = Stuck::longest(due.map(|record| Stuck::of(record, before)).collect(), limit);
-        let due: Vec<_> = due.iter().filter_map(|stuck| self.world.record(&stuck.id)).collect();
+        let due: Vec<_> = due.iter().filter_map(|stuck| self.world.records.get(&stuck.id)).collect();
         // Operations whose leases ended at the same time may come in any order.
-        let known = listed.iter().map(|stuck| self.world.record(&stuck.id)).collect::<Option<Vec<_>>>();
+        let known = listed.iter().map(|stuck| self.world.records.get(&stuck.id)).collect::<Option<Vec<_>>>();
         let ends = |records: &[&Record]| records.iter().map(|record| record.lease_until).collect::<Vec<_>>();
         let Some(known) = known.filter(|known| ends(known) == ends(&due)) else {
             return Err(format!("stuck lists {listed:?} and must list {due:?}"));
@@ -239,7 +239,7 @@ impl Model {
     pub(super) async fn elapse<H: Harness>(&mut self, harness: &H, by: Duration) -> Result<(), String> {
         harness.elapse(by).await;
         let pace = look(&*self.handles[0], &self.pace).await?.ok_or("the pace record is missing")?;
-        let old = self.world.record(&self.pace).map(|record| record.claimed_at);
+        let old = self.world.records.get(&self.pace).map(|record| record.claimed_at);
         if old == Some(pace.claimed_at) {
             self.clock.shown += by;
         } else {

@@ -44,10 +44,6 @@ pub(super) enum Action {
 }
 
 impl World {
-    pub(super) fn record(&self, id: &KeyId) -> Option<&Record> {
-        self.records.get(id)
-    }
-
     /// The names of the records for which this is true.
     pub(super) fn names(&self, is: impl Fn(&Record) -> bool) -> Vec<Name> {
         self.records.values().filter(|record| is(record)).filter_map(|record| Name::of(&record.id)).collect()

@@ -158,7 +158,7 @@ async fn meet(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_store_that_reads_first_and_writes_later_is_not_explained() {
     let (stale, owner) = Key::stale();
-    let claim = || Act::Claim { body: "first" };
+    let claim = || Act::Claim("first");
     let mine = FenceOf::Latest;
     for (before, owner, act, wrong, why) in [
         (Key::default(), None, claim(), Call::Claim, "two claims get the same free key"),

@@ -273,7 +273,8 @@ impl<H: Harness> Trial<H> {
         self.stage.change(|state| state.lines.push(line));
         self.stage.stop_at_mistake();
         let Some((status, body)) = outcome.http() else { return };
-        let is_wrong = match self.record().await.map(|record| record.state) {
+        let Some(id) = self.stage.read(|state| state.id.clone()) else { return };
+        let is_wrong = match self.find(&id).await.map(|record| record.state) {
             Some(State::Completed { response, .. }) => return self.compare(&response, status, body),
             Some(State::InProgress) => !asks_for_retry(outcome),
             Some(State::Failed { .. }) => status < 400,
@@ -309,10 +310,6 @@ impl<H: Harness> Trial<H> {
             cause = cause.or_else(|| Notes::of(&record).failure().or(doubt).map(Into::into));
         }
         cause.map(|cause| format!(": {cause}")).unwrap_or_default()
-    }
-
-    async fn record(&self) -> Option<Record> {
-        self.find(&self.stage.read(|state| state.id.clone())?).await
     }
 
     async fn find(&self, id: &KeyId) -> Option<Record> {
