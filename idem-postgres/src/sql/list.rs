@@ -9,7 +9,8 @@ use super::{
 /// the scope `$5`, the fingerprint `$6` and the limit `$9`.
 ///
 /// The route is `$7`, and `$8` as JSON. The start of a long journal is in another table, so the caller checks it.
-fn matching(from: &str) -> String {
+/// On the table itself, it reads the index on `created_at` backwards.
+pub(super) fn matching(from: &str) -> String {
     let (since, before) = (time("$1::bigint"), time("$2::bigint"));
     format!(
         "SELECT {RECORD}
@@ -20,11 +21,6 @@ WHERE k.created_at >= {since} AND (k.created_at, k.operation) < ({before}, $3)
     OR position(convert_to($8, 'UTF8') IN k.recovery_data) > 0)
 ORDER BY k.created_at DESC, k.operation DESC LIMIT $9"
     )
-}
-
-/// Reads the index on `created_at` backwards.
-pub(super) fn newest(table: &str) -> String {
-    matching(table)
 }
 
 /// Reads the whole scope by the primary key. `OFFSET 0` keeps the planner from the index on `created_at`.

@@ -1,8 +1,6 @@
 //! The rules of the state machine in SQL, which `take` and `wipe` restate. The single, grouped and Citus
 //! forms pass their operands to them. The record is always `k`, and spans are in microseconds.
 
-use std::fmt::Display;
-
 use idem_core::store::state::TOMBSTONE;
 
 /// The fingerprint of a tombstone, as a literal. It has only letters, spaces and a comma.
@@ -53,57 +51,31 @@ pub(super) fn fence(operation: &str, token: &str) -> String {
     format!("k.operation = {operation} AND k.token = {token} AND k.status = 'in_progress'")
 }
 
-/// The operands of a new operation: scope, key, operation, attempt, fingerprint, lease, retention, the route and
-/// the data of its request, its name, and the name, the data and the window of a first mark.
-pub(super) type New<T> = [T; 13];
-
-/// The parameters of a single claim.
-pub(super) const CLAIMED: New<&str> =
-    ["$1", "$2", "gen_random_uuid()", "$3", "$4", "$6", "$7", "$9", "$10", "$11", "$12::text", "$13", "$14"];
-
-/// The columns of a group's `row`.
-pub(super) fn claimed_in(row: &str, attempt: &str) -> New<String> {
-    [
-        "scope",
-        "key",
-        "new",
-        attempt,
-        "print",
-        "lease",
-        "retention",
-        "route",
-        "data",
-        "name",
-        "point",
-        "journal",
-        "span",
-    ]
-    .map(|column| format!("{row}.{column}"))
-}
-
 /// Begins an operation, unless the key has a record: the primary key decides which insert wins. A first mark
 /// without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the list of values.
+///
+/// A single claim has its values in parameters. A `group` has them in a row: it names that row, and the
+/// column with the attempt.
 pub(super) fn begin(
     table: &str,
     now: &str,
-    new: New<impl Display>,
+    group: Option<(&str, &str)>,
     rows: impl FnOnce(String) -> String,
 ) -> String {
-    let [
-        scope,
-        key,
-        operation,
-        attempt,
-        fingerprint,
-        lease,
-        retention,
-        route,
-        data,
-        name,
-        point,
-        journal,
-        window,
-    ] = new;
+    let value = |alone: &str, column| group.map_or(alone.to_owned(), |(row, _)| format!("{row}.{column}"));
+    let scope = value("$1", "scope");
+    let key = value("$2", "key");
+    let operation = value("gen_random_uuid()", "new");
+    let attempt = group.map_or("$3".to_owned(), |(row, attempt)| format!("{row}.{attempt}"));
+    let fingerprint = value("$4", "print");
+    let lease = value("$6", "lease");
+    let retention = value("$7", "retention");
+    let route = value("$9", "route");
+    let data = value("$10", "data");
+    let name = value("$11", "name");
+    let point = value("$12::text", "point");
+    let journal = value("$13", "journal");
+    let window = value("$14", "span");
     let rows = rows(format!(
         "{scope}, {key}, {operation}, {attempt}, 1, {fingerprint}, 'in_progress', 1, num_nonnulls({point}),
     {now}, {now} + {lease} * interval '1 microsecond',

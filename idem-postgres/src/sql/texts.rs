@@ -81,7 +81,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::SearchEffectParts => search::effect(table, Some(part), form).into(),
         S::LatestDecisions => search::latest_decisions(decision).into(),
         S::Place => search::PLACE.into(),
-        S::ListNewest => list::newest(table).into(),
+        S::ListNewest => list::matching(table).into(),
         S::ListInScope => list::in_scope(table).into(),
         S::ListInProgress => list::in_progress(table, late, form).into(),
         S::ListWindow => list::window(table).into(),
