@@ -1,6 +1,6 @@
 //! The inbox: an event that is delivered again has no second effect.
 
-use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, fmt, panic::AssertUnwindSafe, sync::Arc};
 
 use idem_core::{
     Error,
@@ -72,9 +72,7 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Inbox {
-    table: String,
-    retention: Duration,
-    lock_timeout: String,
+    settings: Arc<Settings>,
     /// A panic leaves them usable, and the public type is unwind safe.
     sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
@@ -82,13 +80,8 @@ pub struct Inbox {
 pub(crate) const MARK: &str = "mark the event";
 
 impl Inbox {
-    pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
-        Self {
-            table: settings.beside("inbox"),
-            retention: settings.inbox_retention,
-            lock_timeout: settings.lock_timeout_for(None),
-            sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
-        }
+    pub(crate) fn of(settings: &Arc<Settings>, sessions: &Sessions) -> Self {
+        Self { settings: Arc::clone(settings), sessions: Arc::new(AssertUnwindSafe(sessions.clone())) }
     }
 
     /// Returns whether this is the first delivery of `event` to `consumer`, and marks the event in this transaction if it is.
@@ -156,7 +149,8 @@ impl Inbox {
     /// Binds the values of the statement that marks events.
     pub(crate) fn marked<Q: Bind>(&self, query: Q, consumer: &str, events: &BTreeSet<&str>) -> Q {
         let events: Vec<&str> = events.iter().copied().collect();
-        query.bind(consumer).bind(events).bind(micros(self.retention)).bind(&self.lock_timeout)
+        let wait = self.settings.lock_timeout_for(None);
+        query.bind(consumer).bind(events).bind(micros(self.settings.inbox_retention)).bind(wait)
     }
 }
 
@@ -182,6 +176,6 @@ pub(crate) fn explained(failure: Failure) -> StoreError {
 /// Shows the name of the table.
 impl fmt::Debug for Inbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Inbox").field("table", &self.table).finish_non_exhaustive()
+        f.debug_struct("Inbox").field("table", &self.settings.beside("inbox")).finish_non_exhaustive()
     }
 }

@@ -50,24 +50,17 @@ pub(crate) const ADD: &str = "add the message";
 /// ```
 #[derive(Clone)]
 pub struct Outbox {
-    table: String,
+    settings: Arc<Settings>,
     /// For messages without an operation. The others get it from their claim.
-    pub(crate) keyring: Option<Keyring>,
+    keyring: Option<Keyring>,
     /// A panic leaves them usable, and the public type is unwind safe.
-    pub(crate) sessions: Arc<AssertUnwindSafe<Sessions>>,
+    sessions: Arc<AssertUnwindSafe<Sessions>>,
 }
 
 impl Outbox {
-    pub(crate) fn of(settings: &Settings, sessions: &Sessions) -> Self {
-        Self {
-            table: settings.beside("outbox"),
-            keyring: None,
-            sessions: Arc::new(AssertUnwindSafe(sessions.clone())),
-        }
-    }
-
-    pub(crate) fn encrypted(self, keyring: Keyring) -> Self {
-        Self { keyring: Some(keyring), ..self }
+    pub(crate) fn of(settings: &Arc<Settings>, sessions: &Sessions, keyring: Option<Keyring>) -> Self {
+        let sessions = Arc::new(AssertUnwindSafe(sessions.clone()));
+        Self { settings: Arc::clone(settings), keyring, sessions }
     }
 
     /// Adds a message in this transaction, and returns its id.
@@ -83,7 +76,7 @@ impl Outbox {
         message: Message,
     ) -> Result<MessageId, Error> {
         let (id, message) = message.for_outbox(self.keyring.as_ref())?;
-        self.insert(tx, None, vec![(id, message)]).await?;
+        insert(&self.sessions, tx, None, &[(id, message)]).await?;
         Ok(id)
     }
 
@@ -101,26 +94,23 @@ impl Outbox {
     ) -> Result<Vec<MessageId>, Error> {
         let messages: Vec<_> =
             messages.into_iter().map(|it| it.for_outbox(self.keyring.as_ref())).collect::<Result<_, _>>()?;
-        let ids = messages.iter().map(|(id, _)| *id).collect();
-        self.insert(tx, None, messages).await?;
-        Ok(ids)
+        insert(&self.sessions, tx, None, &messages).await?;
+        Ok(messages.iter().map(|(id, _)| *id).collect())
     }
+}
 
-    /// Adds messages with these ids. A message whose id exists already is not changed.
-    pub(crate) async fn insert(
-        &self,
-        connection: &mut PgConnection,
-        operation: Option<OperationId>,
-        messages: Vec<(MessageId, Message)>,
-    ) -> Result<(), StoreError> {
-        if messages.is_empty() {
-            return Ok(());
-        }
-        let added = self
-            .sessions
-            .send_in(connection, Statement::OutboxAdd, |query| added(query, operation, &messages));
-        added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
+/// Adds messages with these ids. A message whose id exists already is not changed.
+pub(crate) async fn insert(
+    sessions: &Sessions,
+    connection: &mut PgConnection,
+    operation: Option<OperationId>,
+    messages: &[(MessageId, Message)],
+) -> Result<(), StoreError> {
+    if messages.is_empty() {
+        return Ok(());
     }
+    let added = sessions.send_in(connection, Statement::OutboxAdd, |query| added(query, operation, messages));
+    added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
 }
 
 /// Binds the values of the statement that adds messages.
@@ -142,6 +132,6 @@ pub(crate) fn added<Q: Bind>(
 /// Shows the name of the table.
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outbox").field("table", &self.table).finish_non_exhaustive()
+        f.debug_struct("Outbox").field("table", &self.settings.beside("outbox")).finish_non_exhaustive()
     }
 }

@@ -31,14 +31,11 @@ use crate::{
 /// A dropped call may still take effect. Its connection is closed and not reused, so that it cannot delay another call.
 #[derive(Clone)]
 pub struct PostgresStore {
-    pub(crate) pool: PgPool,
     pub(crate) settings: Arc<Settings>,
     pub(crate) sessions: Sessions,
     pub(crate) groups: Arc<Scopes>,
     pub(crate) parts: Arc<Parts>,
     pub(crate) write_sets: Arc<WriteSets>,
-    pub(crate) inbox: Arc<Inbox>,
-    pub(crate) outbox: Arc<Outbox>,
     /// Counts the sweeps; selects the table that the next one begins with.
     pub(crate) next_table: Arc<AtomicUsize>,
     pub(crate) keyring: Option<Keyring>,
@@ -74,19 +71,15 @@ impl PostgresStore {
         let sessions = Sessions::new(&pool, &settings);
         let settings = schema::settled(&sessions, settings).await?;
         let schema = settings.schema.clone().unwrap_or_default();
-        Ok(Self::of(pool, sessions.settled(&schema, Catalogue::of(&settings)), settings))
+        Ok(Self::of(sessions.settled(&schema, Catalogue::of(&settings)), settings))
     }
 
-    pub(crate) fn of(pool: PgPool, sessions: Sessions, settings: Settings) -> Self {
-        let (inbox, outbox) = (Inbox::of(&settings, &sessions), Outbox::of(&settings, &sessions));
+    pub(crate) fn of(sessions: Sessions, settings: Settings) -> Self {
         Self {
-            pool,
             settings: Arc::new(settings),
             groups: Arc::new(Scopes::new(&sessions)),
             parts: Arc::default(),
-            write_sets: Arc::new(WriteSets::new(&sessions, &outbox)),
-            inbox: Arc::new(inbox),
-            outbox: Arc::new(outbox),
+            write_sets: Arc::new(WriteSets::new(&sessions)),
             next_table: Arc::default(),
             keyring: None,
             sessions,
@@ -99,24 +92,23 @@ impl PostgresStore {
     /// Call it before you clone the store, since earlier clones have no keys. It replaces an earlier keyring.
     #[must_use]
     pub fn encrypted(self, keyring: Keyring) -> Self {
-        let outbox = Arc::new(self.outbox().encrypted(keyring.clone()));
-        Self { outbox, keyring: Some(keyring), ..self }
+        Self { keyring: Some(keyring), ..self }
     }
 
     /// The connection pool, for your own statements.
     pub fn pool(&self) -> &PgPool {
-        &self.pool
+        &self.sessions.server().pool
     }
 
     /// The outbox of this store. Its table has the name of the keys' table with the suffix `_outbox`.
     pub fn outbox(&self) -> Outbox {
-        Outbox::clone(&self.outbox)
+        Outbox::of(&self.settings, &self.sessions, self.keyring.clone())
     }
 
     /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works in your own
     /// transactions, from any pool that connects to this database.
     pub fn inbox(&self) -> Inbox {
-        Inbox::clone(&self.inbox)
+        Inbox::of(&self.settings, &self.sessions)
     }
 
     pub(crate) fn call(&self, kind: Kind) -> Call<'_> {

@@ -170,9 +170,8 @@ impl<T: Transaction> Foreign<T> {
     }
 
     /// Returns when the transaction is lost although its connection has not said so.
-    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<T> {
-        let (server, backend) = (Arc::clone(self.sessions.server()), self.identity.backend);
-        async move { Box::pin(server.gone(backend, false)).await }
+    pub(crate) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<T> {
+        Arc::clone(self.sessions.server()).lost(self.identity.backend)
     }
 
     /// Confirms that the synchronous standbys have what the transaction has seen.

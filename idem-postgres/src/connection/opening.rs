@@ -65,7 +65,7 @@ pub(super) struct Opener {
     /// Connects as the application's pool does, with its hooks.
     own: PgPool,
     settings: Vec<(&'static str, String)>,
-    is_pooled: AtomicBool,
+    pub(super) is_pooled: AtomicBool,
     pub(super) has_names: AtomicBool,
 }
 
@@ -95,12 +95,6 @@ impl Opener {
     /// Whether the connections lead to the server and not to a pooler.
     pub(super) fn is_direct(&self) -> bool {
         !self.is_pooled.load(Ordering::Relaxed)
-    }
-
-    #[cfg(feature = "__test")]
-    pub(super) fn without_names(&self) {
-        self.is_pooled.store(true, Ordering::Relaxed);
-        self.has_names.store(false, Ordering::Relaxed);
     }
 
     pub(super) fn lifetime(&self) -> Duration {

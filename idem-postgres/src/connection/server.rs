@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use idem_core::store::home::Home;
+use idem_core::{
+    error::{StoreError, StoreErrorKind},
+    store::home::Home,
+};
 use sqlx::{
     Connection as _, Executor as _, FromRow as _, Row as _,
     postgres::{PgConnectOptions, PgConnection, PgPool, PgRow},
@@ -245,6 +248,13 @@ impl Server {
                 return;
             }
         }
+    }
+
+    /// Returns when this session's transaction is lost. The application's statement in it might wait for ever.
+    pub(super) async fn lost(self: Arc<Self>, backend: Backend) -> StoreError {
+        Box::pin(self.gone(backend, false)).await;
+        StoreError::new(StoreErrorKind::Unavailable, "commit")
+            .because("the transaction's session is gone, or another server is the primary")
     }
 
     /// Returns after the call timeout, unless and until the server is seen at work on the statement. The server

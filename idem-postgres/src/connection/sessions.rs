@@ -47,7 +47,6 @@ struct Shared {
     opener: Opener,
     /// Closes the connections of a store that is dropped outside a runtime.
     runtime: Handle,
-    call_timeout: Duration,
     /// The size of the pool.
     most: usize,
     gate: Gate,
@@ -90,7 +89,6 @@ impl Sessions {
             }),
             opener,
             runtime: Handle::current(),
-            call_timeout: settings.call_timeout,
             most,
             #[cfg(feature = "__test")]
             always_grouped: false.into(),
@@ -147,7 +145,7 @@ impl Sessions {
     }
 
     pub(crate) fn call_timeout(&self) -> Duration {
-        self.0.call_timeout
+        self.server().call_timeout
     }
 
     #[cfg(feature = "__test")]
@@ -170,7 +168,8 @@ impl Sessions {
 
     #[cfg(feature = "__test")]
     pub(crate) fn without_names(&self) {
-        self.0.opener.without_names();
+        self.0.opener.is_pooled.store(true, Ordering::Relaxed);
+        self.0.opener.has_names.store(false, Ordering::Relaxed);
     }
 
     /// Whether prepared statements may have names. They may not behind a pooler that does not track them.
@@ -199,7 +198,7 @@ impl Sessions {
 
     /// How long one attempt waits for a connection of a full pool.
     pub(crate) fn pool_timeout(&self) -> Duration {
-        self.0.call_timeout * CONNECTIONS
+        self.call_timeout() * CONNECTIONS
     }
 
     /// Opens a first connection if only that can tell whether commits have to be confirmed.
@@ -214,9 +213,9 @@ impl Sessions {
     pub(crate) fn patience(&self, turn: Turn) -> Duration {
         match turn {
             Turn::End | Turn::Mark => Duration::MAX,
-            Turn::Other => self.0.call_timeout * 2,
+            Turn::Other => self.call_timeout() * 2,
             // By default the engine drops a claim after twice the timeout. It has to be answered by then.
-            Turn::Ungrouped | Turn::Claim => self.0.call_timeout * 3 / 2,
+            Turn::Ungrouped | Turn::Claim => self.call_timeout() * 3 / 2,
         }
     }
 

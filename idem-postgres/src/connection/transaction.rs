@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use idem_core::error::StoreError;
 use sqlx::{
     Connection as _, Postgres, Row as _, SqlSafeStr as _, Transaction,
     pool::PoolConnection,
@@ -177,9 +178,8 @@ impl Tx {
     }
 
     /// Returns when the transaction is lost although its connection has not said so.
-    pub(crate) fn lost(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (server, backend) = (Arc::clone(&self.server), self.backend);
-        async move { Box::pin(server.gone(backend, false)).await }
+    pub(crate) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
+        Arc::clone(&self.server).lost(self.backend)
     }
 
     /// With an open savepoint, the driver would release the savepoint instead of committing.

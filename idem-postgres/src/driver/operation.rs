@@ -26,7 +26,7 @@ use crate::{
     PostgresStore,
     connection::{Failure, Foreign, Line, Texts},
     keys::{
-        transaction::{judge_fence, unless_hidden, when_lost},
+        transaction::{judge_fence, unless_hidden},
         write::{Write, Writer, fenced, is_written},
     },
     sql::Statement,
@@ -79,7 +79,7 @@ impl PostgresStore {
         match self.fence_with(begin, operation.claim(), "", operation.patience()).await {
             Ok(tx) => {
                 let mut watch = JoinSet::new();
-                watch.spawn(operation.stop_when(when_lost(tx.foreign.lost())));
+                watch.spawn(operation.stop_when(tx.foreign.lost()));
                 Ok(OperationTx { watch, tx, operation })
             }
             Err(error) => Err(operation.failed(error)),
@@ -210,7 +210,7 @@ impl<T: Transaction> OperationTx<T> {
 
 impl<T: Transaction> StepTransaction for Tx<T> {
     fn lost(&self) -> impl Future<Output = StoreError> + Send + use<T> {
-        when_lost(self.foreign.lost())
+        self.foreign.lost()
     }
 
     async fn commit_step(

@@ -90,7 +90,7 @@ impl<T: Transaction> Tx<T> {
     fn stored(&mut self, message: Message) -> Result<(MessageId, Message), Invalid> {
         match &mut self.messages {
             Some(counter) => Ok(counter.for_outbox(message)),
-            None => message.for_outbox(self.store.outbox.keyring.as_ref()),
+            None => message.for_outbox(self.store.keyring.as_ref()),
         }
     }
 
@@ -115,8 +115,8 @@ impl<T: Transaction> Tx<T> {
     /// As for [`Inbox::once_each`](crate::Inbox::once_each), whose rules apply.
     pub async fn once_each(&mut self, consumer: &str, events: &[&str]) -> Result<Vec<bool>, Error> {
         check_delivery(consumer, events)?;
-        let (inbox, sorted): (_, BTreeSet<_>) = (&self.store.inbox, events.iter().copied().collect());
-        let values = inbox.marked(Texts::default(), consumer, &sorted);
+        let sorted: BTreeSet<_> = events.iter().copied().collect();
+        let values = self.store.inbox().marked(Texts::default(), consumer, &sorted);
         let marked = self.foreign.send_batch(Statement::InboxOnce, values).await.map_err(inbox::explained)?;
         let Marked { fresh } = marked.ok_or(StoreError::new(StoreErrorKind::Corrupt, inbox::MARK))?;
         // The caller acknowledges a duplicate, perhaps without a commit.

@@ -103,36 +103,23 @@ fn needs_sync(marks: &[Mark]) -> bool {
 
 /// A claim, or a look, which gets the answer of a claim and writes nothing.
 pub(crate) struct Seek {
-    id: KeyId,
-    attempt: Uuid,
-    fingerprint: [u8; 33],
-    /// Whether the request also accepts other fingerprints. A group compares with the current one only.
-    has_older: bool,
-    lease: Duration,
-    retention: Duration,
-    request: Option<StoredRequest>,
+    asked: ClaimRequest,
     mark: FirstMark,
     is_claim: bool,
 }
 
 impl Seek {
     pub(crate) fn new(request: &ClaimRequest, is_claim: bool, mark: FirstMark) -> Self {
-        Self {
-            id: request.id.clone(),
-            attempt: Uuid::from_bytes(request.attempt.to_bytes()),
-            fingerprint: request.fingerprints.current().to_bytes(),
-            has_older: request.fingerprints.iter().nth(1).is_some(),
-            lease: request.lease,
-            retention: request.retention,
-            request: request.request.clone(),
-            mark,
-            is_claim,
-        }
+        let mut asked = request.again();
+        asked.attempt = request.attempt;
+        Self { asked, mark, is_claim }
     }
 
     fn answer(&self, row: &PgRow) -> Option<<Self as Row>::Answer> {
-        match judge(row, &self.id, self.mark.point.as_ref()) {
-            Ok(Found::Answer(ClaimOutcome::Mismatch)) if self.has_older => None,
+        // A group compares with the current fingerprint only.
+        let has_older = self.asked.fingerprints.iter().nth(1).is_some();
+        match judge(row, &self.asked.id, self.mark.point.as_ref()) {
+            Ok(Found::Answer(ClaimOutcome::Mismatch)) if has_older => None,
             Ok(Found::Answer(outcome)) => Some(Some(outcome)),
             Ok(Found::Write(..)) if !self.is_claim => Some(None),
             Ok(Found::Write(..) | Found::Again) | Err(_) => None,
@@ -147,22 +134,22 @@ impl Row for Seek {
     const STATEMENT: Statement = Statement::GroupOfSeeks;
 
     fn bytes(&self) -> usize {
-        ROW + self.request.as_ref().map_or(0, |request| request.data().len())
+        ROW + self.asked.request.as_ref().map_or(0, |request| request.data().len())
     }
 
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q> {
         query
-            .bind(column(rows, |row| row.id.scope().as_str()))
-            .bind(column(rows, |row| row.id.key().as_str()))
+            .bind(column(rows, |row| row.asked.id.scope().as_str()))
+            .bind(column(rows, |row| row.asked.id.key().as_str()))
             .bind(column(rows, |_| Uuid::new_v4()))
-            .bind(column(rows, |row| row.attempt))
-            .bind(column(rows, |row| &row.fingerprint[..]))
-            .bind(column(rows, |row| micros(row.lease)))
-            .bind(column(rows, |row| micros(row.retention)))
-            .bind(column(rows, |row| row.request.as_ref().map(StoredRequest::route)))
-            .bind(column(rows, |row| row.request.as_ref().map(|request| &request.data()[..])))
+            .bind(column(rows, |row| Uuid::from_bytes(row.asked.attempt.to_bytes())))
+            .bind(column(rows, |row| row.asked.fingerprints.current().to_bytes()))
+            .bind(column(rows, |row| micros(row.asked.lease)))
+            .bind(column(rows, |row| micros(row.asked.retention)))
+            .bind(column(rows, |row| row.asked.request.as_ref().map(StoredRequest::route)))
+            .bind(column(rows, |row| row.asked.request.as_ref().map(|request| &request.data()[..])))
             .bind(column(rows, |row| row.is_claim))
-            .bind(column(rows, |row| row.id.name()))
+            .bind(column(rows, |row| row.asked.id.name()))
             .bind(column(rows, |row| row.mark.name()))
             .bind(column(rows, |row| row.mark.data()))
             .bind(column(rows, |row| row.mark.window))
@@ -171,7 +158,8 @@ impl Row for Seek {
     fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Answer>> {
         // A look finds no row where a claim would insert one.
         let mut answers = column(rows, |row| (!row.is_claim).then_some(None));
-        let attempts: HashMap<Uuid, usize> = rows.iter().map(|row| row.attempt).zip(0..).collect();
+        let attempts: HashMap<Uuid, usize> =
+            rows.iter().map(|row| Uuid::from_bytes(row.asked.attempt.to_bytes())).zip(0..).collect();
         for row in found {
             let columns = Columns::of(row, "claim");
             let number =
@@ -187,10 +175,7 @@ impl Row for Seek {
 }
 
 /// Binds the keys and the fences of writes, `$1` to `$4`.
-pub(super) fn fenced<'q>(
-    query: Bound<'q>,
-    rows: impl Iterator<Item = (&'q KeyId, Fence)> + Clone,
-) -> Bound<'q> {
+fn fenced<'q>(query: Bound<'q>, rows: impl Iterator<Item = (&'q KeyId, Fence)> + Clone) -> Bound<'q> {
     query
         .bind(rows.clone().map(|(id, _)| id.scope().as_str().to_owned()).collect::<Vec<_>>())
         .bind(rows.clone().map(|(id, _)| id.key().as_str().to_owned()).collect::<Vec<_>>())

@@ -16,10 +16,9 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{rows::fenced, sharable::Verdicts, writes::Writes};
+use super::{End, Row as _, sharable::Verdicts, writes::Writes};
 use crate::{
-    connection::{Bound, Failure, Sessions, Tx, bigint, column, micros},
-    outbox::Outbox,
+    connection::{Bound, Failure, Sessions, Tx, bigint, column},
     sql::Statement,
 };
 
@@ -37,7 +36,6 @@ type Outcome = Option<Result<(), Failure>>;
 /// What the write sets of one store share.
 pub(crate) struct WriteSets {
     sessions: Sessions,
-    outbox: Outbox,
     pub(crate) verdicts: Verdicts,
     queue: Mutex<Queue>,
 }
@@ -51,13 +49,8 @@ struct Queue {
 }
 
 impl WriteSets {
-    pub(crate) fn new(sessions: &Sessions, outbox: &Outbox) -> Self {
-        Self {
-            sessions: sessions.clone(),
-            outbox: outbox.clone(),
-            verdicts: Verdicts::default(),
-            queue: Mutex::default(),
-        }
+    pub(crate) fn new(sessions: &Sessions) -> Self {
+        Self { sessions: sessions.clone(), verdicts: Verdicts::default(), queue: Mutex::default() }
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -119,18 +112,17 @@ impl WriteSets {
     }
 
     async fn deliver(&self, members: &[Arc<Writes>]) -> Outcome {
-        let (mut tx, row) =
-            match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, false, |query| bind(query, members))
-                .await
-            {
-                Ok(begun) => begun,
-                Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
-            };
+        let ends = column(members, |it| End::new(&it.claim, &it.response, it.retention));
+        let bind = |query| with_deferred(End::bind(&ends, query), members);
+        let (mut tx, row) = match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, false, bind).await {
+            Ok(begun) => begun,
+            Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
+        };
         let send = async {
             // Otherwise one of them has lost its key.
             row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;
             for writes in members {
-                writes.send(&self.outbox, &mut tx).await.ok()?;
+                writes.send(&self.sessions, &mut tx).await.ok()?;
             }
             Some(())
         };
@@ -148,12 +140,8 @@ impl WriteSets {
     }
 }
 
-fn bind<'q>(query: Bound<'q>, members: &'q [Arc<Writes>]) -> Bound<'q> {
-    fenced(query, members.iter().map(|it| (it.claim.id(), it.claim.fence())))
-        .bind(column(members, |it| i16::try_from(it.response.status()).unwrap_or(i16::MAX)))
-        .bind(column(members, |it| it.response.encode_headers().to_vec()))
-        .bind(column(members, |it| &it.response.body()[..]))
-        .bind(column(members, |it| micros(it.retention)))
+fn with_deferred<'q>(query: Bound<'q>, members: &'q [Arc<Writes>]) -> Bound<'q> {
+    query
         .bind(column(members, |it| it.deferred.as_ref().map(|point| bigint(point.checkpoint()))))
         .bind(column(members, |it| it.deferred.as_ref().map(RecoveryPoint::name)))
         .bind(column(members, |it| it.deferred.as_ref().map(|point| &point.data()[..])))

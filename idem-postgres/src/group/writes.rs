@@ -14,8 +14,8 @@ use sqlx::{
 
 use crate::{
     Message, MessageId,
-    connection::{Failure, after_sending, code_of},
-    outbox::Outbox,
+    connection::{Failure, Sessions, after_sending, code_of},
+    outbox,
 };
 
 pub(crate) const COMMITTING: &str = "commit";
@@ -47,12 +47,12 @@ pub(crate) enum Unsent {
 
 impl Writes {
     /// Sends the statements and the messages.
-    pub(crate) async fn send(&self, outbox: &Outbox, connection: &mut PgConnection) -> Result<(), Unsent> {
+    pub(crate) async fn send(&self, sessions: &Sessions, tx: &mut PgConnection) -> Result<(), Unsent> {
         for (index, statement) in self.statements.iter().enumerate() {
             let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
             let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
-            let query = query.persistent(statement.is_persistent && outbox.sessions.has_names());
-            let done = query.execute(&mut *connection).await.map_err(|error| {
+            let query = query.persistent(statement.is_persistent && sessions.has_names());
+            let done = query.execute(&mut *tx).await.map_err(|error| {
                 let why =
                     code_of(&error).map_or("got no answer".to_owned(), |code| format!("failed with {code}"));
                 let failure = after_sending(error);
@@ -70,7 +70,7 @@ impl Writes {
                 ))));
             }
         }
-        let added = outbox.insert(connection, Some(self.claim.fence().operation), self.messages.clone());
+        let added = outbox::insert(sessions, tx, Some(self.claim.fence().operation), &self.messages);
         added.await.map_err(Unsent::Lasting)
     }
 }

@@ -76,7 +76,7 @@ impl OperationTx {
             Err(error) => return Err(operation.failed(error)),
         };
         let mut watch = JoinSet::new();
-        watch.spawn(operation.stop_when(open.lost()));
+        watch.spawn(operation.stop_when(open.tx.lost()));
         Ok(Self { watch, open, operation, deferred })
     }
 }

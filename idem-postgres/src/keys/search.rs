@@ -122,7 +122,7 @@ impl PostgresStore {
         let rows = self.call(Kind::Search).answer(Statement::Place, |query| query).await?;
         let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "search"))?;
         let columns = Columns::of(row, "search");
-        let host = self.pool.connect_options().get_host().to_owned();
+        let host = self.pool().connect_options().get_host().to_owned();
         Ok((format!("{} at {host}", columns.value::<String>("database")?), columns.time("now")?))
     }
 }

@@ -124,7 +124,7 @@ impl PostgresStore {
 
 impl StepTransaction for StepTx {
     fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
-        self.open.lost()
+        self.open.tx.lost()
     }
 
     async fn commit_step(

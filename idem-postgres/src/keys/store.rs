@@ -109,7 +109,7 @@ impl KeyStore for Unencrypted {
     }
 
     fn identity(&self) -> Option<String> {
-        let to = self.pool.connect_options();
+        let to = self.pool().connect_options();
         let host = to.get_socket().map_or(to.get_host().into(), |socket| socket.to_string_lossy());
         let database = to.get_database().unwrap_or(to.get_username());
         Some(format!("postgres {host}:{}/{database} {}", to.get_port(), self.settings.qualified()))

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use crate::{
     connection::{Bound, Columns, Failure, Line, Sessions, Tx},
     keys::write::{Write, Writer, fenced, is_written},
+    outbox,
     sql::{Form, Statement},
     store::PostgresStore,
 };
@@ -96,24 +97,20 @@ impl Open {
         begun.map_err(|_| Failure::unsent(sqlx::Error::PoolTimedOut))?.map(drop)
     }
 
-    /// Returns when the transaction is lost. The application's statement in it might wait for ever.
-    pub(crate) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
-        when_lost(self.tx.lost())
-    }
-
     /// Adds a message, with an id that is derived from the operation.
     pub(crate) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
         let (id, message) = self.messages.for_outbox(message);
-        self.store.outbox.insert(&mut self.tx, Some(self.messages.operation()), vec![(id, message)]).await?;
+        let operation = Some(self.messages.operation());
+        outbox::insert(&self.store.sessions, &mut self.tx, operation, &[(id, message)]).await?;
         Ok(id)
     }
 
     pub(crate) async fn emit_all(&mut self, messages: Vec<Message>) -> Result<Vec<MessageId>, Error> {
         let messages: Vec<_> =
             messages.into_iter().map(|message| self.messages.for_outbox(message)).collect();
-        let ids = messages.iter().map(|(id, _)| *id).collect();
-        self.store.outbox.insert(&mut self.tx, Some(self.messages.operation()), messages).await?;
-        Ok(ids)
+        let operation = Some(self.messages.operation());
+        outbox::insert(&self.store.sessions, &mut self.tx, operation, &messages).await?;
+        Ok(messages.iter().map(|(id, _)| *id).collect())
     }
 
     /// Writes the answer, with the results that have waited for this transaction.
@@ -221,10 +218,4 @@ pub(crate) async fn unless_hidden(store: &PostgresStore, claim: &Claim, error: S
     store.sessions.roles().note_set_by_pool();
     StoreError::new(StoreErrorKind::Invalid, error.operation())
         .because("row-level security hides the record from the transaction, or that is in another database")
-}
-
-pub(crate) async fn when_lost(lost: impl Future<Output = ()> + Send) -> StoreError {
-    lost.await;
-    StoreError::new(StoreErrorKind::Unavailable, COMMITTING)
-        .because("the transaction's session is gone, or another server is the primary")
 }

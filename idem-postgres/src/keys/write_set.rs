@@ -155,10 +155,10 @@ impl Writes {
     async fn commit_alone(&self, store: &PostgresStore, mut patience: Patience) -> Result<(), StoreError> {
         loop {
             let mut open = Open::begin(store, &self.claim, "", None, &mut patience).await?;
-            let lost = open.lost();
+            let lost = open.tx.lost();
             let sent = tokio::select! {
                 biased;
-                sent = self.send(&store.outbox, &mut open.tx) => sent,
+                sent = self.send(&store.sessions, &mut open.tx) => sent,
                 error = lost => Err(Unsent::Passing(error)),
             };
             match sent {

@@ -10,7 +10,7 @@ use crate::PostgresStore;
 /// Returns after a notification. A lost listener is replaced in the next pause, and so is one of a former primary.
 pub(super) async fn notified(store: &PostgresStore, kept: &mut Option<(i64, PgListener)>) {
     // A small pool means that connections are scarce.
-    let may_listen = store.pool.options().get_max_connections() > 2;
+    let may_listen = store.pool().options().get_max_connections() > 2;
     let primary = store.sessions.server().started();
     if kept.as_ref().is_none_or(|(its, _)| *its != primary) && may_listen {
         match listener(store).await {
@@ -27,7 +27,7 @@ pub(super) async fn notified(store: &PostgresStore, kept: &mut Option<(i64, PgLi
 
 async fn listener(store: &PostgresStore) -> Result<PgListener, sqlx::Error> {
     // A dropped listener waits for its server without a limit, so it gets no place of the application's pool.
-    let pool = store.pool.options().clone().min_connections(0).max_connections(1);
+    let pool = store.pool().options().clone().min_connections(0).max_connections(1);
     let pool = pool.connect_lazy_with(store.sessions.server().options());
     let mut listener = PgListener::connect_with(&pool).await?;
     listener.listen(&format!("{}_outbox", store.settings.table)).await?;

@@ -143,22 +143,17 @@ impl PostgresStore {
         if let Some(reason) = refused {
             return Err(StoreError::new(StoreErrorKind::Invalid, "check").because(reason));
         }
-        let mut warnings = Vec::new();
-        if !is("full_page_writes")? {
-            warnings.push(Warning::FullPageWritesOff);
-        }
-        if server_version > NEWEST {
-            warnings.push(Warning::UntriedVersion);
-        }
-        if self.settings.inbox_retention < self.settings.redelivery_horizon {
-            warnings.push(Warning::InboxForgetsTooEarly);
-        }
-        if applied.tables < VERSION {
-            warnings.push(Warning::MigrationPending);
-        }
-        warnings.extend(is("unlogged")?.then_some(Warning::UnloggedTable));
-        warnings.extend((settings.schema_found && is("hidden")?).then_some(Warning::HiddenTables));
-        warnings.extend((is("lacks_parts")? || is("filters_parts")?).then_some(Warning::PartsDenied));
+        let warnings = [
+            (!is("full_page_writes")?, Warning::FullPageWritesOff),
+            (server_version > NEWEST, Warning::UntriedVersion),
+            (settings.inbox_retention < settings.redelivery_horizon, Warning::InboxForgetsTooEarly),
+            (applied.tables < VERSION, Warning::MigrationPending),
+            (is("unlogged")?, Warning::UnloggedTable),
+            (settings.schema_found && is("hidden")?, Warning::HiddenTables),
+            (is("lacks_parts")? || is("filters_parts")?, Warning::PartsDenied),
+        ];
+        let mut warnings: Vec<_> =
+            warnings.into_iter().filter_map(|(holds, it)| holds.then_some(it)).collect();
         let (replication, warning) = examine(self).await?;
         warnings.extend(warning);
         let connection_limit = self.sessions.limit().await.ok().flatten();

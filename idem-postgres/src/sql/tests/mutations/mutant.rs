@@ -125,7 +125,7 @@ fn mutated(store: &PostgresStore, settings: Settings) -> PostgresStore {
     }
     let sessions =
         store.sessions.clone().settled(settings.schema.as_deref().expect("it was found"), catalogue);
-    PostgresStore::of(store.pool.clone(), sessions, settings)
+    PostgresStore::of(sessions, settings)
 }
 
 /// A store with its own table in a shared database, since a failed test may leave calls under way.
