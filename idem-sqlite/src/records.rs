@@ -21,7 +21,7 @@ use crate::connection::{
     Database,
     clock::{stored, time},
     error::Failure,
-    write::{FirstRead, FirstRows, Write},
+    write::{FirstRead, Write},
 };
 use call::{Answer, Call};
 use leases::Leases;
@@ -100,24 +100,18 @@ pub(crate) struct Records {
 
 impl Records {
     pub(crate) async fn read(ids: Vec<&KeyId>, tx: &mut SqliteConnection) -> Result<Self, Failure> {
-        Self::read_beside(ids, Vec::new(), tx).await
+        Self::read_after(None, ids, tx).await
     }
 
-    /// Reads those records that the first read, which was for `first`, has left.
+    /// Reads those records that the first read, given by its key and its rows, has left.
     pub(crate) async fn read_after(
-        (first, rows): (&KeyId, FirstRows),
+        first: Option<(&KeyId, Vec<SqliteRow>)>,
         mut ids: Vec<&KeyId>,
         tx: &mut SqliteConnection,
     ) -> Result<Self, Failure> {
-        ids.retain(|id| rows.is_none() || *id != first);
-        Self::read_beside(ids, rows.unwrap_or_default(), tx).await
-    }
-
-    async fn read_beside(
-        mut ids: Vec<&KeyId>,
-        mut found: Vec<SqliteRow>,
-        tx: &mut SqliteConnection,
-    ) -> Result<Self, Failure> {
+        let (first, found) = first.unzip();
+        let mut found = found.unwrap_or_default();
+        ids.retain(|id| Some(*id) != first);
         ids.sort_unstable();
         ids.dedup();
         for (sql, ids) in chunks(&READ, &ids) {

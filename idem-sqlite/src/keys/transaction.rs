@@ -49,7 +49,7 @@ impl Open {
             let id = claim.id();
             let (mut write, rows) =
                 store.queue.leases.keep_during(claim, lock(database, id, patience)).await?;
-            let records = Records::read_after((id, rows), vec![id], &mut write).await?;
+            let records = Records::read_after(Some(id).zip(rows), vec![id], &mut write).await?;
             let record = records.get(claim.id())?.map(|stored| &stored.record);
             if !record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress) {
                 write.roll_back().await;

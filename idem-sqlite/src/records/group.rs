@@ -104,10 +104,10 @@ impl Queue {
         &self,
         group: &[Queued],
         mut write: Write,
-        first: (&KeyId, FirstRows),
+        (first, rows): (&KeyId, FirstRows),
     ) -> Result<Vec<Answer>, Failure> {
         let ids = group.iter().map(|job| job.call.id()).collect();
-        let mut records = Records::read_after(first, ids, &mut write).await?;
+        let mut records = Records::read_after(Some(first).zip(rows), ids, &mut write).await?;
         // Not before the last call has arrived, or its lease would begin before it was sent.
         let now = write.time();
         let mut answers = Vec::with_capacity(group.len());
