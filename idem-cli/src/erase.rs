@@ -8,7 +8,9 @@ use serde_json::json;
 use crate::{
     Output,
     arguments::{Ask, Database},
-    confirm, open,
+    confirm,
+    look::counted,
+    open,
 };
 
 const ORPHANS: &str = "A message is found only through its record. If that is gone, the message stays for \
@@ -46,13 +48,10 @@ pub(crate) async fn run(database: &Database, account: &str, ask: &Ask, json: boo
 }
 
 fn counts(erased: &Erased) -> String {
-    let count = |count: u64, what: &str| format!("{count} {what}{}", if count == 1 { "" } else { "s" });
-    format!(
-        "{}, {} and {}",
-        count(erased.records, "record"),
-        count(erased.decisions, "decision"),
-        count(erased.messages, "published message")
-    )
+    let records = counted(erased.records, "record", "records");
+    let decisions = counted(erased.decisions, "decision", "decisions");
+    let messages = counted(erased.messages, "published message", "published messages");
+    format!("{records}, {decisions} and {messages}")
 }
 
 fn report(place: &str, erased: &Erased, dry_run: bool) -> Result<String, BoxError> {

@@ -136,13 +136,11 @@ async fn run(arguments: Arguments) -> Output {
         }
         desk().await
     };
-    let as_seen = async |(name, mut version): (String, String)| {
+    let as_seen = async |(name, version): (String, String)| {
         let desk = deciding().await?;
-        if database.demo {
-            // Each process makes up new operations, so no version that was shown before can match.
-            version = desk.find_one(&name).await?.version();
-        }
-        let case = desk.as_seen(&name, &version).await?;
+        // Each demo makes up new operations, so no version that was shown before can match.
+        let case =
+            if database.demo { desk.find_one(&name).await? } else { desk.as_seen(&name, &version).await? };
         Ok::<_, BoxError>((desk, case))
     };
     let idem = shell::idem(&database);

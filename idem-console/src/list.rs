@@ -2,7 +2,6 @@
 
 use std::{
     cmp::Reverse,
-    fmt,
     time::{Duration, SystemTime},
 };
 
@@ -33,6 +32,7 @@ pub struct Query {
 /// An operation in a list.
 #[derive(Serialize)]
 #[expect(missing_docs, reason = "the fields of `idem list --json`")]
+#[expect(missing_debug_implementations, reason = "references must not reach a log")]
 pub struct Line {
     #[serde(flatten)]
     pub summary: Summary,
@@ -141,13 +141,6 @@ impl Line {
             words: case.words(),
             stopped: case.is_stopped(),
         }
-    }
-}
-
-/// Hides the reference, which may quote the request.
-impl fmt::Debug for Line {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Line").field("summary", &self.summary).finish_non_exhaustive()
     }
 }
 

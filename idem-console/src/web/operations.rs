@@ -65,12 +65,6 @@ fn with(fields: &Fields, name: &str, value: &str) -> String {
     query(others.map(|it| (it, field(fields, it).unwrap_or_default())).chain([(name, value)]))
 }
 
-fn query_of(fields: &Fields, scope: Option<Scope>) -> Query {
-    let [state, route, since, until, cursor] = ["state", "route", "since", "until", "cursor"]
-        .map(|it| field(fields, it).unwrap_or_default().to_owned());
-    Query { state, route, scope, since, until, cursor }
-}
-
 /// A filter that cannot be read is shown beside the form, so that what was typed stays.
 fn refused(frame: Frame, fields: &Fields, refused: Refused) -> Page {
     let Refused::Decision(why) = refused else { return Err(refused).or_page(&frame) };
@@ -86,7 +80,10 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Qu
         Some(Err(_)) => return Err(Refused::NotFound(String::new())).or_page(&frame),
         None => None,
     };
-    let query = query_of(&fields, account.as_ref().map(|id| id.scope().clone()));
+    let [state, route, since, until, cursor] = ["state", "route", "since", "until", "cursor"]
+        .map(|it| field(&fields, it).unwrap_or_default().to_owned());
+    let scope = account.as_ref().map(|id| id.scope().clone());
+    let query = Query { state, route, scope, since, until, cursor };
     let (lines, next) = match frame.desk.list(&query, LINES, PATIENCE).await {
         Ok(listed) => listed,
         Err(error) => return refused(frame, &fields, error),
