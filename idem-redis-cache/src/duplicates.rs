@@ -9,6 +9,8 @@ use std::{
 use idem_core::KeyId;
 use tokio::time::Instant;
 
+use crate::hints::millis;
+
 /// Several keys can share a slot. With 32 claims under way, one in 32 claims of a fresh key asks Redis for nothing.
 const SLOTS: usize = 1024;
 /// After a duplicate was told to wait, claims in its slot ask Redis first for this long.
@@ -56,10 +58,6 @@ impl Duplicates {
     fn now(&self) -> u64 {
         millis(self.began.elapsed())
     }
-}
-
-fn millis(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX / 2)
 }
 
 impl ActiveClaim<'_> {

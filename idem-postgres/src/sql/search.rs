@@ -73,12 +73,10 @@ fn has_recorded(text: &str, part: Option<&str>) -> String {
     )
 }
 
-pub(super) fn latest_decisions(decision: &str) -> String {
-    format!(
-        "SELECT scope, key, operation, decision, decided_by, reason,
+sql! {
+    latest_decisions(decision) "SELECT scope, key, operation, decision, decided_by, reason,
   (extract(epoch FROM decided_at) * 1000000)::bigint AS decided_at
 FROM {decision} d ORDER BY d.decided_at DESC, token DESC LIMIT 100"
-    )
 }
 
 pub(super) const PLACE: &str = "SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now";
