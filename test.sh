@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Finds the servers that the tests need, then runs every test. If a server is missing and there is Docker, the
+# Finds the servers that the tests need, then runs the tests. If a server is missing and there is Docker, the
 # tests run in a container. Otherwise, as root or in CI, it installs the server with apt-get, which also starts
 # it as a service; elsewhere it prints the command to run.
-# Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. With `--servers` it only looks for the
+# Without arguments it runs the tests that tests/quick.txt lists, and with `--slow` all the others. Other
+# arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. With `--servers` it only looks for the
 # servers, for other scripts, and so uses no container.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -69,7 +70,7 @@ fi
 export IDEM_TEST_HANGS_AFTER=$hangs_after
 built=${CARGO_TARGET_DIR:-target}/debug
 # The tests share the Postgres of with-postgres; those that stop a server start their own.
-if [ $# -gt 0 ]; then
+if [ $# -gt 0 ] && [ "$*" != --slow ]; then
     cargo test --no-run "$@"
     # Builds with-postgres, which is in the package of this test. `cargo build` would choose other features.
     cargo test --quiet --no-run --workspace --test proxy
@@ -77,6 +78,18 @@ if [ $# -gt 0 ]; then
 fi
 all=(--workspace --features charges/postgres)
 export IDEM_ROUNDS=${IDEM_ROUNDS:-few}
-cargo test --no-run --tests "${all[@]}"
+build() {
+    cargo test --no-run --message-format=json-render-diagnostics "${all[@]}" "$@"
+}
+if [ $# -gt 0 ]; then
+    part=slow programs=$(build --tests)
+else
+    # cargo names a test program after its folder or its file.
+    targets=$(sed -nE '\|/src/|d; s|/main\.rs$|.rs|; s|^[a-z].*/(.*)\.rs$|--test=\1|p' tests/quick.txt)
+    # shellcheck disable=SC2086 # one word for each program
+    part=quick programs=$(build $targets --test=proxy) # its package has with-postgres and side-by-side
+    # The unit tests of these crates take long to compile. The feature keeps cargo from building a crate again.
+    programs+=$(build --lib --exclude=idem-{conformance,console,postgres,sqlite} --features idem-postgres/__test)
+fi
 echo "test.sh: built in $SECONDS s"
-exec "$built/with-postgres" "$built/side-by-side" "${all[@]}"
+exec "$built/with-postgres" "$built/side-by-side" "$part" "${all[@]}" <<<"$programs"

@@ -12,7 +12,9 @@ use crate::{
 
 type Grouped = crate::suite::Postgres<true>;
 
-idem_conformance::suite!(Grouped);
+mod whole {
+    idem_conformance::suite!(super::Grouped);
+}
 
 #[test]
 fn groups_go_in_step_with_the_state_functions() {

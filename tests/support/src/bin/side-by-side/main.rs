@@ -1,10 +1,13 @@
-//! `side-by-side [argument of cargo test…]`: runs the programs that `cargo test` runs, several at once, since
-//! many tests wait for a server or a time-out.
+//! `side-by-side quick|slow [argument of cargo test…]`: runs one part of the tests, several programs at once,
+//! since many tests wait for a server or a time-out. Its input is the JSON of `cargo test --no-run`. The slow
+//! part also runs the examples in the documentation, with these arguments.
 //!
 //! It prints the output of each program when it ends, and at last the seconds of each. `RUST_TEST_THREADS`
 //! is the number of tests that one program runs at once.
 
 #![expect(clippy::print_stdout, reason = "it reports on the tests")]
+
+mod parts;
 
 use std::{
     env, fs,
@@ -17,9 +20,11 @@ use std::{
 };
 
 use idem_test_support::folder_in_memory;
+use parts::{Part, Parts};
 use serde_json::Value;
 use tokio::time::Instant;
 
+const QUICK: &str = "tests/quick.txt";
 const PROGRAMS_AT_ONCE: usize = 3;
 /// Whatever the number of cores: the connections of the shared Postgres have to suffice.
 const TESTS_AT_ONCE: &str = "4";
@@ -36,10 +41,17 @@ struct Outcome {
 }
 
 fn main() -> io::Result<ExitCode> {
-    let mut programs = built()?;
-    let mut examples = cargo_test();
-    examples.args(["--doc", "--no-fail-fast"]);
-    programs.push(Program { name: "examples in the documentation".into(), command: examples });
+    let part = match env::args().nth(1).as_deref() {
+        Some("quick") => Part::Quick,
+        Some("slow") => Part::Slow,
+        _ => return Err(io::Error::other("usage: side-by-side quick|slow [argument of cargo test…]")),
+    };
+    let mut programs = select(built()?, part)?;
+    if part == Part::Slow {
+        let mut examples = Command::new("cargo");
+        examples.args(["test", "--doc", "--no-fail-fast"]).args(env::args_os().skip(2));
+        programs.push(Program { name: "examples in the documentation".into(), command: examples });
+    }
 
     let (waiting, outcomes) = (Mutex::new(programs), Mutex::new(Vec::new()));
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).pop();
@@ -61,21 +73,23 @@ fn main() -> io::Result<ExitCode> {
     Ok(if outcomes.iter().all(|it| it.has_passed) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn cargo_test() -> Command {
-    let mut cargo = Command::new("cargo");
-    cargo.arg("test").args(env::args_os().skip(1));
-    cargo
+fn select(programs: Vec<Program>, part: Part) -> io::Result<Vec<Program>> {
+    let list = fs::read_to_string(QUICK)?;
+    let parts = Parts::parse(&list);
+    if let Some(name) = parts.quick_programs().find(|name| programs.iter().all(|it| it.name != *name)) {
+        return Err(io::Error::other(format!("{QUICK} names `{name}`, but cargo has built no such program")));
+    }
+    let selected = programs.into_iter().filter_map(|mut program| {
+        program.command.args(parts.arguments(&program.name, part)?);
+        Some(program)
+    });
+    Ok(selected.collect())
 }
 
 /// The test programs, the largest last. Those take longest, and so should start first.
 fn built() -> io::Result<Vec<Program>> {
-    let listing = ["--no-run", "--tests", "--quiet", "--message-format=json-render-diagnostics"];
-    let output = cargo_test().args(listing).stderr(Stdio::inherit()).output()?;
-    let messages = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+    let messages = serde_json::Deserializer::from_reader(io::stdin().lock()).into_iter::<Value>();
     let mut programs: Vec<_> = messages.collect::<Result<Vec<_>, _>>()?.iter().filter_map(program).collect();
-    if !output.status.success() || programs.is_empty() {
-        return Err(io::Error::other("cargo has built no tests"));
-    }
     programs.sort_by_key(|it| fs::metadata(it.command.get_program()).map_or(0, |file| file.len()));
     Ok(programs)
 }
