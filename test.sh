@@ -89,7 +89,7 @@ else
     # shellcheck disable=SC2086 # one word for each program
     part=quick programs=$(build $targets --test=proxy) # its package has with-postgres and side-by-side
     # The unit tests of these crates take long to compile. The feature keeps cargo from building a crate again.
-    programs+=$(build --lib --exclude=idem-{conformance,console,postgres,sqlite} --features idem-postgres/__test)
+    programs+=$(build --lib --exclude=idem-{conformance,console,postgres} --features idem-postgres/__test)
 fi
 echo "test.sh: built in $SECONDS s"
 exec "$built/with-postgres" "$built/side-by-side" "$part" "${all[@]}" <<<"$programs"
