@@ -142,7 +142,10 @@ async fn without_a_standby_nothing_is_confirmed() {
     for statements in [7, 1] {
         let before = proxy.statements().len();
         Path::Begin.go(&store, "k").await.unwrap();
-        assert_eq!(proxy.statements().len() - before, statements);
+        let mut sent = proxy.statements().split_off(before);
+        // When a connection is slow, the store opens another one and asks the server about itself.
+        sent.retain(|sql| !sql.contains("NOT pg_is_in_recovery()"));
+        assert_eq!(sent.len(), statements, "{sent:#?}");
     }
 }
 
