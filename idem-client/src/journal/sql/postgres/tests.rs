@@ -1,5 +1,7 @@
 //! The schema of the journal's table.
 
+#![cfg(feature = "__test")]
+
 use http::Request;
 use idem_test_support::{Database, postgres};
 
