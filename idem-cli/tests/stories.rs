@@ -38,7 +38,7 @@ use idem::{
     engine::Answer,
     postgres::{MemoryPublisher, Message, Relay},
 };
-use idem_test_support::{Database, Fault, Proxy, contains, elapse, postgres};
+use idem_test_support::{Database, Fault, Postgres, Proxy, contains, elapse, postgres};
 use serde_json::Value;
 use sqlx::PgPool;
 use tokio::{
@@ -85,6 +85,15 @@ impl World {
     /// Runs the command without a terminal.
     async fn idem(&self, arguments: &[&str]) -> Said {
         idem(&self.database.url(), arguments).await
+    }
+
+    /// Creates the role `limited`. That needs a server of its own, since a role makes every store on the server
+    /// send more statements, which other tests count.
+    async fn url_of_role(&self, rights: &str) -> String {
+        let create = format!("CREATE ROLE limited; GRANT {rights} ON ALL TABLES IN SCHEMA public TO limited");
+        sqlx::raw_sql(sqlx::AssertSqlSafe(create)).execute(&self.pool).await.expect("a role");
+        let url = self.database.url();
+        format!("{url}{}options=-c%20role%3Dlimited", if url.contains('?') { '&' } else { '?' })
     }
 
     fn charges(&self) -> Vec<String> {
@@ -433,24 +442,16 @@ async fn a_damaged_record_hides_no_other() {
 
 #[tokio::test]
 async fn a_role_that_may_only_read_can_look_and_not_decide() {
-    let world = World::in_doubt().await;
+    let server = Postgres::builder().start().await;
+    let world = World::of(server.database().await).await;
+    world.kill("order-1", true).await;
+    world.elapse(10).await;
     let seen = world.seen().await;
-    let role = format!("viewer_{}", world.database.name());
-    let create = format!("CREATE ROLE {role} LOGIN; GRANT SELECT ON ALL TABLES IN SCHEMA public TO {role}");
-    sqlx::raw_sql(sqlx::AssertSqlSafe(create)).execute(&world.pool).await.expect("a role");
-    let url = format!(
-        "{}{}options=-c%20role%3D{role}",
-        world.database.url(),
-        if world.database.url().contains('?') { '&' } else { '?' }
-    );
+    let url = world.url_of_role("SELECT").await;
     let looked = idem(&url, &["show", &world.doubt().await]).await;
     assert!(looked.code == 0 && looked.text.contains("MAY HAVE HAPPENED"), "{looked:?}");
     let decided = idem(&url, &["settle", &seen, "--not-done", "charge", "--why", "x", "--yes"]).await;
     assert!(decided.code == 3 && decided.error.contains("permission denied"), "{decided:?}");
-    sqlx::raw_sql(sqlx::AssertSqlSafe(format!("DROP OWNED BY {role}; DROP ROLE {role}")))
-        .execute(&world.pool)
-        .await
-        .expect("dropped");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! `idem copy`, `idem erase`, and the sweep of answers.
 
+use idem_test_support::Postgres;
 use serde_json::{Value, json};
 
 use crate::{World, idem};
@@ -52,16 +53,15 @@ async fn a_service_with_a_doubt_is_copied_and_a_customer_is_erased() {
 
 #[tokio::test]
 async fn an_erase_names_the_right_that_it_lacks_and_changes_nothing() {
-    let world = World::new().await;
+    let server = Postgres::builder().start().await;
+    let world = World::of(server.database().await).await;
     drop(world.retry("order-1").await);
-    let role = format!("{}_service", world.database.name());
-    let grants = format!(
-        "CREATE ROLE {role}; GRANT USAGE ON SCHEMA public TO {role}; GRANT ALL ON ALL TABLES IN SCHEMA public TO {role};
-         REVOKE DELETE ON idempotency_key_decision FROM {role}"
-    );
-    sqlx::raw_sql(sqlx::AssertSqlSafe(grants)).execute(&world.pool).await.unwrap();
-    let url = world.database.url();
-    let url = format!("{url}{}options=-c%20role%3D{role}", if url.contains('?') { '&' } else { '?' });
+    // Since Postgres 17, ALL includes the right to analyse a table.
+    let url = world.url_of_role("SELECT, INSERT, UPDATE, DELETE").await;
+    sqlx::raw_sql("REVOKE DELETE ON idempotency_key_decision FROM limited")
+        .execute(&world.pool)
+        .await
+        .unwrap();
     let said = idem(&url, &["erase", "--scope", "acct_7", "--yes"]).await;
     assert!(
         said.code == 1 && said.error.contains("GRANT SELECT, DELETE ON idempotency_key_decision"),
@@ -69,14 +69,11 @@ async fn an_erase_names_the_right_that_it_lacks_and_changes_nothing() {
     );
     assert!(world.idem(&["show", "order-1"]).await.text.contains("gets the stored response"));
 
-    let grant = format!("GRANT DELETE ON idempotency_key_decision TO {role}");
-    sqlx::raw_sql(sqlx::AssertSqlSafe(grant)).execute(&world.pool).await.unwrap();
+    sqlx::raw_sql("GRANT DELETE ON idempotency_key_decision TO limited").execute(&world.pool).await.unwrap();
     let said = idem(&url, &["erase", "--scope", "acct_7", "--yes"]).await;
     assert!(said.code == 0 && said.error.contains("analyze") && said.error.contains("skipping"), "{said:?}");
     let said = world.idem(&["erase", "--scope", "acct_7", "--yes"]).await;
     assert!(said.code == 0 && !said.error.contains("skipping"), "{said:?}");
-    let drop = format!("DROP OWNED BY {role}; DROP ROLE {role}");
-    sqlx::raw_sql(sqlx::AssertSqlSafe(drop)).execute(&world.pool).await.unwrap();
 }
 
 #[tokio::test]

@@ -186,13 +186,17 @@ async fn a_list_of_revoked_certificates_that_psql_reads_is_refused() {
     fs::create_dir(&folder).unwrap();
     fs::write(folder.join("root.crl"), server.text("pg_read_file('root.crl')").await).unwrap();
     let url = |options: &str| format!("postgres://postgres@localhost:PORT/DB?{options}");
+    // Before version 15, psql ignores HOME and takes the folder from the password file.
+    let is_old = server.text("current_setting('server_version_num')").await.starts_with("14");
+    let list = if is_old { "PGSSLCRL=FILES/.postgresql/root.crl " } else { "" };
+    let psql = async |url: &str| server.psql(&format!("{list}{url}")).await;
     for mode in ["require", "verify-ca", "verify-full"] {
         let url = url(&format!("sslmode={mode}&sslrootcert=FILES/ours.crt"));
-        let (psql, ours) = (server.psql(&url).await, server.idem(&url).await);
+        let (psql, ours) = (psql(&url).await, server.idem(&url).await);
         assert!(!psql.0 && !ours.0 && ours.1.contains("root.crl"), "{psql:?} {ours:?}");
     }
     for url in ["", "sslmode=disable", "sslmode=require"].map(url) {
-        assert!(server.psql(&url).await.0 && server.idem(&url).await.0, "{url}");
+        assert!(psql(&url).await.0 && server.idem(&url).await.0, "{url}");
     }
     assert!(server.idem(&format!("SSL_CERT_FILE=FILES/ours.crt {}", url("sslrootcert=system"))).await.0);
 }
