@@ -253,8 +253,18 @@ mod tests {
         let state =
             State::Completed { response: StoredResponse::json(201, "ok").expect("valid"), ended_at: at };
         let completed = Record { state, request: None, ..running.clone() };
-        crate::fuzz::run("records", &[&running.encode(), &completed.encode()], |bytes| {
-            Record::decode(bytes).inspect(|record| assert_eq!(record.encode(), bytes)).is_ok()
+        let response = StoredResponse::of_envelope(vec![7; 64].into());
+        let sealed = Record { state: State::Completed { response, ended_at: at }, ..completed.clone() };
+        crate::fuzz::run("records", &[&running.encode(), &completed.encode(), &sealed.encode()], |bytes| {
+            let Ok(record) = Record::decode(bytes) else { return false };
+            match &record.state {
+                // The status and the body beside a sealed answer are placeholders, which a reader drops.
+                State::Completed { response, .. } if response.envelope().is_some() => {
+                    assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
+                }
+                _ => assert_eq!(record.encode(), bytes),
+            }
+            true
         });
     }
 }
