@@ -257,12 +257,11 @@ mod tests {
         let sealed = Record { state: State::Completed { response, ended_at: at }, ..completed.clone() };
         crate::fuzz::run("records", &[&running.encode(), &completed.encode(), &sealed.encode()], |bytes| {
             let Ok(record) = Record::decode(bytes) else { return false };
-            match &record.state {
+            if matches!(&record.state, State::Completed { response, .. } if response.envelope().is_some()) {
                 // The status and the body beside a sealed answer are placeholders, which a reader drops.
-                State::Completed { response, .. } if response.envelope().is_some() => {
-                    assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
-                }
-                _ => assert_eq!(record.encode(), bytes),
+                assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
+            } else {
+                assert_eq!(record.encode(), bytes);
             }
             true
         });
