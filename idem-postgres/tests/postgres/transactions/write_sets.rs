@@ -5,7 +5,10 @@ use std::sync::Arc;
 use idem_core::{BoxError, Engine, Operation, engine::Answer, error::ErrorKind};
 use idem_postgres::{Message, PostgresStore};
 use idem_test_support::Fault;
-use tokio::{sync::Barrier, task::JoinHandle};
+use tokio::{
+    sync::Barrier,
+    task::{JoinHandle, yield_now},
+};
 use uuid::Uuid;
 
 use super::shop::{Ran, Shop, executed, policy, told};
@@ -32,6 +35,10 @@ fn crowd(shop: &Shop, odd: &'static str, before: &'static str) -> Vec<JoinHandle
             }
             let writes = writes.emit(Message::json("placed", &key)?);
             together.wait().await;
+            // The odd one reaches the barrier last, and so would leave it first and commit alone.
+            for _ in 0..number {
+                yield_now().await;
+            }
             Ok::<_, BoxError>(writes.complete(answer()).await?)
         };
         tokio::spawn(async move { engine.run(id, print(1), &policy(), work).await })
