@@ -11,7 +11,7 @@ use idem_core::{
     store::{Claim, ClaimOutcome, ClaimRequest, Record, RecoveryPoint},
 };
 use idem_postgres::{PostgresStore, Settings};
-use idem_test_support::{Database, Postgres, elapse_all, postgres};
+use idem_test_support::{Database, Postgres, Proxy, elapse_all, postgres};
 use sqlx::{AssertSqlSafe, PgPool, PgTransaction, error::DatabaseError, postgres::PgPoolOptions};
 
 use super::open;
@@ -124,6 +124,12 @@ pub(crate) fn pool(database: &Database, connections: u32) -> PgPool {
 
 pub(crate) fn pool_to(options: sqlx::postgres::PgConnectOptions, connections: u32) -> PgPool {
     PgPoolOptions::new().max_connections(connections).test_before_acquire(false).connect_lazy_with(options)
+}
+
+/// What the proxy has seen, without the store's questions about the server. Those can come at any moment: when a
+/// connection is slow, the store opens another one.
+pub(crate) fn statements_of_calls(proxy: &Proxy) -> Vec<String> {
+    proxy.statements().into_iter().filter(|sql| !sql.contains("NOT pg_is_in_recovery()")).collect()
 }
 
 pub(crate) fn id(key: &str) -> KeyId {

@@ -13,7 +13,7 @@ use idem_test_support::{Postgres, Proxy, postgres};
 use uuid::Uuid;
 
 use super::{Path, in_the_end, interrupted, name_standby, paths::count, pause, settings, shop};
-use crate::rig::{Rig, asks, id, kind, pool, pool_to};
+use crate::rig::{Rig, asks, id, kind, pool, pool_to, statements_of_calls};
 
 /// `pg_receivewal`, which confirms WAL as a standby does.
 pub(super) struct Standby(Child, PathBuf);
@@ -140,11 +140,9 @@ async fn without_a_standby_nothing_is_confirmed() {
         PostgresStore::with(pool_to(proxy.options(&rig.database), 2), settings(60_000)).await.unwrap();
     // Claim, BEGIN, fence, order, message, answer, COMMIT; then a replay.
     for statements in [7, 1] {
-        let before = proxy.statements().len();
+        let before = statements_of_calls(&proxy).len();
         Path::Begin.go(&store, "k").await.unwrap();
-        let mut sent = proxy.statements().split_off(before);
-        // When a connection is slow, the store opens another one and asks the server about itself.
-        sent.retain(|sql| !sql.contains("NOT pg_is_in_recovery()"));
+        let sent = statements_of_calls(&proxy).split_off(before);
         assert_eq!(sent.len(), statements, "{sent:#?}");
     }
 }

@@ -15,7 +15,7 @@ use super::{
     halt::halt,
     shop::{Shop, executed, key, order, policy, replayed, told},
 };
-use crate::rig::{LEASE, print};
+use crate::rig::{LEASE, print, statements_of_calls};
 
 #[tokio::test]
 async fn the_order_and_its_answer_are_there_together() {
@@ -24,7 +24,7 @@ async fn the_order_and_its_answer_are_there_together() {
     let Ok(Answer::Replayed(again)) = shop.order().await else { panic!("the second request is replayed") };
     assert_eq!((&first, shop.orders().await), (&again, 1));
     // The order is: begin, fence, the handler's insert, answer, commit.
-    let seen = shop.proxy.statements();
+    let seen = statements_of_calls(&shop.proxy);
     let from = seen.iter().position(|sql| sql.starts_with("BEGIN")).expect("a transaction");
     let kinds: Vec<_> =
         seen[from..from + 5].iter().map(|sql| sql.trim_start().chars().take(5).collect::<String>()).collect();
