@@ -154,7 +154,7 @@ impl ClaimedMessage {
         }
     }
 
-    #[cfg(test)]
+    #[cfg(all(test, feature = "encryption"))]
     pub(crate) fn is_readable(&self) -> bool {
         !self.is_damaged && self.unopened.is_none()
     }
