@@ -1,5 +1,6 @@
 """Prints a Rust module that uses the whole public API. It stops compiling when the API breaks.
 
+It names no hidden item, since none is promised.
 Arguments: rustdoc's JSON files, with hidden items. Written for the format of Rust 1.95.
 """
 
@@ -53,6 +54,8 @@ def exports(crate: Json, module: Json, prefix: str) -> Iterator[tuple[str, tuple
         named = item["inner"].get("use", item)
         summary = crate["paths"][str(named["id"])]
         key = "::".join(summary["path"]), summary["kind"]
+        if key in defined and has(defined[key][1], "doc(hidden)"):
+            continue
         path = prefix if named.get("is_glob") else f"{prefix}::{named['name']}"
         if path != prefix:
             yield path, key
@@ -133,14 +136,16 @@ def arm(syntax: Syntax, path: str, item: Json) -> str:
     """Takes a struct or a variant apart, and builds it again if it is closed."""
     kind, shape = tagged(tagged(item["inner"])[1]["kind"])
     numbers = shape if kind == "tuple" else shape["fields"] if shape else []
+    declared: list[Json] = items(syntax.crate, [it for it in numbers if it is not None])
+    shown: list[Json] = [it for it in declared if not has(it, "doc(hidden)")]
     is_open = (
         has(item, "non_exhaustive")
-        or None in numbers
+        or len(shown) < len(numbers)
         or kind != "tuple"
         and shape
         and shape["has_stripped_fields"]
     )
-    fields = list(enumerate(items(syntax.crate, [it for it in numbers if it is not None])))
+    fields = list(enumerate(shown))
     parts = [f"{it['name']}: a{n}" for n, it in fields] + [".."] * bool(is_open)
     pattern = f"{path} {{ {', '.join(parts)} }}" if parts or shape else path
     body = "".join(f"let _: &{syntax.type(it['inner']['struct_field'])} = &a{n}; " for n, it in fields)
@@ -173,7 +178,11 @@ def trait(syntax: Syntax, path: str, it: Json) -> Iterator[str]:
         predicates.append(f"Self: {supertraits}")
     for member in items(syntax.crate, it["items"]):
         label, (kind, inner) = member["name"], tagged(member["inner"])
-        if kind == "assoc_type":
+        if has(member, "doc(hidden)"):
+            if kind != "function" or not inner["has_body"]:
+                yield from implementations(syntax, it["implementations"])
+                return  # users cannot implement the trait without this item
+        elif kind == "assoc_type":
             # Any type with the released bounds must do.
             types.append(label)
             predicates.append(f"{label}: {syntax.bounds(inner['bounds'])}")
