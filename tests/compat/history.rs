@@ -123,8 +123,16 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     messages(shop).await;
     shop.ask("order-window-over", Trouble::Crash("charge")).await;
     seen.add("order-window-over calls", shop.calls());
+    for (key, call) in [("void-window-over", "void"), ("charge-window-over-stopped", "charge")] {
+        shop.ask(key, Trouble::Crash(call)).await;
+        seen.add(format!("{key} calls"), shop.calls());
+    }
     store.elapse(Duration::from_hours(25)).await;
     tombstones(shop, &mut seen).await;
+    shop.ask("missed-once", Trouble::Crash("charge")).await;
+    seen.add("missed-once calls", shop.calls());
+    store.elapse(Duration::from_mins(20)).await;
+    assert_eq!(shop.worker_behind_a_closed_layer().pass().await.unwrap().unsettled, 1);
     for (key, trouble) in REQUESTS {
         store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
@@ -147,7 +155,7 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     let in_doubt = record("order-new-key").await;
     let decision = Doubt::of(&in_doubt).unwrap().needs_new_key("mail").unwrap().resume().unwrap();
     store.resolve(&in_doubt, &decision, &decided, Policy::RETENTION).await.unwrap();
-    for key in ["charge-stopped", "charge-stopped-in-doubt"] {
+    for key in ["charge-stopped", "charge-stopped-in-doubt", "charge-window-over-stopped"] {
         admin::stop(store, &record(key).await, &decided).await.unwrap();
     }
     let cancelled = Engine::new(store.clone()).cancel(&id("job-cancelled"), &Policy::default()).await;

@@ -13,6 +13,7 @@ use axum::{
     Router,
     body::{Body, to_bytes},
     extract::State,
+    middleware::{Next, from_fn},
     routing::{get, post},
 };
 use http::{HeaderMap, HeaderName, Request, StatusCode};
@@ -171,6 +172,7 @@ impl<S: Backend> Shop<S> {
     pub(crate) fn worker(&self) -> Worker {
         let finisher = || self.idem().finisher::<Body, _>(self.router());
         let named = Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher());
+        let named = named.finish("missed", finisher());
         named.job(&self.job()).finish_all(self.recommended().finisher_of(&self.router()))
     }
 
@@ -180,11 +182,19 @@ impl<S: Backend> Shop<S> {
         Worker::new(&self.store)
             .route("POST /order", &self.idem().completable("order").resumable(order::<S>), shop())
             .route("POST /payout", &self.revised().completable("payout").resumable(payout::<S>), shop())
+            .route("POST /missed", &self.idem().completable("missed").resumable(order::<S>), shop())
             .route("POST /charge", &charge, shop())
             .route("POST /nested", &charge, shop())
             .route("POST /sealed", &self.recommended().resumable(payout::<S>), shop())
             .route("POST /void", &self.recommended().resumable(void::<S>), shop())
             .job(&self.job())
+    }
+
+    /// Its tries never reach the handler of the route `missed`, and it counts them in the note `misses`.
+    pub(crate) fn worker_behind_a_closed_layer(&self) -> Worker {
+        let closed = from_fn(async |_: Request<Body>, _: Next| StatusCode::SERVICE_UNAVAILABLE);
+        Worker::new(&self.store)
+            .finish("missed", self.idem().finisher::<Body, _>(self.router().layer(closed)))
     }
 
     fn revised(&self) -> Idempotency {
@@ -204,6 +214,7 @@ impl<S: Backend> Shop<S> {
         Router::new()
             .route("/order", post(self.idem().completable("order").resumable(order::<S>)))
             .route("/payout", post(self.revised().completable("payout").resumable(payout::<S>)))
+            .route("/missed", post(self.idem().completable("missed").resumable(order::<S>)))
             .route("/refund", post(self.idem().at_most_once(refund::<S>)))
             .route("/charge", post(self.recommended().resumable(order::<S>)))
             .route("/sealed", post(self.recommended().resumable(payout::<S>)))

@@ -1,8 +1,10 @@
 //! The checkout migrates the dump of each release, and does with it what the release itself did.
 
+use std::time::Duration;
+
 use idem::{
     Policy, SqliteStore,
-    admin::{Admin as _, Decided, Doubt, Recorded},
+    admin::{Admin as _, Decided, Doubt, Notes, Recorded},
     postgres::{MemoryPublisher, Relay, Wanted},
     store::MAX_SPAN,
     worker::Worker,
@@ -168,7 +170,20 @@ async fn operators<S: Backend>(shop: &Shop<S>) -> Snapshot {
         let is_new = store.consume(event, None).await;
         seen.add(format!("inbox takes {event}"), is_new);
     }
+    notes(shop, &mut seen).await;
     seen
+}
+
+/// Adds what follows from the notes `keyed` and `misses`, which releases before 0.1.4 did not write.
+async fn notes<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
+    let Some(stopped) = shop.store.find(&id("charge-window-over-stopped")).await.unwrap() else { return };
+    seen.add("the stopped call is keyed", Notes::of(&stopped).is_keyed("charge"));
+    for miss in [2, 3] {
+        shop.store.elapse(Duration::from_mins(20)).await;
+        shop.worker_behind_a_closed_layer().pass().await.unwrap();
+        let missed = shop.store.find(&id("missed-once")).await.unwrap().unwrap();
+        seen.add(format!("stopped after miss {miss}"), Notes::of(&missed).order().is_some());
+    }
 }
 
 async fn publish<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {

@@ -17,6 +17,7 @@ FOREIGN = [
     (r"actix_http::body::(.*::)?(\w+)", r"actix_web::body::\2"),
     (r"actix_\w+::(.*::)?(Extensions|Service(Factory|Request|Response))", r"actix_web::dev::\2"),
     (r"actix_web::types::(.*::)?(\w+)", r"actix_web::web::\2"),
+    (r"actix_web::config::ServiceConfig", r"actix_web::web::ServiceConfig"),
     (r"sqlx_core::(.*::)?(\w+)", r"sqlx::\2"),
     (r"axum_core::(\w+)::(.*::)?(\w+)", r"axum::\1::\3"),
     (r"futures_core::(.*)", r"futures_util::\1"),

@@ -11,3 +11,6 @@ mod release_0d9ddc8;
 
 #[path = "4d6969b/api.rs"]
 mod release_4d6969b;
+
+#[path = "fd8e569f/api.rs"]
+mod release_fd8e569f;
