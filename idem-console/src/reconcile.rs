@@ -41,7 +41,7 @@ pub struct Reading {
     pub meanings: Vec<(String, Meaning)>,
     /// Only rows that have this value in this column are read.
     pub filter: Option<(String, String)>,
-    /// Whether a meaning that no row needs is an error. A page keeps those of the column that it showed before.
+    /// Whether a meaning that no row needs is reported. A page keeps those of the column that it showed before.
     pub needs_each_meaning: bool,
     /// As for [`Desk::settle`].
     pub any_shape: bool,
@@ -106,7 +106,7 @@ impl Desk {
     /// Matches the rows of a file with the operations in doubt, and writes nothing. Not a stable interface.
     ///
     /// # Errors
-    /// `Decision` if the file has no header, or lacks a column, a status or a value that was named. `Store`.
+    /// `Decision` if the file has no header, or lacks a column or a value that was named, or every named status. `Store`.
     #[doc(hidden)]
     pub async fn reconcile(&self, sheet: &Sheet, reading: &Reading) -> Result<Plan, Refused> {
         let (cases, doubts) = self.waiting(|it| it.in_doubt, usize::MAX).await?;
@@ -121,14 +121,8 @@ impl Desk {
             doubts,
             ..Plan::default()
         };
-        let is_used = |status: &String| columns.rows.iter().any(|row| columns.status_of(row) == *status);
-        if let Some((status, _)) =
-            reading.meanings.iter().find(|it| reading.needs_each_meaning && !is_used(&it.0))
-        {
-            let place = plan
-                .status
-                .map_or("no column is read as the status".to_owned(), |it| format!("its column is {it:?}"));
-            return Err(sheet.refusal(format!("no row has the status {status:?}: {place}")));
+        if reading.needs_each_meaning {
+            plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
         }
         let Some(key) = columns.key else {
             plan.problems.push(columns.without_key(&calls));
@@ -158,6 +152,24 @@ impl Desk {
         let (proposals, refused) = self.propose(findings, reading.any_shape, &mut known).await;
         plan.problems.extend(refused);
         Ok(Plan { proposals, ..plan })
+    }
+}
+
+/// Returns a warning for each named status that no row has, since a script cannot know the statuses of its next
+/// file. If no row has any of them, or the file has no statuses, the wrong column is read, which is an error.
+fn absent_statuses(columns: &Columns<'_>, reading: &Reading) -> Result<Vec<String>, String> {
+    let place = match columns.status {
+        Some(at) => format!("its column is {:?}", columns.header.cell(at)),
+        None => "no column is read as the status".to_owned(),
+    };
+    let named = reading.meanings.iter().map(|(status, _)| status);
+    let absent = named.filter(|status| columns.rows.iter().all(|row| columns.status_of(row) != **status));
+    let warnings: Vec<_> =
+        absent.map(|status| format!("no row has the status {status:?}: {place}")).collect();
+    let is_misread = columns.status.is_none() || warnings.len() == reading.meanings.len();
+    match warnings.first() {
+        Some(first) if is_misread => Err(first.clone()),
+        Some(_) | None => Ok(warnings),
     }
 }
 

@@ -7,6 +7,7 @@ on_both! {
     a_row_that_contradicts_itself_decides_nothing
     the_row_of_another_call_decides_nothing
     rows_are_left_out_by_their_status_or_a_filter
+    a_named_status_that_no_row_has_is_a_warning
     encodings_footers_and_ragged_rows
     what_a_spreadsheet_has_damaged_is_named
     a_row_that_contradicts_a_decision_is_named
@@ -125,6 +126,30 @@ async fn rows_are_left_out_by_their_status_or_a_filter(incident: Incident) {
 
     let file = "key,status,id\nK1,Refused,re_0\nK1,Paid,re_1";
     assert_eq!(it.preview(file, &flags[..2], &["and another that it did not"]).await, NONE);
+}
+
+async fn a_named_status_that_no_row_has_is_a_warning(incident: Incident) {
+    let it = incident.with_earlier(["re_1001", "re_1002"], 2).await;
+    let flags = ["--happened=succeeded", "--not-done=canceled"];
+    let absent = r#"no row has the status "canceled""#;
+    for (file, cause) in [
+        ("key,status,id\nK1,paid,re_1", r#"no row has the status "succeeded": its column is "status""#),
+        ("key,id\nK1,re_1", "no column is read as the status"),
+    ] {
+        assert_eq!(it.preview(file, &flags, &[cause]).await, NONE);
+    }
+    assert_eq!(it.preview("key,id\nK1,re_1", &["--happened=*", flags[1]], &[absent]).await, NONE);
+
+    // The rows of a misspelt status have no meaning, and hold their call up.
+    let file = "key,status,id\nK1,canceled,\nK1,succeeded,re_1";
+    let misspelt = ["--happened=succeded", flags[1]];
+    assert_eq!(it.preview(file, &misspelt, &[r#"Warning: no row has the status "succeded""#]).await, NONE);
+
+    let file = format!("key,status,id\n{},succeeded,re_1\n{},succeeded,re_2", it.key(1), it.key(2));
+    let said = it.reconcile(file, &[flags[0], flags[1], "--yes"]).await;
+    assert_eq!(said.code, 0, "{said:?}");
+    assert!(said.text.contains(&format!("Warning: {absent}")), "{said:?}");
+    assert!(said.text.contains("2 decisions are written"), "{said:?}");
 }
 
 async fn encodings_footers_and_ragged_rows(incident: Incident) {
