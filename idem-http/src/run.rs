@@ -21,7 +21,7 @@ use crate::{
     Idempotency, Rejection,
     idempotency::IDEMPOTENCY_ATTEMPT,
     meaning::Meaning,
-    problem::rejection::IN_DOUBT_RETRY_AFTER,
+    problem::rejection::pause_after_runs,
     request::{budget::Reservation, route::route, upload},
     response::{body::ResponseBody, judge::Judge, replay},
     run::{admit::Admitted, slot::Slot},
@@ -209,15 +209,12 @@ impl Idempotency {
             Err(RunError::Work(Failed::Blocked(rejection))) => Ok(rejection.unlogged(&settings.style)),
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         };
-        if run.is_some_and(|run| run.awaits_finding())
+        if let Some(pause) = run.and_then(|run| run.runs_without_finding()).map(pause_after_runs)
             && let Ok(response) = &mut response
             && let Some(wait) = response.headers_mut().get_mut(header::RETRY_AFTER)
-            && wait
-                .to_str()
-                .is_ok_and(|wait| wait.parse().is_ok_and(|wait: u64| wait < IN_DOUBT_RETRY_AFTER.as_secs()))
+            && wait.to_str().is_ok_and(|wait| wait.parse().is_ok_and(|wait: u64| wait < pause.as_secs()))
         {
-            // Each retry puts the worker's question off by its grace.
-            *wait = IN_DOUBT_RETRY_AFTER.as_secs().into();
+            *wait = pause.as_secs().into();
         }
         Ok(response)
     }

@@ -84,9 +84,10 @@ impl CurrentRun {
         self.0.as_ref().is_some_and(|run| run.is_left_open.load(Ordering::Relaxed))
     }
 
-    /// Returns whether a keyed call keeps failing, so that the worker needs a pause to ask about it.
-    pub fn awaits_finding(&self) -> bool {
-        self.0.as_ref().is_some_and(|run| run.awaits_finding.load(Ordering::Relaxed))
+    /// Returns the number of runs so far if a keyed call keeps failing. The worker then needs a pause to ask about it.
+    pub fn runs_without_finding(&self) -> Option<u64> {
+        let run = self.0.as_ref()?;
+        run.awaits_finding.load(Ordering::Relaxed).then(|| run.claim.fence().token)
     }
 
     /// Runs `work` so that [`report_failure`] finds the run.

@@ -13,7 +13,18 @@ const STORE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The `Retry-After` when the outcome is unknown. It is longer, because the record probably keeps its lease for a while.
 const UNKNOWN_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The `Retry-After` when an operator or a look-up has to decide.
-pub(crate) const IN_DOUBT_RETRY_AFTER: Duration = Duration::from_mins(2);
+const IN_DOUBT_RETRY_AFTER: Duration = Duration::from_mins(2);
+
+/// Returns the `Retry-After` while a keyed call keeps failing. It grows slowly, since most outages are short. At
+/// last it exceeds the worker's grace, because each retry puts a reconciliation off by that time.
+pub(crate) fn pause_after_runs(runs: u64) -> Duration {
+    match runs {
+        0..=2 => UNKNOWN_RETRY_AFTER,
+        3 => Duration::from_secs(15),
+        4 => Duration::from_secs(30),
+        _ => IN_DOUBT_RETRY_AFTER,
+    }
+}
 
 /// A response that the library gives in place of the handler.
 ///

@@ -15,12 +15,16 @@ use axum::{
 use idem_conformance::Call;
 use idem_core::{
     Effect, Fault, Operation, Policy, Scope,
+    engine::EffectName,
     error::StoreErrorKind,
     store::State,
-    worker::{Handler, Worker},
+    worker::{Finding, Handler, Worker},
 };
 use idem_http::{Idempotency, Problem, Reply};
-use tokio::task::LocalSet;
+use tokio::{
+    task::LocalSet,
+    time::{Instant, sleep},
+};
 
 use crate::bench::{Bench, Caller, charges, keyed, send};
 
@@ -239,9 +243,43 @@ async fn a_client_is_told_to_wait_until_the_worker_has_asked_about_a_call_that_k
         .await?;
         Ok::<_, Problem>("sold")
     }));
-    for wait in ["5", "5", "120", "120"] {
+    for wait in ["5", "5", "15", "30", "120", "120"] {
         assert_eq!(send(&app, keyed("k")).await.header("retry-after"), Some(wait));
     }
+}
+
+/// Returns the seconds that a client needs if it obeys `Retry-After`, while the provider fails for `outage`.
+async fn seconds_until_sold(bench: &Bench, outage: Duration) -> u64 {
+    let began = Instant::now();
+    let app = charges(bench.idem().resumable(async move |mut op: Operation| {
+        let call = async |_| if began.elapsed() < outage { Err(Fault::unknown("500")) } else { Ok(()) };
+        op.effect("charge", Effect::keyed(Duration::from_hours(6)), call).await?;
+        Ok::<_, Problem>("sold")
+    }));
+    loop {
+        let got = send(&app, keyed("k")).await;
+        let Some(wait) = got.header("retry-after") else {
+            assert_eq!(got.text(), "sold");
+            return began.elapsed().as_secs();
+        };
+        for _ in 0..wait.parse().unwrap() {
+            bench.clock.advance(Duration::from_secs(1));
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_short_outage_holds_no_client_for_two_minutes() {
+    assert_eq!(seconds_until_sold(&Bench::new(), Duration::from_secs(12)).await, 25);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_obeys_leaves_an_early_reconciliation_its_turn() {
+    let bench = Bench::new();
+    let found = async |_| Ok(Finding::Happened(()));
+    let _worker = Worker::new(&bench.store).reconcile_early(EffectName::new("charge"), found).spawn();
+    assert_eq!(seconds_until_sold(&bench, Duration::from_hours(1)).await, 5 + 5 + 15 + 30 + 120);
 }
 
 #[tokio::test(start_paused = true)]
