@@ -51,6 +51,8 @@ impl Idempotency {
     /// A route that is certainly not wrapped is not called. But a layer, a fallback or a nested service **can lead
     /// the request to a handler that is not wrapped, which may charge again**. The worker therefore stops after one
     /// success that has not come from a wrapped handler, or after three other such results. 404 and 405 do not count.
+    /// An ordinary route has this risk too if the same `Idempotency` wraps a handler in a second router or in a nested
+    /// service. So move to `Worker::route` before any deploy that wraps or unwraps a route.
     ///
     /// A stored request has no credentials. So pass the router before you add the layer that authenticates, and
     /// add what that layer would with [`restore`](Self::restore).

@@ -103,6 +103,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         self.says("stop me@order --why=fraud --dry-run", 0, &["Would stop (1)", "Nothing was written"]).await;
         self.says("stop me@order --why=fraud", 3, &["--yes"]).await;
         self.says("--check", 0, &[]).await;
+        self.says("stop me@order --why=fraud --dry-run", 0, &["before you pay it by hand"]).await;
         self.says("stop me@order --why=fraud --yes", 0, &["Stopped (1)", "nothing is undone"]).await;
         assert!(self.pass(10).await.is_empty());
         self.says("--check", 5, &["! 1 stopped", "0 blocked"]).await;
