@@ -62,7 +62,7 @@ def build(tree: Path, names: list[str]) -> list[Program]:
     targets: list[str] = [f"--test={name}" for name in names]
     command: list[str] = ["cargo", "test", "--no-run", "--message-format=json-render-diagnostics"]
     built: subprocess.CompletedProcess[str] = subprocess.run(
-        [*command, "--workspace", *targets], cwd=tree, stdout=subprocess.PIPE, text=True
+        [*command, "--workspace", *targets], cwd=tree, stdout=subprocess.PIPE, text=True, check=False
     )
     if built.returncode:
         sys.exit("the tests of the release do not compile")
@@ -84,6 +84,7 @@ def passes(program: Program, excused: set[str]) -> bool:
         stderr=subprocess.STDOUT,
         text=True,
         errors="replace",
+        check=False,
     )
     # Only the last summary counts, since a test may print that of a child process.
     end: re.Match[str] | None = re.search(
