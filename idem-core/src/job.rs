@@ -1,8 +1,10 @@
 //! Work without HTTP: a name, a key and an input go in, and a result comes out.
 
+mod finish;
+mod input;
+
 use std::{any::type_name, fmt, sync::Arc};
 
-use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -15,7 +17,7 @@ use crate::{
     event::causes,
     journal::value::round_trip,
     store::{JOB, JOB_RETENTION, Key, StoredRequest},
-    worker::{Handler, Worker},
+    worker::job_names::JobIdentity,
 };
 
 /// Precedes the digest that stands for a text which is no [`Key`].
@@ -23,14 +25,12 @@ const DIGEST: &str = "sha256:";
 
 const CHANGES: &str = "the result of a job is not read back from JSON unchanged, so its caller gets another value; \
     in place of `Some(None)` or `Some(())`, use an enum";
-const DROPS: &str = "the stored input of a job has members that this code drops, so it may do something else than a \
-    newer release has asked for; give the input `#[serde(deny_unknown_fields)]`";
 
 type Work<I> = Arc<dyn Fn(Operation, I) -> BoxFuture<'static, Result<Ending, BoxError>> + Send + Sync>;
 
 /// A kind of work that runs once for each key, such as the renewal of a subscription or the payout of a message.
 ///
-/// The input `I` is stored with the claim, so a [worker](Worker::job) finishes a job whose process has died. The
+/// The input `I` is stored with the claim, so a [worker](crate::worker::Worker::job) finishes a job whose process has died. The
 /// result `O` is stored too, and every later run with the key returns it. Cloning is cheap.
 ///
 /// ```
@@ -55,6 +55,7 @@ pub struct Job<I, O> {
     engine: Engine,
     /// The scope of its keys, and the route of its stored inputs.
     name: Arc<str>,
+    identity: JobIdentity,
     policy: Policy,
     work: Work<I>,
     decode: fn(&[u8]) -> serde_json::Result<O>,
@@ -99,7 +100,8 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Creates a job. `name` is stored with each key, so **under another name every key runs again**.
+    /// Creates a job. `name` is stored with each key, so **under another name every key runs again**. It stands for
+    /// one job in the whole table, over all services that share it.
     ///
     /// `work` follows the rules of a handler that runs again: it makes calls with [`Operation::effect`], and writes
     /// rows in steps or in the transaction of its store's `begin`, which it ends with `finish`. The closure is
@@ -124,6 +126,7 @@ where
         };
         Self {
             engine: engine.clone(),
+            identity: JobIdentity::default(),
             name: format!("{JOB}{name}").into(),
             policy: Policy::default().or_retention(JOB_RETENTION),
             work: Arc::new(work),
@@ -235,62 +238,24 @@ fn failed(error: BoxError) -> JobError {
     if is_wrong { JobError::Invalid(error) } else { JobError::Retry(error) }
 }
 
-impl Worker {
-    /// Finishes the runs of this job that were killed or have failed half done, with their stored input. It
-    /// does so within [its limits](Self#limits), even if nobody runs the job with that key again.
-    #[must_use]
-    pub fn job<I: DeserializeOwned + Send + 'static, O>(self, job: &Job<I, O>) -> Self {
-        let (work, encode, name) = (Arc::clone(&job.work), job.encode, Arc::clone(&job.name));
-        // Inside the run, so that the record gets the cause of a failure.
-        let finish = move |op: Operation, json: Bytes| match serde_json::from_slice(&json) {
-            Ok(input) => {
-                if serde_json::from_slice(&json)
-                    .is_ok_and(|stored| encode(&input).is_ok_and(|read| drops(&stored, &read)))
-                {
-                    warn!(job = &*name, "{DROPS}");
-                }
-                work(op, input)
-            }
-            Err(error) => {
-                let cause = unreadable::<I>(&name, &error);
-                Box::pin(async move {
-                    op.block(&cause).await;
-                    Err(cause.into())
-                })
-            }
-        };
-        self.finish(&*job.name, Handler::new(&job.engine, job.policy.clone(), Ok, finish))
-    }
-}
-
-fn unreadable<I>(scope: &str, error: &serde_json::Error) -> String {
-    // Other errors of serde may quote the input.
-    let text = Some(error.to_string()).filter(|text| text.starts_with("missing field"));
-    format!(
-        "the stored input of the job `{}` does not decode as `{}`: {}; deploy a type that also reads the old form",
-        scope.trim_start_matches(JOB),
-        type_name::<I>(),
-        text.unwrap_or_else(|| format!("at column {}", error.column()))
-    )
-}
-
-/// Returns whether a member of `stored` is missing in what was read from it.
-fn drops(stored: &Value, read: &Value) -> bool {
-    match (stored, read) {
-        (Value::Object(stored), Value::Object(read)) => {
-            stored.iter().any(|(name, it)| read.get(name).map_or(!it.is_null(), |read| drops(it, read)))
+impl<I, O> Job<I, O> {
+    /// Returns the same job, whose stored result is read in another way.
+    fn with_decode<R>(&self, decode: fn(&[u8]) -> serde_json::Result<R>) -> Job<I, R> {
+        Job {
+            engine: self.engine.clone(),
+            name: Arc::clone(&self.name),
+            identity: Arc::clone(&self.identity),
+            policy: self.policy.clone(),
+            work: Arc::clone(&self.work),
+            decode,
+            encode: self.encode,
         }
-        (Value::Array(stored), Value::Array(read)) => {
-            stored.iter().zip(read).any(|(it, read)| drops(it, read))
-        }
-        _ => false,
     }
 }
 
 impl<I, O> Clone for Job<I, O> {
     fn clone(&self) -> Self {
-        let (engine, name, policy) = (self.engine.clone(), Arc::clone(&self.name), self.policy.clone());
-        Self { engine, name, policy, work: Arc::clone(&self.work), decode: self.decode, encode: self.encode }
+        self.with_decode(self.decode)
     }
 }
 

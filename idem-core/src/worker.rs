@@ -1,6 +1,7 @@
 //! Everything that runs without a client: one worker for each process.
 
 mod finish;
+pub(crate) mod job_names;
 mod lane;
 mod look_up;
 mod memory;
@@ -33,6 +34,7 @@ use crate::{
     store::Record,
 };
 pub use finish::Handler;
+use job_names::JobNames;
 use lane::Lane;
 use look_up::Findings;
 pub use look_up::{Case, Finding, OpenEffect};
@@ -112,6 +114,7 @@ pub struct Worker {
     keep_answers: Option<Duration>,
     keep_decisions: Option<Duration>,
     lanes: HashMap<WaitsFor, Arc<Lane>>,
+    pub(crate) job_names: JobNames,
     /// The handler for all other routes, and the lanes of those that it has met.
     fallback: Option<Handler>,
     met: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
@@ -156,6 +159,7 @@ impl Worker {
             keep_answers: None,
             keep_decisions: None,
             lanes: HashMap::new(),
+            job_names: JobNames::default(),
             fallback: None,
             met: Mutex::default(),
             findings: Findings::default(),

@@ -2,15 +2,15 @@
 
 use std::{
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
     time::Duration,
 };
 
 use idem::{
-    Effect, Engine, Fault, Job, MemoryStore, Operation,
-    admin::Admin as _,
+    Effect, Engine, Fault, Job, MemoryStore, Operation, Policy,
+    admin::{Admin as _, Notes},
     engine::EffectName,
     memory::ManualClock,
     worker::{Finding, Worker},
@@ -76,4 +76,39 @@ async fn a_name_with_two_reconciliations_is_left_to_a_person() {
     assert!(debit.run(1, ()).await.is_err());
     let worker = second.reconciles(first.reconciles(Worker::new(&store).job(&debit)));
     assert_eq!((doubts_after(&store, &clock, &[worker]).await, first.debits()), (1, 1));
+}
+
+/// Returns the renewal of one shop, whose first call loses its reply. `calls` gets the shop's name for each call.
+fn renewal(store: &MemoryStore, shop: &'static str, calls: &Arc<Mutex<Vec<&'static str>>>) -> Job<(), ()> {
+    let calls = Arc::clone(calls);
+    Job::new(&Engine::new(store.clone()), "renewal", async move |mut op: Operation, ()| {
+        let charge = async |_| {
+            let mut calls = calls.lock().expect("no panic");
+            calls.push(shop);
+            if calls.len() == 1 { Err(Fault::unknown("lost")) } else { Ok(()) }
+        };
+        Ok(op.effect("charge", Effect::keyed(Duration::from_hours(6)), charge).await?)
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_with_two_jobs_of_one_name_finishes_neither_and_lists_the_cause() {
+    let clock = ManualClock::new();
+    let store = MemoryStore::with_clock(clock.clone());
+    let calls = Arc::default();
+    let [north, south] = ["north", "south"].map(|shop| renewal(&store, shop, &calls));
+    assert!(north.run(1, ()).await.is_err());
+    let worker = || Worker::new(&store).job(&north);
+
+    doubts_after(&store, &clock, &[worker().job(&south), worker().job(&south).job(&north)]).await;
+    assert_eq!(*calls.lock().expect("no panic"), ["north"]);
+    assert!(store.stuck(9).await.expect("a list")[0].is_blocked());
+    let record = store.find(&north.id(1).expect("a key")).await.expect("read").expect("a record");
+    let cause = Notes::of(&record).failure().expect("a cause").to_owned();
+    assert!(cause.contains("two different jobs have this name"), "{cause}");
+
+    // The deploy that mends the wiring needs no operator. A clone is the same job, also with another policy.
+    doubts_after(&store, &clock, &[worker().job(&north.clone().policy(Policy::default()))]).await;
+    assert_eq!(*calls.lock().expect("no panic"), ["north", "north"]);
+    assert!(store.stuck(9).await.expect("a list").is_empty());
 }
