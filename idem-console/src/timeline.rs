@@ -55,7 +55,7 @@ impl Desk {
                     ..event(at, &format!("the message {topic} became a dead letter: {error}"))
                 },
                 (None, None) if error.is_empty() => {
-                    event(message.created_at, &format!("the message {topic} waits for the broker"))
+                    event(message.created_at, &format!("the message {topic} waits for a relay"))
                 }
                 (None, None) => event(
                     message.created_at,

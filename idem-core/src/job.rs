@@ -2,6 +2,7 @@
 
 mod finish;
 mod input;
+mod queue;
 
 use std::{any::type_name, fmt, sync::Arc};
 
@@ -12,7 +13,7 @@ use tracing::warn;
 
 use crate::{
     BoxError, Engine, Error, Fingerprint, KeyId, KeyStatus, Operation, Policy, Scope, StoredResponse,
-    engine::{Answer, Ending, RunError},
+    engine::{Answer, Ending, Prepared, RunError},
     error::{ErrorKind, Invalid},
     event::causes,
     journal::value::round_trip,
@@ -31,7 +32,8 @@ type Work<I> = Arc<dyn Fn(Operation, I) -> BoxFuture<'static, Result<Ending, Box
 /// A kind of work that runs once for each key, such as the renewal of a subscription or the payout of a message.
 ///
 /// The input `I` is stored with the claim, so a [worker](crate::worker::Worker::job) finishes a job whose process has died. The
-/// result `O` is stored too, and every later run with the key returns it. Cloning is cheap.
+/// result `O` is stored too, and every later run with the key returns it. To run a job after a commit, emit its
+/// [`message`](Self::message). Cloning is cheap.
 ///
 /// ```
 /// # #[cfg(feature = "__test")] {
@@ -191,13 +193,14 @@ where
         let prepared = self.id(key).and_then(|id| Ok((id, self.request(input)?)));
         async move {
             let (id, (request, input)) = prepared.map_err(|invalid| JobError::Invalid(invalid.into()))?;
-            let same = Fingerprint::of("idem job").json_body(request.data()).finish();
-            let prepared = self.engine.prepare(id, same, &self.policy).route(self.name.to_string());
             let work = Arc::clone(&self.work);
-            self.outcome(
-                prepared.store_request(request).replay_tombstones().run(move |op| work(op, input)).await,
-            )
+            self.outcome(self.prepare(id, request).replay_tombstones().run(move |op| work(op, input)).await)
         }
+    }
+
+    fn prepare(&self, id: KeyId, request: StoredRequest) -> Prepared<'_> {
+        let same = Fingerprint::of("idem job").json_body(request.data()).finish();
+        self.engine.prepare(id, same, &self.policy).route(self.name.to_string()).store_request(request)
     }
 
     #[expect(clippy::needless_pass_by_value, reason = "the value that is read back takes its place")]

@@ -7,6 +7,7 @@
 mod delivery;
 pub(crate) mod message;
 mod publisher;
+pub(crate) mod queued;
 mod relay;
 mod store;
 

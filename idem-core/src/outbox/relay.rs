@@ -1,10 +1,12 @@
-//! The relay: publishes the messages of an outbox.
+//! The relay: publishes the messages of an outbox, and runs its jobs.
 
+mod attempt;
 mod batch;
 pub(crate) mod event;
 mod health;
 
 use std::{
+    collections::HashMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -13,10 +15,10 @@ use async_trait::async_trait;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
-use super::{Cursor, OutboxStore, Publisher};
+use super::{Cursor, OutboxStore, Publisher, queued::JobRunner};
 use crate::{
     error::StoreError,
-    worker::{Stop, Task},
+    worker::{Stop, Task, job_names::JobNames},
 };
 use health::Health;
 
@@ -35,6 +37,9 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// then marks the messages that the broker acknowledged. If the relay dies in between, another one claims the batch after the
 /// lease. So a message may be published twice, and consumers need an inbox. Any number of relays may share an
 /// outbox. Start one in each process, as a part of its [`Worker`](crate::worker::Worker).
+///
+/// Each relay takes every topic, so **all relays of one outbox that have a publisher need the same one**, which may
+/// choose by [the topic](super::Outgoing::topic).
 ///
 /// ```no_run
 /// use idem_core::worker::Worker;
@@ -70,6 +75,18 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// continues with the others. It tries a few of its messages every five seconds, and all of them after a
 /// success.
 ///
+/// # Jobs
+///
+/// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a publisher.
+/// The message counts as published when the job has ended or is cancelled.
+///
+/// * Every failure of a job counts as a try, with the pauses above. So does a job that is in doubt, or that takes
+///   longer than [`within`](Self::within). The latter goes on, and a later try finds that it has ended.
+/// * The message becomes a dead letter at once if its key was used with another input, or if the input does not decode.
+/// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to other
+///   relays for five seconds.
+/// * Jobs say nothing about the broker, but they share the batches with events. So slow jobs delay events.
+///
 /// # Metrics
 ///
 /// | metric | kind | counts |
@@ -83,7 +100,10 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Relay {
     store: Arc<dyn OutboxStore>,
-    publisher: Arc<dyn Publisher>,
+    publisher: Option<Arc<dyn Publisher>>,
+    /// By name. `None` if the name stands for two jobs.
+    pub(crate) jobs: HashMap<String, Option<Arc<dyn JobRunner>>>,
+    pub(crate) job_names: JobNames,
     batch: u32,
     concurrency: usize,
     lease: Duration,
@@ -108,7 +128,8 @@ pub struct RelayReport {
     pub failed: u64,
     /// The failed messages that became dead letters.
     pub dead: u64,
-    /// Messages that were released untried: an earlier one of their order key had failed, or the lease was almost over.
+    /// Messages that were released untried: an earlier one of their order key had failed, the lease was almost over,
+    /// or the relay lacks their job or a publisher.
     pub given_back: u64,
     /// Messages that were tried, and that another relay took over before the result was recorded.
     pub lost: u64,
@@ -117,9 +138,17 @@ pub struct RelayReport {
 impl Relay {
     /// Creates a relay for this store's outbox, with the defaults that are given below.
     pub fn new(store: impl OutboxStore, publisher: impl Publisher) -> Self {
+        Self { publisher: Some(Arc::new(publisher)), ..Self::without_publisher(store) }
+    }
+
+    /// Creates a relay that only runs [jobs](Self::job), with the same defaults. It leaves events to other relays,
+    /// and counts no try for them.
+    pub fn without_publisher(store: impl OutboxStore) -> Self {
         Self {
             store: Arc::new(store),
-            publisher: Arc::new(publisher),
+            publisher: None,
+            jobs: HashMap::new(),
+            job_names: JobNames::default(),
             batch: 100,
             concurrency: 16,
             lease: Duration::from_mins(1),
@@ -140,7 +169,7 @@ impl Relay {
         self
     }
 
-    /// Sets how many messages of a batch are published at the same time. Default: 16; at least 1.
+    /// Sets how many messages of a batch are published or run at the same time. Default: 16; at least 1.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
         self.concurrency = messages.max(1);
@@ -154,7 +183,7 @@ impl Relay {
         self
     }
 
-    /// Sets how long publishing one message may take. Default: 10 s; at most half of the lease.
+    /// Sets how long the relay waits for one message or job. Default: 10 s; at most half of the lease.
     #[must_use]
     pub fn within(mut self, within: Duration) -> Self {
         self.within = within;
@@ -230,7 +259,8 @@ impl Relay {
                 continue;
             };
             report.add(batch);
-            let has_failed = batch.failed > batch.dead && turn_until.is_none() && self.health().has_pauses();
+            let has_misses = batch.failed > batch.dead || batch.given_back > 0;
+            let has_failed = has_misses && turn_until.is_none() && self.health().has_pauses();
             failed = if batch.published > 0 { 0 } else { failed + u32::from(has_failed) };
             if failed == FAILED_BATCHES {
                 break;

@@ -79,7 +79,7 @@ mod readme_on_postgres {
 }
 
 mod jobs {
-    use idem::{Job, worker::Worker};
+    use idem::{Job, outbox::Relay, worker::Worker};
 
     use super::*;
 
@@ -115,6 +115,25 @@ mod jobs {
                 invoices.len() == bank.ledger().len() && matches!(*invoices, [1] | [1, 2]),
                 "{invoices:?}"
             );
+            Ok(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn an_accepted_payout_is_queued_once() {
+        crash_test(SqliteHarness::start().await, async |trial| {
+            let store = trial.harness().sqlite();
+            let table = "CREATE TABLE payouts (id INTEGER PRIMARY KEY AUTOINCREMENT, cents int)";
+            sqlx::raw_sql(table).execute(store.pool()).await?;
+            // A trial follows one operation, so the job has an engine of its own.
+            let payout =
+                Job::new(&Engine::new(store.clone()), "payout", async |_, cents: i64| Ok(cents.to_string()));
+            let app =
+                app(trial, &(store.clone(), payout.clone()), |op, state| accept(op, State(state), Json(500)));
+            let id: i64 = serde_json::from_slice(trial.send(&app, &request("{}")).await.body())?;
+            assert_eq!(Relay::without_publisher(store).job(&payout).pass().await?.published, 1);
+            assert_eq!(payout.run(id, 500).await?, "500");
             Ok(())
         })
         .await;

@@ -2,18 +2,19 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    panic::AssertUnwindSafe,
     time::Duration,
 };
 
-use futures_util::{FutureExt as _, StreamExt as _, stream};
-use tokio::time::{Instant, timeout};
+use futures_util::{StreamExt as _, stream};
+use tokio::time::Instant;
 
-use super::{Relay, RelayReport, event};
+use super::{Relay, RelayReport, attempt::Attempt, event};
 use crate::{
-    error::{Invalid, StoreError},
-    outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, MessageId, Outgoing},
-    values::keyring::Unopened,
+    error::StoreError,
+    outbox::{
+        BatchRequest, ClaimedMessage, Cursor, FailedMessage, MessageId, Outgoing,
+        queued::{Miss, is_job},
+    },
 };
 
 /// The longest error that is stored, in bytes.
@@ -24,6 +25,9 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(15);
 
 /// A failure that takes so long holds up the other topics.
 const SLOW: Duration = Duration::from_millis(500);
+
+/// Messages that are tried one after the other.
+type Lane = Vec<(Outgoing, Attempt)>;
 
 /// The results of a batch.
 #[derive(Default)]
@@ -62,7 +66,12 @@ pub(super) async fn publish(
     let until = Instant::now() + relay.lease;
     let Some(messages) = relay.store.claim_messages(&request, cursor).await? else { return Ok(None) };
     let claimed = messages.len() as u64;
-    let outcomes = stream::iter(lanes(messages))
+    let (store, token) = (&relay.store, request.token);
+    let mut left = Vec::new();
+    let lanes: Vec<_> = lanes(messages).into_iter().map(|lane| own_part(relay, lane, &mut left)).collect();
+    // First, so that slow jobs of this relay do not hold up the messages of another.
+    let left = if left.is_empty() { Ok(0) } else { store.release_messages(token, &left).await };
+    let outcomes = stream::iter(lanes)
         .map(|lane| run(relay, lane, until))
         .buffer_unordered(relay.concurrency)
         .fold(Outcomes::default(), async |mut all, lane| {
@@ -76,16 +85,16 @@ pub(super) async fn publish(
     let mut topics = BTreeSet::new();
     for Failure { message, error, is_final, .. } in &outcomes.failed {
         // A dead receiver would fill the log.
-        event::failed(message.id(), message.tries() + 1, error, topics.insert(message.topic()) || *is_final);
+        event::failed(message, error, topics.insert(message.topic()) || *is_final);
     }
-    let failures = judge(relay, &outcomes, &ids);
-    let (store, token, untried) = (&relay.store, request.token, &outcomes.untried);
+    let failures = judge(relay, &outcomes);
+    let untried = &outcomes.untried;
     // All three are sent, even if one of them fails.
     let marked = if ids.is_empty() { Ok(0) } else { store.mark_published(token, &ids, relay.keep).await };
     let recorded =
         if failures.is_empty() { Ok(Vec::new()) } else { store.mark_failed(token, &failures).await };
     let given_back = if untried.is_empty() { Ok(0) } else { store.release_messages(token, untried).await };
-    let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
+    let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back? + left?);
     let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
     let failed = recorded.len() as u64;
     let lost = ((ids.len() + failures.len()) as u64).saturating_sub(published + failed);
@@ -94,18 +103,21 @@ pub(super) async fn publish(
     Ok(Some(report))
 }
 
-/// Decides what each failure means for its message and its topic.
-fn judge(relay: &Relay, outcomes: &Outcomes, published: &[MessageId]) -> Vec<FailedMessage> {
+/// Decides what each failure means for its message and its topic. Only events say something about the broker.
+fn judge(relay: &Relay, outcomes: &Outcomes) -> Vec<FailedMessage> {
     let mut health = relay.health();
-    let failed: Vec<_> = outcomes.failed.iter().map(|it| it.message.id()).collect();
-    let healthy: BTreeSet<_> = outcomes.published.iter().map(Outgoing::topic).collect();
-    for Failure { message, is_final, is_slow, .. } in &outcomes.failed {
+    let (jobs, events): (Vec<_>, Vec<_>) = outcomes.failed.iter().partition(|it| is_job(&it.message));
+    let published_events = outcomes.published.iter().filter(|message| !is_job(message));
+    let published: Vec<_> = published_events.clone().map(Outgoing::id).collect();
+    let failed: Vec<_> = events.iter().map(|it| it.message.id()).collect();
+    let healthy: BTreeSet<_> = published_events.map(Outgoing::topic).collect();
+    for Failure { message, is_final, is_slow, .. } in &events {
         let topic = message.topic();
         if !is_final && !healthy.contains(topic) && (*is_slow || !health.fails_alone(message.id(), topic)) {
             health.pause(topic, *is_slow);
         }
     }
-    let counts = health.learn(published, &failed);
+    let counts = health.learn(&published, &failed);
     for topic in healthy {
         health.succeeded(topic);
     }
@@ -119,7 +131,9 @@ fn judge(relay: &Relay, outcomes: &Outcomes, published: &[MessageId]) -> Vec<Fai
             is_dead: *is_final || counts && tries >= relay.max_tries,
         }
     };
-    outcomes.failed.iter().zip(counts).map(judge).collect()
+    // Each failure of a job counts, so that its pauses grow until a reconciliation gets its turn.
+    let jobs = jobs.into_iter().map(|job| (job, true));
+    events.into_iter().zip(counts).chain(jobs).map(judge).collect()
 }
 
 /// Messages with the same order key are published one after the other, in their order. Every other message is independent.
@@ -136,57 +150,48 @@ fn lanes(messages: Vec<ClaimedMessage>) -> Vec<Vec<ClaimedMessage>> {
     lanes
 }
 
+/// Returns the messages of a lane up to the first that this relay cannot handle, and adds the others to `left`.
+fn own_part(relay: &Relay, lane: Vec<ClaimedMessage>, left: &mut Vec<MessageId>) -> Lane {
+    let mut own = Vec::new();
+    let mut rest = lane.into_iter();
+    for claimed in rest.by_ref() {
+        match Attempt::of(relay, &claimed) {
+            Ok(attempt) => own.push((claimed.message, attempt)),
+            Err(lack) => {
+                if relay.health().leave_to_others(&claimed.message) {
+                    event::waits(claimed.message.topic(), lack);
+                }
+                left.push(claimed.message.id());
+                break;
+            }
+        }
+    }
+    left.extend(rest.map(|claimed| claimed.message.id()));
+    own
+}
+
 /// Publishes messages one after the other, up to the first failure. Starts none that could outlast the lease.
-async fn run(relay: &Relay, lane: Vec<ClaimedMessage>, until: Instant) -> Outcomes {
+async fn run(relay: &Relay, lane: Lane, until: Instant) -> Outcomes {
     let within = relay.within.min(relay.lease / 2);
     let mut outcomes = Outcomes::default();
-    for ClaimedMessage { message, was_abandoned, is_damaged, unopened, .. } in lane {
+    for (message, attempt) in lane {
         let stopped = !outcomes.failed.is_empty() || !outcomes.untried.is_empty();
         if stopped || Instant::now() + within > until {
             outcomes.untried.push(message.id());
             continue;
         }
         let began = Instant::now();
-        // The message itself may be the reason why its relays died.
-        let tried = if was_abandoned && message.tries() >= relay.max_tries {
-            let count = message.tries();
-            Err((
-                format!("claimed {count} times, and the last relay stopped without recording a result"),
-                true,
-            ))
-        } else if is_damaged {
-            Err(("its headers do not decode".to_owned(), true))
-        } else if let Some(why) = unopened {
-            // Another relay, or the next deploy, may have the key.
-            Err((why.to_string(), !matches!(why, Unopened::NoKey(_))))
-        } else {
-            try_once(relay, &message, within).await
-        };
+        let tried = attempt.make(&message, within).await;
+        let is_final = matches!(tried, Err(Miss::Dead(_)));
         match tried {
             Ok(()) => outcomes.published.push(message),
-            Err((error, is_final)) => {
-                outcomes.failed.push(Failure {
-                    message,
-                    error,
-                    is_final,
-                    is_slow: began.elapsed() >= SLOW.min(within),
-                });
+            Err(Miss::Failed(error) | Miss::Dead(error)) => {
+                let is_slow = began.elapsed() >= SLOW.min(within);
+                outcomes.failed.push(Failure { message, error: bounded(&error), is_final, is_slow });
             }
         }
     }
     outcomes
-}
-
-/// Returns the error, and whether the message can never be published.
-async fn try_once(relay: &Relay, message: &Outgoing, within: Duration) -> Result<(), (String, bool)> {
-    // The call itself may panic before it returns a future.
-    let publishing = AssertUnwindSafe(async { relay.publisher.publish(message).await }).catch_unwind();
-    match timeout(within, publishing).await {
-        Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(error))) => Err((bounded(&error.to_string()), error.is::<Invalid>())),
-        Ok(Err(_)) => Err(("the publisher panicked".to_owned(), false)),
-        Err(_) => Err((format!("the broker did not acknowledge it within {within:?}"), false)),
-    }
 }
 
 /// Makes an error fit into its column.

@@ -4,7 +4,7 @@ use metrics::{counter, gauge};
 use tracing::{debug, error, warn};
 
 use super::RelayReport;
-use crate::outbox::{MessageId, OutboxStore};
+use crate::outbox::{OutboxStore, Outgoing, queued::is_job};
 
 pub(super) fn batch(report: RelayReport) {
     counter!("idem_outbox_published_total").increment(report.published);
@@ -23,12 +23,19 @@ pub(super) fn batch(report: RelayReport) {
     debug!(claimed = report.claimed, published = report.published, "relayed");
 }
 
-pub(super) fn failed(id: MessageId, tries: u32, error: &str, is_news: bool) {
+pub(super) fn failed(message: &Outgoing, error: &str, is_news: bool) {
+    let id = message.id();
+    let tries = message.tries() + 1;
+    let what = if is_job(message) { "a queued job failed" } else { "publishing a message failed" };
     if is_news {
-        warn!(message = %id, tries, error, "publishing a message failed");
+        warn!(message = %id, tries, error, "{what}");
     } else {
-        debug!(message = %id, tries, error, "publishing a message failed");
+        debug!(message = %id, tries, error, "{what}");
     }
+}
+
+pub(super) fn waits(topic: &str, why: &str) {
+    warn!(topic, "messages wait for another relay: {why}");
 }
 
 /// Sets the gauges of an outbox. A store calls this in its sweep, so that an alert sees late messages when no

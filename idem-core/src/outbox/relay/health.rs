@@ -1,10 +1,13 @@
 //! Tells a broker that is down from a message that it refuses.
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 
-use crate::outbox::MessageId;
+use crate::outbox::{MessageId, Outgoing, queued::is_job};
 
 /// How long a topic whose messages fail is left out.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -23,6 +26,8 @@ pub(super) struct Health {
     /// This number at the last success of each topic.
     topics: HashMap<String, u64>,
     paused: HashMap<String, Pause>,
+    /// The topics of the jobs that this relay has left to others. `None` stands for all events.
+    left: HashSet<Option<String>>,
 }
 
 /// The pause of a topic that fails.
@@ -56,6 +61,17 @@ impl Health {
         if is_slow || !self.paused.contains_key(topic) {
             self.paused.insert(topic.to_owned(), pause);
         }
+    }
+
+    /// Pauses the topic of a message that this relay cannot handle, so that another relay gets it. Returns whether
+    /// that is news.
+    pub(super) fn leave_to_others(&mut self, message: &Outgoing) -> bool {
+        // Like a slow topic, it gets no turns for new messages.
+        self.pause(message.topic(), true);
+        if self.left.len() > REMEMBERED {
+            self.left.clear();
+        }
+        self.left.insert(is_job(message).then(|| message.topic().to_owned()))
     }
 
     /// Ends all pauses.

@@ -1,0 +1,100 @@
+//! A service that queues payouts.
+
+use std::time::Duration;
+
+use idem::{
+    Effect, Engine, Job, Operation,
+    outbox::{Message, Relay, RelayReport},
+};
+
+use super::{Place, Store};
+use crate::bank::Bank;
+
+pub(crate) const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+pub(crate) struct Shop {
+    pub(crate) store: Store,
+    pub(crate) bank: Bank,
+    /// Its input is the amount.
+    pub(crate) payout: Job<i64, ()>,
+    _place: Place,
+}
+
+/// A message in the outbox.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Waits { tries: i64 },
+    Ended,
+    Dead,
+}
+
+impl Shop {
+    pub(crate) async fn open() -> Self {
+        let (store, place) = super::open().await;
+        store.migrate().await.unwrap();
+        sqlx::query("CREATE TABLE payouts (cents bigint)").execute(store.pool()).await.unwrap();
+        let bank = Bank::default();
+        Self { payout: payout(&store, &bank, KEYED), store, bank, _place: place }
+    }
+
+    pub(crate) fn with_effect(self, effect: Effect) -> Self {
+        Self { payout: payout(&self.store, &self.bank, effect), ..self }
+    }
+
+    pub(crate) fn with_key(self) -> Self {
+        let store = self.store.encrypted(idem::encryption::Keyring::new(&[7; 32]).unwrap());
+        Self { payout: payout(&store, &self.bank, KEYED), store, ..self }
+    }
+
+    pub(crate) fn relay(&self) -> Relay {
+        Relay::without_publisher(self.store.clone()).job(&self.payout)
+    }
+
+    pub(crate) async fn emit(&self, message: Message) {
+        let mut tx = self.store.pool().begin().await.unwrap();
+        self.store.outbox().add(&mut tx, message).await.unwrap();
+        tx.commit().await.unwrap();
+    }
+
+    pub(crate) async fn queue(&self, key: &str, cents: i64) {
+        self.emit(self.payout.message(key, cents).unwrap()).await;
+    }
+
+    pub(crate) async fn elapse(&self, by: Duration) {
+        super::elapse(&self.store, by).await;
+    }
+
+    /// Lets the longest pause of a message pass first.
+    pub(crate) async fn later(&self, relay: &Relay) -> RelayReport {
+        self.elapse(Duration::from_mins(15)).await;
+        relay.pass().await.unwrap()
+    }
+
+    pub(crate) async fn booked(&self) -> Vec<i64> {
+        let rows = sqlx::query_scalar("SELECT cents FROM payouts ORDER BY cents");
+        rows.fetch_all(self.store.pool()).await.unwrap()
+    }
+
+    /// In the order in which the messages were added.
+    pub(crate) async fn states(&self) -> Vec<State> {
+        let select = "SELECT published_at IS NOT NULL, dead_at IS NOT NULL, CAST(tries AS bigint)
+            FROM idempotency_key_outbox ORDER BY seq";
+        let rows = sqlx::query_as(select).fetch_all(self.store.pool()).await.unwrap();
+        let state = |row| match row {
+            (true, _, _) => State::Ended,
+            (_, true, _) => State::Dead,
+            (_, _, tries) => State::Waits { tries },
+        };
+        rows.into_iter().map(state).collect()
+    }
+}
+
+pub(crate) fn payout(store: &Store, bank: &Bank, effect: Effect) -> Job<i64, ()> {
+    let (store, bank) = (store.clone(), bank.clone());
+    Job::new(&Engine::new(store.clone()), "pay out", async move |mut op: Operation, cents: i64| {
+        op.effect("pay", effect, async |key| bank.pay(key.hex())).await?;
+        let mut tx = store.begin(op).await?;
+        sqlx::query("INSERT INTO payouts VALUES ($1)").bind(cents).execute(&mut *tx).await?;
+        Ok(tx.finish(()).await?)
+    })
+}
