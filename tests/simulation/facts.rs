@@ -99,6 +99,8 @@ pub(crate) struct History {
     pub(crate) last_wanted: Duration,
     pub(crate) sent: usize,
     pub(crate) in_flight: usize,
+    /// The messages that have queued it as a job.
+    pub(crate) queued: usize,
     /// Its client has last heard "not done", and none of its requests is under way.
     pub(crate) relies_on_not_done: bool,
     /// The calls that the service has sent, whether or not they arrived.

@@ -81,6 +81,8 @@ features! {
     Rehearsals 15,
     // Reconciliation and operators
     NewKeys 50,
+    // `Story::of` draws it, so that the other stories of the fixed seeds stay
+    QueuedJobs 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -90,7 +92,7 @@ impl Features {
     pub(crate) fn draw(random: &mut Rng) -> Self {
         let on = ALL
             .iter()
-            .filter(|(_, percent)| random.u8(0..100) < *percent)
+            .filter(|(_, percent)| *percent > 0 && random.u8(0..100) < *percent)
             .fold(Self(0), |all, it| all | it.0);
         // A reconciliation cannot tell whose call it is without a stored request: docs/reference/twice.md.
         let on = if on.has(Feature::TwoServices) { on.without(Feature::Consumers) } else { on };

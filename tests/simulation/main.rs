@@ -23,6 +23,7 @@ mod handler;
 mod host;
 mod judge;
 mod operator;
+mod outbox;
 mod process;
 mod program;
 mod provider;

@@ -15,7 +15,7 @@ use idem::{
     BoxError, Effect, Engine, Idempotency, Job, Operation, Policy, Problem, Scope,
     admin::Admin,
     engine::EffectName,
-    outbox::Relay,
+    outbox::{OutboxStore, Relay},
     redis_cache::{Hints, NegativeCache},
     worker::{Finding, Handler, OpenEffect, Worker},
 };
@@ -28,6 +28,7 @@ use crate::{
     features::Feature as F,
     handler::{App, Order, booking, effect, response},
     judge::Symptom,
+    outbox::Timeless,
     program::{Action, Call, Kind, calls},
     provider::LAG,
     story::{DAY, Entry, Purchase, Routes},
@@ -38,6 +39,8 @@ pub(crate) const RETENTION: Duration = Duration::from_hours(30 * 24);
 /// Clients send it, and no request is stored with it.
 pub(crate) const VERSION: &str = "api-version";
 pub(crate) const JOB: &str = "job";
+/// Fewer than by default, so that a story reaches a dead letter soon.
+pub(crate) const JOB_TRIES: u32 = 5;
 
 pub(crate) fn policy() -> Policy {
     Policy::default().retention(RETENTION)
@@ -54,6 +57,8 @@ pub(crate) struct Service {
     pub(crate) job: Job<String, String>,
     pub(crate) worker: Worker,
     pub(crate) relay: Relay,
+    /// It has no publisher, and the other one has no job.
+    pub(crate) job_relay: Relay,
 }
 
 impl Service {
@@ -85,11 +90,15 @@ impl Service {
         let typed = Job::new(&engine, "bolt", async move |op, body: String| {
             Ok(own.handle_as(op, Order::read(body.as_bytes())).await?.0)
         });
-        worker = if app.story.on.has(F::TwoServices) && process == 1 {
-            worker.finish("another job", job)
+        let outbox: Arc<dyn OutboxStore> = on_either!(&app.store, store => Arc::new(store.clone()));
+        let outbox = Timeless { store: outbox, host: Arc::clone(&app.host) };
+        let mut job_relay = Relay::without_publisher(outbox).max_tries(JOB_TRIES);
+        if app.story.on.has(F::TwoServices) && process == 1 {
+            worker = worker.finish("another job", job);
         } else {
-            worker.finish(JOB, job).job(&typed)
-        };
+            worker = worker.finish(JOB, job).job(&typed);
+            job_relay = job_relay.job(&typed);
+        }
         if !app.story.is_direct(process) {
             worker = worker.finish_all(idem.finisher_of(&router));
         }
@@ -100,7 +109,7 @@ impl Service {
             worker = reconciling(worker, &app);
         }
         let relay = on_either!(&app.store, store => Relay::new(store.clone(), Broker(Arc::clone(&app.host))));
-        Self { app, engine, router, job: typed, worker, relay }
+        Self { app, engine, router, job: typed, worker, relay, job_relay }
     }
 }
 

@@ -70,6 +70,9 @@ pub(crate) enum What {
     Wait(Duration),
     Work,
     Relay,
+    /// In place of a `Send` of a job.
+    Queue(usize),
+    RunJobs,
     Kill,
     Deploy(Routes),
     /// The next deploy of docs/guides/encryption.md.
@@ -150,7 +153,31 @@ impl Story {
             let move_ = [PAUSE, What::Work, later, What::Work, What::Copy { goes_back: false }];
             events.extend(move_.map(|what| Event::calm(what, 0)));
         }
-        Self { seed, on, purchases, events }
+        let story = Self { seed, on, purchases, events };
+        let random = &mut Rng::with_seed(!seed);
+        if random.bool() { story.with_queued_jobs(random) } else { story }
+    }
+
+    /// Queues most of its jobs. The troubles of such a request meet the relay, which may also come later.
+    fn with_queued_jobs(mut self, random: &mut Rng) -> Self {
+        for event in std::mem::take(&mut self.events) {
+            let process = random.usize(..PROCESSES);
+            match event.what {
+                What::Send(purchase)
+                    if self.purchases[purchase].entry == Entry::Job && random.u8(0..4) > 0 =>
+                {
+                    self.on = self.on | F::QueuedJobs;
+                    self.events.push(Event::calm(What::Queue(purchase), process));
+                    self.events
+                        .extend((random.u8(0..4) > 0).then_some(Event { what: What::RunJobs, ..event }));
+                }
+                What::Work | What::Relay if self.on.has(F::QueuedJobs) && random.bool() => {
+                    self.events.extend([Event { what: What::RunJobs, process, ..event.clone() }, event]);
+                }
+                _ => self.events.push(event),
+            }
+        }
+        self
     }
 
     /// With shared keys, the client of the second purchase uses those of the first, if it has another account.

@@ -1,5 +1,7 @@
 //! Plays a story: its events, and then a calm time in which everything has to come to rest.
 
+mod queue;
+
 use std::{
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     sync::{Arc, Mutex},
@@ -132,6 +134,7 @@ impl World<'_> {
 
     /// Lets worker, broker and relay work in rounds, until nothing is left or nothing changes any more.
     fn come_to_rest(&mut self) -> Backlog {
+        self.empty_queue();
         let mut rest = Rest::default();
         for round in 0..MOST_ROUNDS {
             let process = round % PROCESSES;
@@ -227,6 +230,8 @@ impl World<'_> {
                     host.state().relays.remove(&task);
                 });
             }),
+            What::Queue(purchase) => self.queue(purchase, event),
+            What::RunJobs => self.run_jobs(event),
             What::Kill => {
                 if let Some(killed) = self.processes[process].take() {
                     self.say(format!("Process {} is killed.", process + 1));
@@ -248,6 +253,7 @@ impl World<'_> {
     }
 
     fn check(&mut self) {
+        self.note_ended_jobs();
         let rows = self.rows();
         self.judge.at_any_time(&mut self.outside.facts(), &rows);
     }
