@@ -47,7 +47,8 @@ impl Bank {
     }
 }
 
-/// Acknowledges everything, like the receiver of the tutorial, unless it is down.
+/// Acknowledges everything, like the receiver of the tutorial, unless it is down. It refuses the topics
+/// `down` and `invalid`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Receiver {
     pub(crate) is_down: bool,
@@ -64,6 +65,9 @@ impl Receiver {
 impl Publisher for Receiver {
     async fn publish(&self, message: &Outgoing) -> Result<(), BoxError> {
         self.topics.lock().unwrap().push(message.topic().to_owned());
-        if self.is_down { Err("the receiver is down".into()) } else { Ok(()) }
+        if message.topic() == "invalid" {
+            return Err(idem::error::Invalid::new("topic", "another one").into());
+        }
+        if self.is_down || message.topic() == "down" { Err("the receiver is down".into()) } else { Ok(()) }
     }
 }

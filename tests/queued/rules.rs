@@ -302,6 +302,51 @@ async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended() {
 }
 
 #[tokio::test]
+async fn a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch() {
+    let shop = Shop::open().await;
+    let (begun, may_end) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
+    let gates = (Arc::clone(&begun), Arc::clone(&may_end));
+    let slow = Job::new(&Engine::new(shop.store.clone()), "slow", async move |_, (): ()| {
+        gates.0.add_permits(1);
+        Ok(gates.1.acquire().await.map(drop)?)
+    });
+    for key in 0..3 {
+        shop.emit(slow.message(key, ()).unwrap()).await;
+    }
+    let patience = Duration::from_mins(20);
+    let relay = shop.relay().job(&slow).concurrency(1).lease(3 * patience).within(patience);
+    let worker = Worker::new(&shop.store).with(relay).spawn();
+    begun.acquire().await.unwrap().forget();
+    // The first poll of `stop` asks for it.
+    tokio::join!(biased; worker.stop(patience), async { may_end.add_permits(1) });
+    assert_eq!(shop.states().await, [Ended, Waits { tries: 0 }, Waits { tries: 0 }]);
+}
+
+#[tokio::test]
+async fn a_draining_engine_uses_up_no_try() {
+    let shop = Shop::open().await;
+    let engine = Engine::new(shop.store.clone());
+    let job = Job::new(&engine, "late", async |_, (): ()| Ok(()));
+    shop.emit(job.message("a", ()).unwrap()).await;
+    engine.drain(Duration::ZERO).await;
+    assert_eq!(shop.relay().job(&job).max_tries(1).pass().await.unwrap().given_back, 1);
+    assert_eq!(shop.states().await, [Waits { tries: 0 }]);
+}
+
+#[tokio::test]
+async fn the_followers_of_dead_letters_do_not_end_a_pass() {
+    let shop = Shop::open().await;
+    shop.emit(Message::json("down", "").unwrap()).await;
+    shop.emit(Message::json("down", "").unwrap()).await;
+    for number in 0..24 {
+        shop.emit(Message::json("invalid", "").unwrap().ordered_by((number / 2).to_string()).unwrap()).await;
+    }
+    shop.emit(event()).await;
+    let report = Relay::new(shop.store.clone(), Receiver::default()).batch(2).pass().await.unwrap();
+    assert_eq!((report.dead, report.published), (12, 1));
+}
+
+#[tokio::test]
 async fn jobs_that_succeed_make_no_dead_letters_while_the_broker_is_down() {
     let shop = Shop::open().await;
     shop.emit(event()).await;

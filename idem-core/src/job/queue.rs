@@ -111,4 +111,8 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
             }
         }
     }
+
+    fn is_draining(&self) -> bool {
+        self.engine.is_draining()
+    }
 }

@@ -39,6 +39,8 @@ pub(crate) enum Miss {
 pub(crate) trait JobRunner: Debug + Send + Sync {
     /// Returns `Ok` only if the job has ended or is cancelled. The text of a miss is stored without encryption.
     async fn run_queued(&self, queued: QueuedJob) -> Result<(), Miss>;
+
+    fn is_draining(&self) -> bool;
 }
 
 pub(super) fn is_job(message: &Outgoing) -> bool {

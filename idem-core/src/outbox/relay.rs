@@ -20,6 +20,7 @@ use crate::{
     error::StoreError,
     worker::{Stop, Task, job_names::JobNames},
 };
+use batch::{Batch, Stops};
 use health::Health;
 
 /// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
@@ -169,7 +170,8 @@ impl Relay {
         self
     }
 
-    /// Sets how many messages of a batch are published or run at the same time. Default: 16; at least 1.
+    /// Sets how many messages of a batch are published or run at the same time. Default: 16; at least 1. A job that
+    /// outlasts [`within`](Self::within) no longer counts, so only the engine limits those.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
         self.concurrency = messages.max(1);
@@ -240,10 +242,10 @@ impl Relay {
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
         self.health().resume();
-        self.pass_until(|| false).await
+        self.pass_until(&|| false).await
     }
 
-    async fn pass_until(&self, stops: impl Fn() -> bool + Send) -> Result<RelayReport, StoreError> {
+    async fn pass_until(&self, stops: &Stops<'_>) -> Result<RelayReport, StoreError> {
         let (mut report, mut cursor, mut failed) = (RelayReport::default(), Cursor::default(), 0);
         // While nothing else is due, paused topics get turns for their new messages.
         let mut turn_until: Option<Instant> = None;
@@ -251,7 +253,8 @@ impl Relay {
             if stops() {
                 break;
             }
-            let Some(batch) = batch::publish(self, &mut cursor, turn_until.is_some()).await? else {
+            let published = batch::publish(self, &mut cursor, turn_until.is_some(), stops).await?;
+            let Some(Batch { report: batch, has_left_some }) = published else {
                 if turn_until.is_some() || self.health().first_tries().is_empty() {
                     break;
                 }
@@ -259,7 +262,7 @@ impl Relay {
                 continue;
             };
             report.add(batch);
-            let has_misses = batch.failed > batch.dead || batch.given_back > 0;
+            let has_misses = batch.failed > batch.dead || has_left_some;
             let has_failed = has_misses && turn_until.is_none() && self.health().has_pauses();
             failed = if batch.published > 0 { 0 } else { failed + u32::from(has_failed) };
             if failed == FAILED_BATCHES {
@@ -279,13 +282,13 @@ impl Relay {
 
 #[async_trait]
 impl Task for Relay {
-    /// Publishes messages until it has to stop, and then finishes the batch that has begun. A failed pass is logged, and the next one
-    /// starts after the pause.
+    /// Publishes messages until it has to stop, and then finishes the batch that has begun, but begins no further job.
+    /// A failed pass is logged, and the next one starts after the pause.
     async fn run(self: Box<Self>, mut stop: Stop) {
         let mut listener = Cursor::default();
         let mut looked_at: Option<Instant> = None;
         while !stop.is_asked() {
-            if let Err(error) = self.pass_until(|| stop.is_asked()).await {
+            if let Err(error) = self.pass_until(&|| stop.is_asked()).await {
                 warn!(%error, "relaying failed; trying again after the pause");
             }
             if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {

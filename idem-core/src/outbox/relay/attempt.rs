@@ -60,10 +60,16 @@ impl Attempt {
             return Ok(dead("it has the content type of a job, and another payload"));
         };
         match relay.jobs.get(&queued.name) {
+            Some(Some(job)) if job.is_draining() => Err("the engine of their job is draining"),
             Some(Some(job)) => Ok(Self::Run(Arc::clone(job), queued)),
             Some(None) => Err(TWO_JOBS),
             None => Err("this relay lacks their job; one of the relays needs it from `Relay::job`"),
         }
+    }
+
+    /// A batch of jobs can outlast a shutdown, which would then leave all of it unrecorded.
+    pub(super) fn is_too_late(&self, relay_stops: bool) -> bool {
+        matches!(self, Self::Run(job, _) if relay_stops || job.is_draining())
     }
 
     pub(super) async fn make(self, message: &Outgoing, within: Duration) -> Result<(), Miss> {

@@ -26,6 +26,15 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(15);
 /// A failure that takes so long holds up the other topics.
 const SLOW: Duration = Duration::from_millis(500);
 
+/// Says whether the relay has to stop.
+pub(super) type Stops<'a> = dyn Fn() -> bool + Sync + 'a;
+
+pub(super) struct Batch {
+    pub(super) report: RelayReport,
+    /// It had messages that only another relay can handle.
+    pub(super) has_left_some: bool,
+}
+
 /// Messages that are tried one after the other.
 type Lane = Vec<(Outgoing, Attempt)>;
 
@@ -52,7 +61,8 @@ pub(super) async fn publish(
     relay: &Relay,
     cursor: &mut Cursor,
     has_first_tries: bool,
-) -> Result<Option<RelayReport>, StoreError> {
+    stops: &Stops<'_>,
+) -> Result<Option<Batch>, StoreError> {
     let (paused_topics, is_probe) = relay.health().paused();
     let first_tries = if has_first_tries { relay.health().first_tries() } else { Vec::new() };
     let few = u32::try_from(relay.concurrency).ok().filter(|_| is_probe).unwrap_or(u32::MAX);
@@ -69,10 +79,11 @@ pub(super) async fn publish(
     let (store, token) = (&relay.store, request.token);
     let mut left = Vec::new();
     let lanes: Vec<_> = lanes(messages).into_iter().map(|lane| own_part(relay, lane, &mut left)).collect();
+    let has_left_some = !left.is_empty();
     // First, so that slow jobs of this relay do not hold up the messages of another.
     let left = if left.is_empty() { Ok(0) } else { store.release_messages(token, &left).await };
     let outcomes = stream::iter(lanes)
-        .map(|lane| run(relay, lane, until))
+        .map(|lane| run(relay, lane, until, stops))
         .buffer_unordered(relay.concurrency)
         .fold(Outcomes::default(), async |mut all, lane| {
             all.published.extend(lane.published);
@@ -100,7 +111,7 @@ pub(super) async fn publish(
     let lost = ((ids.len() + failures.len()) as u64).saturating_sub(published + failed);
     let report = RelayReport { claimed, published, failed, dead, given_back, lost };
     event::batch(report);
-    Ok(Some(report))
+    Ok(Some(Batch { report, has_left_some }))
 }
 
 /// Decides what each failure means for its message and its topic. Only events say something about the broker.
@@ -171,12 +182,12 @@ fn own_part(relay: &Relay, lane: Vec<ClaimedMessage>, left: &mut Vec<MessageId>)
 }
 
 /// Publishes messages one after the other, up to the first failure. Starts none that could outlast the lease.
-async fn run(relay: &Relay, lane: Lane, until: Instant) -> Outcomes {
+async fn run(relay: &Relay, lane: Lane, until: Instant, stops: &Stops<'_>) -> Outcomes {
     let within = relay.within.min(relay.lease / 2);
     let mut outcomes = Outcomes::default();
     for (message, attempt) in lane {
         let stopped = !outcomes.failed.is_empty() || !outcomes.untried.is_empty();
-        if stopped || Instant::now() + within > until {
+        if stopped || Instant::now() + within > until || attempt.is_too_late(stops()) {
             outcomes.untried.push(message.id());
             continue;
         }
