@@ -13,6 +13,7 @@
 mod api;
 mod backend;
 mod client;
+mod defaults;
 mod file;
 mod history;
 #[path = "7dc7878/mod.rs"]

@@ -27,6 +27,7 @@ PROGRAMS: list[str] = [
     "crashes",
     "controls",
     "sqlite",
+    "compat",
 ]
 PROGRAMS_AT_ONCE: int = 3
 MAY_FAIL: Path = Path(__file__).with_name("may-fail.txt")
