@@ -27,6 +27,8 @@ mod snippets {
     struct Retention;
     #[doc = include_str!("../docs/guides/status.md")]
     struct Status;
+    #[doc = include_str!("../docs/guides/resume.md")]
+    struct Resume;
     #[doc = include_str!("../docs/guides/rows.md")]
     struct Rows;
     #[doc = include_str!("../docs/guides/sqlite.md")]

@@ -1,15 +1,18 @@
-use axum::{extract::Request, extract::State, middleware::Next, response::Response};
+use axum::{extract::Request, extract::State, http::StatusCode, middleware::Next, response::Response};
+use idem::Problem;
 
-use crate::{App, error::AppError};
+use crate::App;
 
 #[derive(Clone)]
 pub struct Account(pub String);
 
-pub async fn authenticate(app: State<App>, mut request: Request, next: Next) -> Result<Response, AppError> {
+pub async fn authenticate(app: State<App>, mut request: Request, next: Next) -> Result<Response, Problem> {
     let header = request.headers().get("authorization").and_then(|value| value.to_str().ok());
     let token = header.and_then(|value| value.strip_prefix("Bearer "));
     let query = sqlx::query_scalar("SELECT id FROM accounts WHERE token = $1").bind(token);
-    let account = query.fetch_optional(app.store.pool()).await?.ok_or(AppError::Unauthorized)?;
+    let Some(account) = query.fetch_optional(app.store.pool()).await? else {
+        return Err(Problem::new(StatusCode::UNAUTHORIZED, "The token is wrong"));
+    };
     request.extensions_mut().insert(Account(account));
     Ok(next.run(request).await)
 }

@@ -1,5 +1,4 @@
 mod auth;
-mod error;
 pub mod events;
 mod payments;
 pub mod provider;
@@ -15,8 +14,9 @@ pub type Store = idem::SqliteStore;
 
 pub const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS accounts (id text PRIMARY KEY, token text UNIQUE);
+CREATE TABLE IF NOT EXISTS orders (account text, id text, payment text UNIQUE, PRIMARY KEY (account, id));
 CREATE TABLE IF NOT EXISTS payments
-    (id text PRIMARY KEY, account text, cents bigint, refunded bigint, state text);
+    (id text PRIMARY KEY, account text, cents bigint, refunded bigint, state text, order_id text);
 CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents bigint)";
 
 #[derive(Clone)]

@@ -1,12 +1,17 @@
 use std::time::Duration;
 
-use axum::{Extension, Json, extract::State};
-use idem::{Effect, Operation, Reply, StoredResponse, engine::EffectName, outbox::Message};
+use axum::{Extension, Json, extract::State, http::StatusCode};
+use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
 use serde_json::json;
 
-use crate::{App, auth::Account, error::AppError, provider::Outcome};
+use crate::{App, auth::Account, provider::Outcome};
 
 pub const CHARGE: EffectName<Outcome> = EffectName::new("charge");
+
+/// An order has a row while a payment for it is under way, pending or paid.
+const TAKE_ORDER: &str = "INSERT INTO orders VALUES ($1, $2, NULL) ON CONFLICT DO NOTHING";
+const KEEP_ORDER: &str = "UPDATE orders SET payment = $3 WHERE account = $1 AND id = $2";
+const FREE_ORDER: &str = "DELETE FROM orders WHERE account = $1 AND id = $2";
 
 #[derive(serde::Deserialize)]
 pub struct Payment {
@@ -20,24 +25,39 @@ pub async fn create(
     State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
     Json(Payment { order, card, cents }): Json<Payment>,
-) -> Result<Reply, AppError> {
+) -> Result<Reply, Problem> {
     if cents <= 0 {
-        return Err(AppError::BadAmount);
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
+    let of_order = |sql| sqlx::query(sql).bind(&account).bind(&order);
+    let step = app.store.step(&mut op, "take order", async |tx| {
+        if of_order(TAKE_ORDER).execute(&mut **tx).await?.rows_affected() == 0 {
+            return Err(Problem::new(StatusCode::CONFLICT, "The order has another payment").into());
+        }
+        Ok(())
+    });
+    step.await?;
+
     let body = json!({ "card": card, "cents": cents });
-    let name = CHARGE.input(&body).reference(order);
+    let name = CHARGE.input(&body).reference(&order);
     let keyed = Effect::keyed(Duration::from_hours(6));
-    let outcome = op.effect(name, keyed, async |key| app.provider.create("charges", &key, &body).await);
-    let (id, state, status) = match outcome.await? {
+    let outcome =
+        op.effect(name, keyed, async |key| app.provider.create("charges", &key, &body).await).await?;
+
+    let mut tx = app.store.begin(op).await?;
+    let (id, state, status) = match outcome {
         Outcome::Done { id } => (id, "paid", 201),
         Outcome::Pending { id } => (id, "pending", 202),
+        Outcome::Failed { id } => (id, "failed", 402),
         Outcome::Declined => {
-            return Ok(op.complete(StoredResponse::json(402, "The payment was declined")?).await?.into());
+            of_order(FREE_ORDER).execute(&mut *tx).await?;
+            return Ok(tx.complete(StoredResponse::json(402, "The payment was declined")?).await?.into());
         }
     };
-    let mut tx = app.store.begin(op).await?;
-    let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, 0, $4)");
-    insert.bind(&id).bind(account).bind(cents).bind(state).execute(&mut *tx).await?;
+    let update = if state == "failed" { of_order(FREE_ORDER) } else { of_order(KEEP_ORDER).bind(&id) };
+    update.execute(&mut *tx).await?;
+    let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, 0, $4, $5)").bind(&id).bind(&account);
+    insert.bind(cents).bind(state).bind(&order).execute(&mut *tx).await?;
     let payment = json!({ "id": id, "state": state });
     tx.emit(Message::json(format!("payment.{state}"), &payment)?.ordered_by(&id)?).await?;
     Ok(tx.complete(StoredResponse::json(status, &payment)?).await?.into())

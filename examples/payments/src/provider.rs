@@ -12,8 +12,16 @@ pub struct Provider {
 /// A definite result of a call. idem stores it as JSON.
 #[derive(Serialize, Deserialize)]
 pub enum Outcome {
-    Done { id: String },
-    Pending { id: String },
+    Done {
+        id: String,
+    },
+    Pending {
+        id: String,
+    },
+    /// The provider has declined it and given it an id, under which it may still succeed.
+    Failed {
+        id: String,
+    },
     Declined,
 }
 
@@ -28,7 +36,7 @@ impl Created {
         match self.status.as_str() {
             "succeeded" => Some(Outcome::Done { id: self.id }),
             "pending" | "requires_action" if what == "charges" => Some(Outcome::Pending { id: self.id }),
-            "failed" => Some(Outcome::Declined),
+            "failed" => Some(Outcome::Failed { id: self.id }),
             _ => None,
         }
     }
@@ -43,7 +51,10 @@ impl Provider {
         };
         match response.status().as_u16() {
             200..=299 => response.json::<Created>().await?.outcome(what).ok_or(Fault::unknown("not decided")),
-            402 => Ok(Outcome::Declined),
+            402 => match serde_json::from_slice::<Created>(&response.bytes().await?) {
+                Ok(created) => Ok(Outcome::Failed { id: created.id }),
+                Err(_) => Ok(Outcome::Declined),
+            },
             // The provider checks a request before its key, so this says nothing about an earlier call.
             400 | 404 | 422 if !key.is_repeat() => Ok(Outcome::Declined),
             status @ (401 | 403 | 429) => Err(Fault::not_done(format!("the provider returned {status}"))),

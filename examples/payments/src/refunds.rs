@@ -1,8 +1,8 @@
-use axum::{Extension, Json, extract::Path, extract::State};
-use idem::{Effect, Operation, Reply, StoredResponse, engine::EffectName};
+use axum::{Extension, Json, extract::Path, extract::State, http::StatusCode};
+use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 use serde_json::json;
 
-use crate::{App, auth::Account, error::AppError, provider::Outcome};
+use crate::{App, auth::Account, provider::Outcome};
 
 pub const REFUND: EffectName<Outcome> = EffectName::new("refund");
 
@@ -15,19 +15,23 @@ pub async fn create(
     Extension(Account(account)): Extension<Account>,
     Path(payment): Path<String>,
     Json(cents): Json<i64>,
-) -> Result<Reply, AppError> {
+) -> Result<Reply, Problem> {
     if cents <= 0 {
-        return Err(AppError::BadAmount);
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
     let reserve = |cents| sqlx::query(RESERVE).bind(cents).bind(&payment).bind(&account);
     let step = app.store.step(&mut op, "reserve", async |tx| {
-        let reserved = reserve(cents).execute(&mut **tx).await?.rows_affected() > 0;
-        if reserved { Ok(()) } else { Err(AppError::NotRefundable.into()) }
+        if reserve(cents).execute(&mut **tx).await?.rows_affected() == 0 {
+            return Err(
+                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Not that much is left to refund").into()
+            );
+        }
+        Ok(())
     });
     step.await?;
 
     let body = json!({ "charge": payment, "cents": cents });
-    let name = REFUND.reference(format!("{cents} cents of {payment}"));
+    let name = REFUND.reference(&payment);
     let call = async |key| app.provider.create("refunds", &key, &body).await;
     let outcome = op.effect(name, Effect::at_most_once(), call).await?;
 

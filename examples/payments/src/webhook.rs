@@ -1,21 +1,27 @@
 use axum::{Json, body::Bytes, extract::State, http::HeaderMap, http::StatusCode};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use idem::outbox::Message;
+use idem::{Problem, outbox::Message};
 use serde_json::{Value, json};
 
-use crate::{App, error::AppError};
+use crate::App;
 
 /// A customer can still pay after a failure, so only `paid` is final.
 const SETTLE: &str = "UPDATE payments SET state = $1 WHERE id = $2 AND state NOT IN ('paid', $1)";
+/// Changes no row if another payment has the order.
+const TAKE_ORDER: &str = "INSERT INTO orders SELECT account, order_id, id FROM payments WHERE id = $1
+    ON CONFLICT (account, id) DO UPDATE SET payment = $1 WHERE orders.payment = $1";
+const FREE_ORDER: &str = "DELETE FROM orders WHERE payment = $1";
 
 fn verify(secret: &str, headers: &HeaderMap, body: &[u8]) -> Option<()> {
     let mac = Hmac::<sha2::Sha256>::new_from_slice(secret.as_bytes()).ok()?.chain_update(body);
     mac.verify_slice(&BASE64_STANDARD.decode(headers.get("signature")?).ok()?).ok()
 }
 
-pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result<StatusCode, AppError> {
-    verify(&app.provider.webhook_secret, &headers, &body).ok_or(AppError::Unauthorized)?;
+pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result<StatusCode, Problem> {
+    if verify(&app.provider.webhook_secret, &headers, &body).is_none() {
+        return Ok(StatusCode::UNAUTHORIZED);
+    }
     let Ok(Json(event)) = Json::<Value>::from_bytes(&body) else { return Ok(StatusCode::BAD_REQUEST) };
     let (id, charge, state) = match ["type", "id", "charge"].map(|field| event[field].as_str()) {
         [Some("charge.succeeded"), Some(id), Some(charge)] => (id, charge, "paid"),
@@ -31,7 +37,10 @@ pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result
     if app.store.inbox().once(&mut tx, "provider webhooks", id).await?
         && sqlx::query(SETTLE).bind(state).bind(charge).execute(&mut *tx).await?.rows_affected() > 0
     {
-        let message = Message::json(format!("payment.{state}"), &json!({ "id": charge, "state": state }))?;
+        let update = sqlx::query(if state == "paid" { TAKE_ORDER } else { FREE_ORDER }).bind(charge);
+        let has_order = update.execute(&mut *tx).await?.rows_affected() > 0;
+        let change = if state == "paid" && !has_order { "duplicate" } else { state };
+        let message = Message::json(format!("payment.{change}"), &json!({ "id": charge, "state": state }))?;
         app.store.outbox().add(&mut tx, message.ordered_by(charge)?).await?;
     }
     app.store.commit(tx).await?;

@@ -37,7 +37,7 @@ async fn send(
     (path, body): (&str, Value),
 ) -> Result<(u16, i64), BoxError> {
     let store = trial.harness().sqlite();
-    let payment = "INSERT INTO payments VALUES ('ch_0', 'a', 500, 0, 'paid')";
+    let payment = "INSERT INTO payments VALUES ('ch_0', 'a', 500, 0, 'paid', 'o0')";
     for sql in [TABLES, "INSERT INTO accounts VALUES ('a', 't')", payment] {
         sqlx::raw_sql(sql).execute(store.pool()).await?;
     }
@@ -64,6 +64,10 @@ async fn a_payment_is_charged_and_booked_once() {
             let bank = quirk.into_iter().fold(trial.provider("bank"), testing::Provider::with);
             let request = ("/payments", json!({ "order": "o1", "card": "visa", "cents": 200 }));
             assert_eq!((send(trial, &bank, request).await?, bank.ledger().len()), (expected, charges));
+            // A declined order is free for another card.
+            let orders = sqlx::query_as("SELECT count(*), count(payment) FROM orders");
+            let orders: (u8, u8) = orders.fetch_one(trial.harness().sqlite().pool()).await?;
+            assert_eq!([orders.0, orders.1].map(usize::from), [charges; 2]);
             Ok(())
         })
         .await;

@@ -33,7 +33,8 @@ async fn serve(router: Router) -> String {
 }
 
 impl Shop {
-    /// The provider gives these statuses in turn, each with the status in its body.
+    /// The provider gives these statuses in turn, each with the status in its body. `ID: ` before that names another
+    /// charge than `ch_1`, or none.
     async fn with(script: &[(u16, &'static str)]) -> Self {
         let script = Arc::new(Mutex::new(VecDeque::from(script.to_vec())));
         let keys = Arc::<Mutex<HashSet<_>>>::default();
@@ -41,7 +42,8 @@ impl Shop {
         let answer = async move |headers: HeaderMap| {
             seen.lock().unwrap().extend(headers.get("idempotency-key").cloned());
             let (code, status) = script.lock().unwrap().pop_front().expect("a further call");
-            let body = json!({ "id": "ch_1", "status": status });
+            let (id, status) = status.split_once(": ").unwrap_or(("ch_1", status));
+            let body = json!({ "id": (!id.is_empty()).then_some(id), "status": status });
             (StatusCode::from_u16(code).unwrap(), [("location", "/moved")], Json(body))
         };
         let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
@@ -69,7 +71,11 @@ impl Shop {
     }
 
     async fn pay(&self) -> u16 {
-        self.post("/payments", "p1", json!({ "order": "o1", "card": "visa", "cents": 500 })).await
+        self.pay_with("p1").await
+    }
+
+    async fn pay_with(&self, key: &str) -> u16 {
+        self.post("/payments", key, json!({ "order": "o1", "card": "visa", "cents": 500 })).await
     }
 
     async fn refund(&self, key: &str) -> u16 {
@@ -108,7 +114,7 @@ async fn the_status_in_the_body_decides() {
     for (status, expected, booked) in [
         ("succeeded", 201, &["paid", "payment.paid"][..]),
         ("requires_action", 202, &["payment.pending", "pending"]),
-        ("failed", 402, &[]),
+        ("failed", 402, &["failed", "payment.failed"]),
         ("new to us", 503, &[]),
     ] {
         let shop = Shop::with(&[(200, status)]).await;
@@ -141,6 +147,60 @@ async fn a_success_replaces_a_failure_and_not_the_other_way_round() {
         assert_eq!(shop.event(id, kind, Some("ch_1")).await, 204);
     }
     assert_eq!(shop.booked().await, ["paid", "payment.failed", "payment.paid", "payment.pending"]);
+}
+
+#[tokio::test]
+async fn a_decline_with_an_id_is_booked_and_its_webhooks_work_in_both_directions() {
+    for code in [200, 402] {
+        let shop = Shop::with(&[(code, "failed")]).await;
+        assert_eq!(shop.pay().await, 402);
+        assert_eq!(shop.event("e1", "charge.failed", Some("ch_1")).await, 204);
+        assert_eq!(shop.event("e2", "charge.succeeded", Some("ch_1")).await, 204);
+        assert_eq!(shop.booked().await, ["paid", "payment.failed", "payment.paid"]);
+        assert_eq!(shop.pay_with("another-card").await, 409);
+    }
+}
+
+#[tokio::test]
+async fn two_keys_at_once_pay_an_order_once() {
+    for _ in 0..10 {
+        let shop = Shop::with(&[(200, "succeeded"), (200, "ch_2: succeeded")]).await;
+        let mut statuses: [u16; 2] = tokio::join!(shop.pay_with("tab-1"), shop.pay_with("tab-2")).into();
+        statuses.sort();
+        assert_eq!((statuses, shop.keys.lock().unwrap().len()), ([201, 409], 1));
+        assert_eq!(shop.booked().await, ["paid", "payment.paid"]);
+    }
+}
+
+#[tokio::test]
+async fn an_order_takes_no_second_payment_while_the_first_is_open_or_pending() {
+    let shop = Shop::with(&[(504, ""), (200, "pending"), (200, "ch_2: succeeded")]).await;
+    assert_eq!([shop.pay().await, shop.pay_with("p2").await], [503, 409]);
+    assert_eq!([shop.pay().await, shop.pay_with("p3").await], [202, 409]);
+    assert_eq!(shop.event("e1", "charge.failed", Some("ch_1")).await, 204);
+    assert_eq!(shop.pay_with("p4").await, 201);
+}
+
+#[tokio::test]
+async fn a_declined_order_takes_another_card_and_a_late_success_is_a_duplicate() {
+    let shop =
+        Shop::with(&[(402, ": "), (200, "failed"), (200, "ch_2: succeeded"), (200, "succeeded")]).await;
+    assert_eq!([shop.pay_with("p0").await, shop.pay().await, shop.pay_with("p2").await], [402, 402, 201]);
+    for id in ["e1", "e1", "another event for the same change"] {
+        assert_eq!(shop.event(id, "charge.succeeded", Some("ch_1")).await, 204);
+    }
+    let booked = ["paid", "paid", "payment.duplicate", "payment.failed", "payment.paid"];
+    assert_eq!(shop.booked().await, booked);
+    assert_eq!([shop.refund("r1").await, shop.pay_with("p3").await], [201, 409]);
+}
+
+#[test]
+fn the_recorded_results_of_an_earlier_copy_decode() {
+    for recorded in [json!("Declined"), json!({ "Done": { "id": "a" } }), json!({ "Pending": { "id": "a" } })]
+    {
+        let outcome: payments::provider::Outcome = serde_json::from_value(recorded.clone()).unwrap();
+        assert_eq!(json!(outcome), recorded);
+    }
 }
 
 /// The first call is still under way, or a restored backup knows only its key.

@@ -2,6 +2,7 @@
 //!
 //! It declines the card `declined`. For an amount of 13 cents it does the work, and then returns 504 once.
 //! A charge of the card `pending` succeeds later, if `WEBHOOK_SECRET` is set: the event goes to `WEBHOOK_URL`.
+//! So does one of the card `late`, which fails at first.
 
 use std::{
     env,
@@ -41,9 +42,13 @@ async fn create(
     // From the key, so that a restarted mock repeats no id.
     let id = format!("{}_{:.8}", if what == "charges" { "ch" } else { "re" }, key);
     println!("{id}: {} cents", body["cents"]);
-    let is_pending = body["card"] == "pending";
-    let created = json!({ "id": id, "status": if is_pending { "pending" } else { "succeeded" } });
-    if is_pending {
+    let status = match body["card"].as_str() {
+        Some("pending") => "pending",
+        Some("late") => "failed",
+        _ => "succeeded",
+    };
+    let created = json!({ "id": id, "status": status });
+    if status != "succeeded" {
         tokio::spawn(notify(id));
     }
     ledger.push((key.to_owned(), created.clone()));
