@@ -98,6 +98,10 @@ fn advice(warning: Warning) -> &'static str {
             "long journals need the _part table; grant this role SELECT, INSERT and DELETE on it, without \
              row level security"
         }
+        Warning::IsolationLowered => {
+            "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \
+             read with a conditional UPDATE, or with SELECT ... FOR UPDATE"
+        }
         _ => "see the documentation of `idem_postgres::Warning`",
     }
 }

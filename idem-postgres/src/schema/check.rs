@@ -1,6 +1,8 @@
 //! Checks that the server keeps the writes that it acknowledges, and that this role can see and write every row.
 
 use idem_core::error::{StoreError, StoreErrorKind};
+use sqlx::Row as _;
+use tokio::time::timeout;
 
 use crate::{
     Distribution, citus,
@@ -151,6 +153,7 @@ impl PostgresStore {
             (is("unlogged")?, Warning::UnloggedTable),
             (settings.schema_found && is("hidden")?, Warning::HiddenTables),
             (is("lacks_parts")? || is("filters_parts")?, Warning::PartsDenied),
+            (self.has_higher_isolation().await, Warning::IsolationLowered),
         ];
         let mut warnings: Vec<_> =
             warnings.into_iter().filter_map(|(holds, it)| holds.then_some(it)).collect();
@@ -168,5 +171,13 @@ impl PostgresStore {
             distribution: self.sessions.citus().distribution(),
             warnings,
         })
+    }
+
+    /// Asks the application's pool, since the store's own connections set their level. A pool that is busy or fails
+    /// only costs the warning.
+    async fn has_higher_isolation(&self) -> bool {
+        let ask = sqlx::raw_sql("SHOW default_transaction_isolation").fetch_one(self.pool());
+        let Ok(Ok(row)) = timeout(self.settings.call_timeout, ask).await else { return false };
+        matches!(row.try_get(0), Ok("repeatable read" | "serializable"))
     }
 }

@@ -40,4 +40,7 @@ pub enum Warning {
     /// A consumer of logical changes counts as a synchronous standby, so a failover can lose keys. Name only
     /// physical standbys in `synchronous_standby_names`.
     StandbyLogical,
+    /// The default isolation level is above READ COMMITTED, which `begin` and `step` use all the same. Protect
+    /// what they read with a conditional `UPDATE`, or with `SELECT … FOR UPDATE`.
+    IsolationLowered,
 }

@@ -51,6 +51,22 @@ async fn refusal(options: PgConnectOptions) -> String {
 }
 
 #[tokio::test]
+async fn check_warns_if_the_default_isolation_is_higher_than_that_of_a_step() {
+    let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "on").start().await;
+    for (level, is_higher) in [("read committed", false), ("repeatable read", true), ("serializable", true)] {
+        let rig = Rig::on(&server, 2, Settings::new()).await;
+        rig.sql(format!(
+            "ALTER DATABASE {} SET default_transaction_isolation TO '{level}'",
+            rig.database.name()
+        ))
+        .await;
+        let store = PostgresStore::connect(&rig.database.url()).await.expect("a store");
+        let warnings = store.check().await.expect("it may be used").warnings;
+        assert_eq!(format!("{warnings:?}"), if is_higher { "[IsolationLowered]" } else { "[]" }, "{level}");
+    }
+}
+
+#[tokio::test]
 async fn a_server_whose_commits_are_not_durable_is_refused() {
     let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "off").start().await;
     let rig = Rig::on(&server, 2, Settings::new()).await;

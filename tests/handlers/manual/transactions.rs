@@ -285,6 +285,38 @@ mod rows {
     handlers_of!("rows");
 
     #[tokio::test]
+    async fn two_keys_that_wait_for_one_balance_spend_it_once() {
+        use tower::ServiceExt as _;
+        let harness = postgres().await;
+        let store = harness.postgres();
+        let table =
+            "CREATE TABLE balances (account bigint, cents bigint); INSERT INTO balances VALUES (1, 100)";
+        sqlx::raw_sql(table).execute(store.pool()).await.unwrap();
+        let own = store.clone();
+        let spend = async move |mut op: Operation| {
+            debit(&mut op, &own, 1, 100).await?;
+            rig::end(op, 201).await
+        };
+        let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok());
+        let app = Router::new().route("/", post(idem.resumable(spend)));
+        let send = async |key| {
+            let request = Request::post("/").header("idempotency-key", key).body(String::new()).unwrap();
+            app.clone().oneshot(request).await.unwrap().status().as_u16()
+        };
+        let mut lock = store.pool().begin().await.unwrap();
+        sqlx::query("SELECT FROM balances FOR UPDATE").execute(&mut *lock).await.unwrap();
+        let unlock = async {
+            let waiting = "SELECT count(*) FROM pg_stat_activity
+                WHERE datname = current_database() AND wait_event_type = 'Lock' AND query LIKE '%balances%'";
+            while number(&store, waiting).await < 2 {}
+            lock.commit().await.unwrap();
+        };
+        let (first, second, ()) = tokio::join!(send("a"), send("b"), unlock);
+        assert_eq!((first.min(second), first.max(second)), (201, 402));
+        assert_eq!(number(&store, "SELECT cents FROM balances").await, 0);
+    }
+
+    #[tokio::test]
     async fn a_reservation_an_order_and_its_event_are_written_once() {
         const TABLES: &str = "CREATE TABLE orders (id bigserial, item text);
             CREATE TABLE reservation (id bigserial, item text)";
