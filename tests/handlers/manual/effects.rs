@@ -47,7 +47,16 @@ mod batches {
 }
 
 mod charge {
-    use idem::{error::ErrorKind, testing::Quirk};
+    use std::time::SystemTime;
+
+    use http::StatusCode;
+    use idem::{
+        Engine, Fault, Scope, SqliteStore,
+        engine::ProviderKey,
+        error::ErrorKind,
+        testing::{Quirk, SqliteHarness},
+    };
+    use tower::ServiceExt as _;
 
     use super::*;
 
@@ -55,6 +64,40 @@ mod charge {
 
     thread_local! {
         static IS_SOLD_OUT: Cell<bool> = const { Cell::new(false) };
+        static IS_LATE: Cell<bool> = const { Cell::new(false) };
+        /// While it is `Some`, every call times out, and is counted.
+        static OUTAGE: Cell<Option<u32>> = const { Cell::new(None) };
+    }
+
+    fn now() -> SystemTime {
+        SystemTime::UNIX_EPOCH + Duration::from_hours(IS_LATE.get().into())
+    }
+
+    fn reach() -> Result<(), ProviderError> {
+        let Some(calls) = OUTAGE.get() else { return Ok(()) };
+        OUTAGE.set(Some(calls + 1));
+        Err(ProviderError::TimedOut)
+    }
+
+    async fn authorize(key: &str) -> Result<Option<String>, ProviderError> {
+        reach()?;
+        match call("authorize", key).await {
+            Err(ProviderError::Declined) => Ok(None),
+            other => other.map(Some),
+        }
+    }
+
+    async fn capture(_: &str, key: &str) -> Result<bool, ProviderError> {
+        call("capture", key).await.map(|_| true)
+    }
+
+    async fn one_seat(store: &SqliteStore) {
+        let table = "CREATE TABLE shows (id int, free int); INSERT INTO shows VALUES (7, 1)";
+        sqlx::raw_sql(table).execute(store.pool()).await.unwrap();
+    }
+
+    async fn free_seats(store: &SqliteStore) -> i64 {
+        sqlx::query_scalar("SELECT free FROM shows").fetch_one(store.pool()).await.unwrap()
     }
 
     fn is_sold_out() -> Ready<io::Result<bool>> {
@@ -62,6 +105,7 @@ mod charge {
     }
 
     async fn cancel(key: &str) -> Result<(), ProviderError> {
+        reach()?;
         super::super::BANK.with_borrow(Clone::clone).unwrap().void(key).await
     }
 
@@ -80,6 +124,46 @@ mod charge {
                 Ok(())
             })
             .await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_held_seat_is_paid_or_free_whether_the_retry_comes_in_time_or_late() {
+        for (is_late, declines) in [(false, false), (true, false), (false, true)] {
+            let given_up = Cell::new(0);
+            crash_test(SqliteHarness::start().await, async |trial| {
+                let (store, bank) = (trial.harness().sqlite(), trial.provider("bank"));
+                let bank = install(if declines { bank.declining() } else { bank });
+                one_seat(&store).await;
+                let app = app(trial, &store, |op, store| buy_a_ticket(op, store, 7));
+                IS_LATE.set(false);
+                trial.send_once(&app, &request("{}")).await;
+                IS_LATE.set(is_late);
+                let status = trial.send(&app, &request("{}")).await.status().as_u16();
+                let expected = if status == 201 { (201, "authorize, capture", 0) } else { (402, "", 1) };
+                assert_eq!((status, &*bank.ledger().join(", "), free_seats(&store).await), expected);
+                given_up.set(given_up.get() + usize::from(status == 402));
+                Ok(())
+            })
+            .await;
+            assert_eq!(given_up.get() > 0, is_late || declines);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_held_seat_comes_free_while_the_provider_is_down() {
+        let harness = SqliteHarness::start().await;
+        let store = harness.sqlite();
+        one_seat(&store).await;
+        let (own, idem) =
+            (store.clone(), Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()));
+        let app = Router::new().route("/", post(idem.resumable(move |op| buy_a_ticket(op, own, 7))));
+        OUTAGE.set(Some(0));
+        // The late runs make one call each, which is the void.
+        for (is_late, free, calls) in [(false, 0, 1), (false, 0, 2), (true, 1, 3), (true, 1, 4)] {
+            IS_LATE.set(is_late);
+            let status = app.clone().oneshot(request("{}")).await.unwrap().status();
+            assert_eq!((status.as_u16(), free_seats(&store).await, OUTAGE.get()), (503, free, Some(calls)));
         }
     }
 
