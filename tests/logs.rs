@@ -49,6 +49,7 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
     runtime.block_on(decide_everything()).expect("it runs");
     runtime.block_on(wait_for_a_takeover()).expect("it runs");
     runtime.block_on(change_the_types_of_a_job()).expect("it runs");
+    runtime.block_on(miswire_a_worker()).expect("it runs");
     runtime.block_on(ask_for_everything()).expect("it runs");
 
     let log = String::from_utf8(log.0.lock().expect("no panic while logging").clone()).expect("text");
@@ -67,6 +68,8 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         "ends the operation although a call may have happened",
         "add `Idempotency::store_requests` and `Worker::route`",
         "a stuck operation could not be settled",
+        r#"route="POST /shows/{show}" worker_routes=["POST /shows/{id}"]"#,
+        "this handler stores no requests",
         "is not read back from JSON unchanged",
         "has members that this code drops",
         "answered key=Key(",
@@ -184,6 +187,23 @@ async fn change_the_types_of_a_job() -> Result<(), BoxError> {
         Ok(Some(op.effect("charge", Effect::repeatable(), async |_| Ok(())).await?))
     });
     assert_eq!(Worker::new(&store).grace(Duration::ZERO).job(&old).pass().await?.settled, 1);
+    Ok(())
+}
+
+async fn miswire_a_worker() -> Result<(), BoxError> {
+    let store = MemoryStore::new();
+    let engine = Engine::new(store.clone());
+    let id = KeyId::new(Scope::new("account-secret")?, "key-secret".parse()?);
+    let prepared = engine.prepare(id, Fingerprint::of("buy").finish(), &Policy::default());
+    let work = async |mut op: Operation| {
+        let keyed = Effect::keyed(Duration::from_hours(6));
+        let () = op.effect("charge", keyed, async |_| Err(idem::Fault::unknown("timed out"))).await?;
+        op.complete(StoredResponse::new(201, "")?).await
+    };
+    let stored = StoredRequest::new("POST /shows/{show}", "body-secret")?;
+    assert!(prepared.store_request(stored).run(work).await.is_err());
+    let handler = idem::Idempotency::new(engine, |_| None).resumable(async |_: Operation| "sold");
+    Worker::new(&store).grace(Duration::ZERO).route("POST /shows/{id}", &handler, ()).pass().await?;
     Ok(())
 }
 

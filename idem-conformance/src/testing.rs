@@ -68,7 +68,9 @@ pub use trial::Trial;
 /// # Panics
 /// With the story of the first trial that fails: if `test` panics or returns an error, if the request never
 /// reaches [`Trial::engine`], if no retry can finish the operation, if a replay differs from the response, or
-/// if a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key.
+/// if a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key. Also if
+/// the trial's worker lacks the route of the stored request, or if it has a handler that stores none and the
+/// request is not stored.
 ///
 /// # Cancel safety
 /// Dropping the future ends the test without a verdict.
@@ -77,6 +79,11 @@ pub async fn crash_test<H: Harness>(
     mut test: impl AsyncFnMut(&Trial<H>) -> Result<(), BoxError>,
 ) -> usize {
     let (mut harness, usual) = play(harness, Stage::new(None, Seen::default()), &mut test).await;
+    assert!(
+        usual.stored_route.is_some() || usual.unstored_routes.is_empty(),
+        "the worker can finish no request of {:?}, since their handlers store none; add `store_requests`",
+        usual.unstored_routes
+    );
     let (mut faults, mut settled) = (0, 0);
     for plan in Plan::all(&usual.points, usual.booked().count(), usual.has_worker) {
         let seen;
@@ -84,10 +91,14 @@ pub async fn crash_test<H: Harness>(
         faults += usize::from(seen.fault.is_some());
         settled += seen.settled;
     }
-    assert!(
-        settled > 0 || !(usual.has_worker && usual.stores_request),
-        "the worker took up the stored request in none of {faults} trials; give it the name of the route"
-    );
+    if let Some(route) = usual.stored_route.filter(|_| usual.has_worker) {
+        assert!(
+            settled > 0,
+            "the worker took up the stored request in none of {faults} trials; it is stored as {route:?}, and the \
+             worker has {:?}",
+            usual.worker_routes
+        );
+    }
     faults
 }
 

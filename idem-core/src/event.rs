@@ -229,19 +229,22 @@ pub(crate) fn left_to_person(claim: &Claim, cause: &str) {
     error!(key = ?claim.id(), cause, "an operation waits for a person: see `idem doubts`");
 }
 
-/// `route` is that of the stored request.
-pub(crate) fn unfinishable(id: &KeyId, route: Option<&str>) {
+/// `route` is that of the stored request, and `worker_routes` shows a mistyped or renamed one.
+pub(crate) fn unfinishable(id: &KeyId, route: Option<&str>, worker_routes: &[&str]) {
     let remedy = match route {
-        Some(route) if route.starts_with(JOB) => "give the worker this job with `Worker::job`",
+        Some(route) if route.starts_with(JOB) => {
+            "give the worker this job with `Worker::job`, unless another service on this table has it"
+        }
         Some(_) => {
-            "give the worker the handler of this route with `Worker::route`, or with `Worker::finish` without HTTP"
+            "give the worker the handler of this route with `Worker::route`, or with `Worker::finish` without HTTP, \
+             unless another service on this table has it"
         }
         None => {
             "for a route, add `Idempotency::store_requests` and `Worker::route`; without HTTP, run the work as \
              a `Job`, and add `Worker::job`; its request was not stored, or has over 256 KiB"
         }
     };
-    warn!(key = ?id, route, remedy, "a client has abandoned an operation that this worker cannot finish, and that may have charged; further ones of this route are only listed");
+    warn!(key = ?id, route, ?worker_routes, remedy, "a client has abandoned an operation that this worker cannot finish, and that may have charged; further ones of this route are only listed");
 }
 
 pub(crate) fn cancelled(id: &KeyId, status: &'static str) {

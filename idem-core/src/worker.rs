@@ -115,6 +115,8 @@ pub struct Worker {
     keep_decisions: Option<Duration>,
     lanes: HashMap<WaitsFor, Arc<Lane>>,
     pub(crate) job_names: JobNames,
+    /// The routes whose handlers store no requests.
+    unstored: Vec<String>,
     /// The handler for all other routes, and the lanes of those that it has met.
     fallback: Option<Handler>,
     met: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
@@ -160,6 +162,7 @@ impl Worker {
             keep_decisions: None,
             lanes: HashMap::new(),
             job_names: JobNames::default(),
+            unstored: Vec::new(),
             fallback: None,
             met: Mutex::default(),
             findings: Findings::default(),
@@ -453,7 +456,7 @@ impl Worker {
             let is_new =
                 || self.warned.lock().unwrap_or_else(PoisonError::into_inner).insert(stuck.route.clone());
             if lane.is_none() && !is_left && (is_foreign || !stuck.in_doubt) && is_new() {
-                event::unfinishable(&stuck.id, stuck.route.as_deref());
+                event::unfinishable(&stuck.id, stuck.route.as_deref(), &self.routes());
             }
             if let Some((name, lane)) = lane.or_else(|| self.lane_for_blocked(&stuck).filter(|_| !is_foreign))
             {

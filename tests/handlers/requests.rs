@@ -78,6 +78,36 @@ async fn a_worker_for_another_route() {
     .await;
 }
 
+/// The router has the handler at `/shows/{show}`, and the worker gets it under `route`.
+async fn buy_a_ticket(trial: &Trial<MemoryHarness>, idem: Idempotency, route: &str) -> Checked {
+    let bank = trial.provider("bank");
+    let handler = idem.resumable(move |op| charge(op, bank));
+    trial.worker(Worker::new(&trial.harness().store()).route(route, &handler, ()));
+    let mut request = request("{}");
+    *request.uri_mut() = "/shows/7".parse()?;
+    trial.send(&Router::new().route("/shows/{show}", post(handler)), &request).await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_mistyped_pattern_is_shown_beside_the_stored_one() {
+    let story = r#"…stored as "POST /shows/{show}"…the worker has ["POST /shows/{id}"]"#;
+    exhibit(memory, story, async |trial, is_wrong| {
+        let route = if is_wrong { "POST /shows/{id}" } else { "POST /shows/{show}" };
+        buy_a_ticket(trial, rig::idem(trial).store_requests(), route).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_worker_for_a_handler_that_stores_no_requests() {
+    exhibit(memory, r#"…"POST /shows/{show}"…`store_requests`"#, async |trial, is_wrong| {
+        let idem = if is_wrong { rig::idem(trial) } else { rig::idem(trial).store_requests() };
+        buy_a_ticket(trial, idem, "POST /shows/{show}").await
+    })
+    .await;
+}
+
 #[tokio::test]
 async fn a_layer_that_turns_errors_into_definite_answers() {
     for wrong in [StatusCode::BAD_REQUEST, StatusCode::OK] {

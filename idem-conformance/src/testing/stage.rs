@@ -28,7 +28,11 @@ pub(super) struct Seen {
     /// The fault in words, once it has happened.
     pub(super) fault: Option<String>,
     pub(super) has_worker: bool,
-    pub(super) stores_request: bool,
+    /// The routes that the worker has, and those whose handlers store no requests.
+    pub(super) worker_routes: Vec<String>,
+    pub(super) unstored_routes: Vec<String>,
+    /// The route under which the request is stored.
+    pub(super) stored_route: Option<String>,
     /// How often the worker settled or finished something.
     pub(super) settled: usize,
     /// The tables that the operation's transactions have written, and those that were written outside them.

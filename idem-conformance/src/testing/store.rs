@@ -118,7 +118,9 @@ impl fmt::Debug for Watched {
 
 fn asked(state: &mut State, request: &ClaimRequest) {
     state.lease = state.lease.max(request.lease);
-    state.seen.stores_request |= request.request.is_some();
+    if let Some(stored) = &request.request {
+        state.seen.stored_route.get_or_insert_with(|| stored.route().to_owned());
+    }
     if state.path.is_none() && request.id.scope().as_str().starts_with(JOB) {
         return asked_for_job(state, &request.id);
     }

@@ -70,6 +70,10 @@ impl<H: Harness> Trial<H> {
     ///
     /// Call it once, before the request is finished. The worker runs without its grace and without its tasks.
     pub fn worker(&self, worker: Worker) {
+        self.stage.change(|state| {
+            state.seen.worker_routes = worker.routes().into_iter().map(str::to_owned).collect();
+            state.seen.unstored_routes = worker.unstored_routes().to_vec();
+        });
         if self.stage.read(|state| state.has_ended) || self.worker.set(worker.grace(Duration::ZERO)).is_err()
         {
             self.stage.fail("a trial takes one worker, before `send` or `run`");

@@ -1,5 +1,7 @@
 //! Gives the worker the wrapped handler of a route.
 
+use tracing::error;
+
 use super::{Handler, WaitsFor, Worker};
 use crate::store::StoredRequest;
 
@@ -13,6 +15,12 @@ pub trait Wrapped<S> {
     /// Returns the name that `completable` has given to the route, and its finisher.
     #[doc(hidden)]
     fn for_worker(&self, path: &str, state: S) -> (Option<String>, Handler);
+
+    /// Returns whether its settings store requests.
+    #[doc(hidden)]
+    fn stores_requests(&self) -> bool {
+        true
+    }
 }
 
 impl Worker {
@@ -21,7 +29,7 @@ impl Worker {
     /// `route` is the method and the whole pattern of the path, with the prefixes of all routers around it:
     /// `"POST /v1/payments/{id}/refunds"`. For axum, `state` is that of the router. For actix-web, it is a closure
     /// that adds the `app_data` to a `ServiceConfig`. The handler's settings have to store requests, as the
-    /// recommended ones do.
+    /// recommended ones do. Otherwise this logs an error.
     ///
     /// No layer of the application runs, so `restore` has to add the extensions that the handler reads. If two
     /// handlers on one table of keys have the same `route`, give each a name of its own with `completable`.
@@ -31,13 +39,20 @@ impl Worker {
     #[must_use]
     #[track_caller]
     #[doc(alias = "abandoned")]
-    pub fn route<S>(self, route: &str, handler: &impl Wrapped<S>, state: S) -> Self {
+    pub fn route<S>(mut self, route: &str, handler: &impl Wrapped<S>, state: S) -> Self {
         let (method, path) = route.split_once(' ').unwrap_or_default();
         let is_method = !method.is_empty() && method.bytes().all(|it| it.is_ascii_uppercase() || it == b'-');
         assert!(
             is_method && path.starts_with('/') && path.trim_end() == path,
             "the route {route:?} has to be a method and a path, such as \"POST /charges\""
         );
+        if !handler.stores_requests() {
+            error!(
+                route,
+                "this handler stores no requests, so the worker can finish no new ones; add `store_requests`"
+            );
+            self.unstored.push(route.to_owned());
+        }
         let (name, handler) = handler.for_worker(path, state);
         let stored = route.split_at(route.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
         let name = name.unwrap_or_else(|| stored.to_owned());
@@ -46,5 +61,23 @@ impl Worker {
             "the worker has a handler for {name:?} already; give each a name of its own with `completable`"
         );
         self.finish(name, handler)
+    }
+
+    /// Returns the names under which it finishes requests and jobs. Not a stable interface.
+    #[doc(hidden)]
+    pub fn routes(&self) -> Vec<&str> {
+        let routes = self.lanes.keys().filter_map(|lane| match lane {
+            WaitsFor::Client(route) => Some(route.as_str()),
+            WaitsFor::Effect(_) | WaitsFor::Prefix(_) | WaitsFor::Answer(_) => None,
+        });
+        let mut routes: Vec<_> = routes.collect();
+        routes.sort_unstable();
+        routes
+    }
+
+    /// Returns the routes whose handlers store no requests. Not a stable interface.
+    #[doc(hidden)]
+    pub fn unstored_routes(&self) -> &[String] {
+        &self.unstored
     }
 }

@@ -86,6 +86,10 @@ where
     fn for_worker(&self, path: &str, data: S) -> (Option<String>, Handler) {
         self.idem.for_worker(path, self.clone(), data)
     }
+
+    fn stores_requests(&self) -> bool {
+        self.idem.rules.settings.stores_requests
+    }
 }
 
 impl<H, Args, S> Wrapped<S> for Resumable<H, Args>
@@ -96,6 +100,10 @@ where
 {
     fn for_worker(&self, path: &str, data: S) -> (Option<String>, Handler) {
         self.idem.for_worker(path, self.clone(), data)
+    }
+
+    fn stores_requests(&self) -> bool {
+        self.idem.rules.settings.stores_requests
     }
 }
 

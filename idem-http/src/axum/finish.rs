@@ -78,6 +78,10 @@ impl<H: PlainHandler<T, S>, T: 'static, S: Clone + Send + Sync + 'static> Wrappe
     fn for_worker(&self, path: &str, state: S) -> (Option<String>, worker::Handler) {
         for_worker(&self.idem, path, self.clone(), state)
     }
+
+    fn stores_requests(&self) -> bool {
+        self.idem.settings.stores_requests
+    }
 }
 
 impl<H: OperationHandler<T, S>, T: 'static, S: Clone + Send + Sync + 'static> Wrapped<S>
@@ -85,6 +89,10 @@ impl<H: OperationHandler<T, S>, T: 'static, S: Clone + Send + Sync + 'static> Wr
 {
     fn for_worker(&self, path: &str, state: S) -> (Option<String>, worker::Handler) {
         for_worker(&self.idem, path, self.clone(), state)
+    }
+
+    fn stores_requests(&self) -> bool {
+        self.idem.settings.stores_requests
     }
 }
 
