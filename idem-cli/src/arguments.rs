@@ -28,6 +28,9 @@ pub(crate) struct Arguments {
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     #[arg(long)]
     pub(crate) check: bool,
+    /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, such as 1h
+    #[arg(long, value_name = "TIME", requires = "check")]
+    pub(crate) waiting: Option<humantime::Duration>,
 }
 
 #[derive(Clone, Args)]
@@ -62,7 +65,7 @@ pub(crate) struct Database {
 pub(crate) enum Command {
     /// List the operations that are in doubt, blocked or stopped
     Doubts {
-        /// Also list operations that wait only for their client
+        /// Also list operations that wait only for the worker or their client
         #[arg(long)]
         all: bool,
     },
@@ -70,7 +73,7 @@ pub(crate) enum Command {
     List(List),
     /// Show an operation, and what the next request with its key gets
     Show(Show),
-    /// Find operations by name, operation, key, reference, provider key or the id of a charge, or in lines of a log
+    /// Find operations by name, operation, key, reference, provider key or the id of a charge, or in lines of a log; an ended one needs its whole reference
     Find {
         /// The text, or `-` for standard input
         text: String,
@@ -179,7 +182,7 @@ pub(crate) struct List {
     /// Only operations in this state
     #[arg(long, value_parser = Query::STATES.map(|(name, _)| name))]
     pub(crate) state: Option<String>,
-    /// Only those of this route, such as `POST /charges`
+    /// Only those of this route, such as `POST /charges`; an ended operation that has recorded no effect, step or value has none
     #[arg(long)]
     pub(crate) route: Option<String>,
     /// Only those of this account, as `idem show --reveal` prints it

@@ -1,6 +1,7 @@
 //! The commands that decide about an operation.
 
 use idem_console::{Case, Desk, Ruling};
+use idem_core::admin::Notes;
 
 use crate::{
     Output,
@@ -19,7 +20,11 @@ pub(crate) async fn settle(desk: &Desk, case: &Case, arguments: Settle) -> Outpu
     } else {
         desk.settle(case, &findings, any_shape).await?
     };
-    decide(desk, case, &ruling, &decided).await
+    let (mut text, code) = decide(desk, case, &ruling, &decided).await?;
+    if code == 0 && Notes::of(&case.record).is_held() {
+        text.push_str("It stays stopped, so the worker continues it only after `idem retry`.\n");
+    }
+    Ok((text, code))
 }
 
 /// Returns the open effect that a text names, as a JSON string or plainly.

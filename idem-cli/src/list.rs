@@ -34,7 +34,7 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
     if lines.is_empty() {
         return Ok((
             "No operation matches. A route has its method and its pattern, such as `POST /orders/{id}`, and a job its name. Ended \
-             operations are deleted after their retention.\n".to_owned(),
+             operations are deleted after their retention. One that has recorded no effect, step or value keeps no route.\n".to_owned(),
             0,
         ));
     }

@@ -3,10 +3,14 @@
 use std::time::Duration;
 
 use idem_console::{__command::Query, Backlog, Case, Condition, Desk, Listed, Waiting, utc};
+use idem_core::admin::Notes;
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{Output, input, table::table};
+
+const WHOLE_REFERENCE: &str =
+    "An operation that has ended is found only by its whole reference, and not by a part.\n";
 
 /// Prints JSON.
 pub(crate) fn json_lines(value: &impl Serialize) -> Output {
@@ -26,10 +30,19 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// `idem` is the start of each suggested command.
-pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool) -> Output {
+/// `idem` is the start of each suggested command. A stored request may wait for `patience`.
+pub(crate) async fn overview(
+    desk: &Desk,
+    idem: &str,
+    json: bool,
+    check: bool,
+    patience: Option<Duration>,
+) -> Output {
     let Backlog { place, in_doubt, blocked, abandoned, outbox, .. } = desk.backlog().await?;
-    let code = if check && (!in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0) { 5 } else { 0 };
+    let is_late =
+        |it: &Listed| it.stored && patience.is_some_and(|most| it.waiting.for_seconds >= most.as_secs());
+    let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0;
+    let code = if check && (needs_person || abandoned.iter().any(is_late)) { 5 } else { 0 };
     let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
     // They have ended, so only a search finds them. One that fails must not hide the rest.
     let query = Query { state: "needs_retry".to_owned(), ..Query::default() };
@@ -60,6 +73,7 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool) -
         ]
     };
     let (jobs, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| is_job(&it.waiting));
+    let (stored, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| it.stored);
     let clients = counted(abandoned.len() as u64, "waits for its client", "wait for their client");
     let dead = counted(outbox.dead, "dead letter", "dead letters");
     let mut rows = vec![
@@ -73,9 +87,12 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool) -
         let retries = counted(count as u64, "needs a retry", "need a retry");
         rows.insert(3, [format!("  {retries}"), format!("{idem} list --state needs_retry")]);
     }
-    if !jobs.is_empty() {
-        let count = counted(jobs.len() as u64, "job is unfinished", "jobs are unfinished");
-        rows.insert(3, [format!("  {count}{}", since(&jobs)), format!("{idem} doubts --all")]);
+    for (listed, what) in [(jobs, "job"), (stored, "request")] {
+        if !listed.is_empty() {
+            let count = counted(listed.len() as u64, &format!("{what} is"), &format!("{what}s are"));
+            let words = format!("{} {count} unfinished{}", mark(listed.iter().any(is_late)), since(&listed));
+            rows.insert(3, [words, format!("{idem} doubts --all")]);
+        }
     }
     if !stopped.is_empty() {
         rows.insert(2, urgent(&stopped, "stopped"));
@@ -100,7 +117,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
         return Ok(("No operation waits for a decision.\n".to_owned(), 0));
     }
     let rows = listed.into_iter().map(|listed| {
-        let Listed { waiting, blocked, stopped, order, failure, first_open, reference, .. } = listed;
+        let Listed { waiting, blocked, stopped, stored, order, failure, first_open, reference, .. } = listed;
         let also = if stopped { ", and stopped" } else { "" };
         let failure = match (failure, order.filter(|_| stopped)) {
             (Some(failure), Some(order)) => Some(format!("{failure} ({order})")),
@@ -113,6 +130,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
             _ if stopped => "stopped: idem retry or idem answer".to_owned(),
             _ if blocked => "blocked".to_owned(),
             _ if is_job(&waiting) => "resumes with the worker or the next run".to_owned(),
+            _ if stored => "resumes with the worker or the next request".to_owned(),
             _ => "resumes with the next request".to_owned(),
         };
         [waiting.name, none(waiting.route), none(first_open), since, decide, none(reference), none(failure)]
@@ -130,7 +148,7 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
         let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\
                     Their references, provider keys, results and responses are searched only in the 300,000 newest records.\n\
                     Encrypted ones are searched only with their keyring.\n";
-        return Ok((if json { "[]\n".to_owned() } else { text.to_owned() }, 4));
+        return Ok((if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}") }, 4));
     }
     if json {
         return json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>());
@@ -149,7 +167,15 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
             none(twin),
         ]
     });
-    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows), 0))
+    let note =
+        if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
+    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note, 0))
+}
+
+fn has_as_part_of_reference(case: &Case, text: &str) -> bool {
+    let notes = Notes::of(&case.record);
+    let mut references = case.effects().into_iter().filter_map(|effect| notes.reference(&effect.name));
+    references.any(|reference| reference != text && reference.contains(text))
 }
 
 pub(crate) async fn log(desk: &Desk, json: bool) -> Output {

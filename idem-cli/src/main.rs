@@ -113,7 +113,7 @@ fn say(text: &str) -> Result<(), BoxError> {
 }
 
 async fn run(arguments: Arguments) -> Output {
-    let Arguments { command, database, json, check } = arguments;
+    let Arguments { command, database, json, check, waiting } = arguments;
     if check && command.is_some() {
         return Err(Invalid::new("--check", "used without a command").into());
     }
@@ -145,7 +145,7 @@ async fn run(arguments: Arguments) -> Output {
     };
     let idem = shell::idem(&database);
     match command {
-        None => look::overview(&desk().await?, &idem, json, check).await,
+        None => look::overview(&desk().await?, &idem, json, check, waiting.map(Into::into)).await,
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
         Some(Command::Show(arguments)) => show::show(&desk().await?, &idem, &arguments, json).await,
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,

@@ -23,8 +23,11 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
     let summary = &report.details.summary;
     let seen = format!("{}@{}", summary.name, summary.version);
     let next = if case.is_job() { "run of the job" } else { "request" };
+    let has_worker =
+        summary.state == Condition::Abandoned && !report.blocked && case.record.request.is_some();
+    let who = if has_worker { "The worker or the next" } else { "The next" };
     let mut text =
-        format!("{seen} is {}. The next {next} with this key {}.\n", case.words(), summary.next_request);
+        format!("{seen} is {}. {who} {next} with this key {}.\n", case.words(), summary.next_request);
     let route = summary.route.as_ref().map_or_else(String::new, |route| format!("{}, ", line(route)));
     writeln!(text, "{route}operation {}\n", summary.operation)?;
     if let Some(failure) = &report.failure {

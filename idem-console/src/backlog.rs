@@ -27,7 +27,7 @@ pub struct Backlog {
     /// The operations that no retry can finish until their cause is removed, and the stopped ones that are not in
     /// doubt.
     pub blocked: Vec<Listed>,
-    /// The operations that wait only for their client.
+    /// The operations that wait only for the worker or their client.
     pub abandoned: Vec<Listed>,
     /// The outbox.
     pub outbox: Depth,
@@ -44,6 +44,8 @@ pub struct Listed {
     pub blocked: bool,
     /// Whether no worker runs it, because of a limit or an order.
     pub stopped: bool,
+    /// Whether its request or its job's input is stored, which a worker needs to finish it.
+    pub stored: bool,
     /// Who has last stopped or retried it, and why.
     pub order: Option<String>,
     /// The last failure that was recorded.
@@ -171,6 +173,7 @@ impl Desk {
         Listed {
             blocked: stuck.is_blocked(),
             stopped: stuck.is_stopped(),
+            stored: stuck.route.is_some(),
             order: notes.as_ref().and_then(Notes::order).map(ToOwned::to_owned),
             failure: notes.as_ref().and_then(failure),
             first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),

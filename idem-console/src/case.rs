@@ -159,13 +159,13 @@ impl Case {
         status(Some(&self.record), self.now) == KeyStatus::NeedsRetry
     }
 
-    /// The state for people: the words of the [`condition`](Self::condition), or more exactly `stopped`, `blocked`, `unfinished` for a job,
-    /// `free`, `not done` or `in need of a retry`.
+    /// The state for people: the words of the [`condition`](Self::condition), or more exactly `stopped`, `blocked`, `unfinished` for a job
+    /// or a stored request, `free`, `not done` or `in need of a retry`.
     pub fn words(&self) -> &'static str {
         match self.condition() {
             Condition::Abandoned if self.is_stopped() => "stopped",
             Condition::Abandoned if self.is_blocked() => "blocked",
-            Condition::Abandoned if self.is_job() => "unfinished",
+            Condition::Abandoned if self.is_job() || self.record.request.is_some() => "unfinished",
             Condition::Free if self.record.is_expired(self.now) => "free",
             Condition::Free if self.needs_retry() => "in need of a retry",
             Condition::Free => "not done",

@@ -210,7 +210,39 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         }
     }
 
+    /// No worker has the route of these requests, as after a renamed parameter.
+    async fn a_stored_request_that_waits_too_long_fails_the_check(&self) {
+        self.send(id("a", "keyed-unstored"), false, false).await;
+        (self.elapse)(120).await;
+        self.says("--check --waiting=1h", 0, &["1 waits for its client"]).await;
+        self.says("show keyed-unstored", 0, &["is waiting for its client"]).await;
+
+        self.abandon("a", "keyed-stored").await;
+        (self.elapse)(50).await;
+        self.says("--check --waiting=1h", 0, &["  1 request is unfinished", "1 waits for its client"]).await;
+        (self.elapse)(11).await;
+        self.says("--check --waiting=1h", 5, &["! 1 request is unfinished"]).await;
+        self.says("--check --waiting=1h --json", 5, &[]).await;
+        self.says("--check", 0, &[]).await;
+        self.says("--waiting=1h", 2, &["--check"]).await;
+        self.says("show keyed-stored", 0, &["is unfinished. The worker or the next request"]).await;
+        let resumes = ["resumes with the worker or the next request", "resumes with the next request"];
+        self.says("doubts --all", 0, &resumes).await;
+        self.says("list --route=POST", 0, &["recorded no effect, step or value"]).await;
+
+        self.says("stop keyed-stored --why=fraud --yes", 0, &[]).await;
+        (self.elapse)(2).await;
+        let shown = self.says("show keyed-stored", 0, &[]).await;
+        let seen = shown.split(' ').next().expect("a version");
+        self.says(&format!("settle {seen} --not-done=charge --why=x --yes"), 0, &["stays stopped"]).await;
+
+        self.send(id("a", "keyed-unstored"), false, true).await;
+        self.send(id("a", "keyed-stored"), true, true).await;
+        assert_eq!(self.pass(10).await, ["keyed-stored", "keyed-unstored"]);
+    }
+
     async fn tell(&self) {
+        Box::pin(self.a_stored_request_that_waits_too_long_fails_the_check()).await;
         Box::pin(self.a_stop_holds_until_the_retry()).await;
         Box::pin(self.an_old_request_waits_for_a_retry()).await;
         Box::pin(self.a_doubt_stays_and_a_window_neither_ends_nor_grows()).await;

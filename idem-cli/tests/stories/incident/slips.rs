@@ -329,3 +329,14 @@ async fn our_own_list_has_no_formula_behind_a_semicolon() {
     let list = axum::body::to_bytes(list, 1 << 20).await.expect("a body");
     assert!(String::from_utf8_lossy(&list).contains(r#"a;'=2+3;' ""@b;c"#), "{list:?}");
 }
+
+#[tokio::test]
+async fn a_search_that_finds_part_of_a_reference_says_what_it_leaves_out() {
+    let it = Incident::on_sqlite().await;
+    it.send(1, "300 cents of order-77", None).await;
+    for (text, has_note) in [("order-77", true), ("300 cents of order-77", false), ("order-1", false)] {
+        let said = it.idem(&["find", text]).await;
+        assert!(said.code == 0 && said.text.contains("whole reference") == has_note, "{said:?}");
+    }
+    assert!(it.idem(&["find", "order-78"]).await.text.contains("whole reference"));
+}
