@@ -3,8 +3,6 @@
 #![expect(
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    clippy::future_not_send,
-    clippy::print_stdout,
     reason = "a test's helpers fail like the test, and it owns its tasks"
 )]
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]

@@ -88,7 +88,7 @@ async fn two_relays_take_nothing_from_each_other() {
             let report = relay.pass().await.unwrap();
             assert_eq!((report.published, report.failed), (40, 0));
         }
-        assert_eq!(shop.booked().await, Vec::from_iter(0..40));
+        assert_eq!(shop.booked().await, (0..40).collect::<Vec<_>>());
         assert_eq!(receiver.topics(), ["order.paid"; 40]);
     }
 }

@@ -249,6 +249,7 @@ async fn a_client_is_told_to_wait_until_the_worker_has_asked_about_a_call_that_k
 }
 
 /// Returns the seconds that a client needs if it obeys `Retry-After`, while the provider fails for `outage`.
+#[expect(clippy::disallowed_methods, reason = "the clock is paused")]
 async fn seconds_until_sold(bench: &Bench, outage: Duration) -> u64 {
     let began = Instant::now();
     let app = charges(bench.idem().resumable(async move |mut op: Operation| {
@@ -262,7 +263,7 @@ async fn seconds_until_sold(bench: &Bench, outage: Duration) -> u64 {
             assert_eq!(got.text(), "sold");
             return began.elapsed().as_secs();
         };
-        for _ in 0..wait.parse().unwrap() {
+        for _ in 0..wait.parse().expect("seconds") {
             bench.clock.advance(Duration::from_secs(1));
             sleep(Duration::from_secs(1)).await;
         }

@@ -293,12 +293,12 @@ mod rows {
             "CREATE TABLE balances (account bigint, cents bigint); INSERT INTO balances VALUES (1, 100)";
         sqlx::raw_sql(table).execute(store.pool()).await.unwrap();
         let own = store.clone();
-        let spend = async move |mut op: Operation| {
+        let handler = async move |mut op: Operation| {
             debit(&mut op, &own, 1, 100).await?;
             rig::end(op, 201).await
         };
         let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok());
-        let app = Router::new().route("/", post(idem.resumable(spend)));
+        let app = Router::new().route("/", post(idem.resumable(handler)));
         let send = async |key| {
             let request = Request::post("/").header("idempotency-key", key).body(String::new()).unwrap();
             app.clone().oneshot(request).await.unwrap().status().as_u16()
