@@ -176,7 +176,11 @@ impl PostgresStore {
     /// Asks the application's pool, since the store's own connections set their level. A pool that is busy or fails
     /// only costs the warning.
     async fn has_higher_isolation(&self) -> bool {
-        let ask = sqlx::raw_sql("SHOW default_transaction_isolation").fetch_one(self.pool());
+        let pool = self.pool();
+        if pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections() {
+            return false;
+        }
+        let ask = sqlx::raw_sql("SHOW default_transaction_isolation").fetch_one(pool);
         let Ok(Ok(row)) = timeout(self.settings.call_timeout, ask).await else { return false };
         matches!(row.try_get(0), Ok("repeatable read" | "serializable"))
     }

@@ -67,6 +67,22 @@ async fn check_warns_if_the_default_isolation_is_higher_than_that_of_a_step() {
 }
 
 #[tokio::test]
+async fn check_does_not_wait_for_the_only_connection_of_the_application() {
+    let server = Postgres::builder().setting("fsync", "on").start().await;
+    let database = server.database().await;
+    let long = Duration::from_mins(20);
+    let pool = sqlx::postgres::PgPoolOptions::new().max_connections(1).acquire_timeout(long);
+    let pool = pool.connect_with(database.options()).await.expect("a pool");
+    let store = PostgresStore::with(pool.clone(), Settings::new().call_timeout(long).expect("valid"))
+        .await
+        .expect("a store");
+    store.migrate().await.expect("the tables");
+    let _held = pool.acquire().await.expect("the connection");
+    // A wait would last so long that the test counts as hanging.
+    store.check().await.expect("it may be used");
+}
+
+#[tokio::test]
 async fn a_server_whose_commits_are_not_durable_is_refused() {
     let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "off").start().await;
     let rig = Rig::on(&server, 2, Settings::new()).await;
