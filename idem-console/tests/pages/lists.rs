@@ -129,7 +129,7 @@ async fn a_store_without_the_optional_methods_shows_all_that_waits() {
         (&format!("/operation/{twin}"), "came with another key"),
         ("/operations", "does not implement"),
         ("/operations?state=blocked", "blocked</span>"),
-        ("/operations?state=abandoned", "waiting for its client</span>"),
+        ("/operations?state=abandoned", "unfinished</span>"),
     ] {
         let page = see(&app, "a", path).await;
         assert!(page.text.contains(text), "{path}: {page:?}");
