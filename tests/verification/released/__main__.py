@@ -59,6 +59,14 @@ def excuses() -> dict[str, set[str]]:
     return listed
 
 
+def all_names(tree: Path) -> list[str]:
+    """Returns the test programs that need no further feature."""
+    command: list[str] = ["cargo", "metadata", "--no-deps", "--format-version=1"]
+    packages: list[sources.Table] = json.loads(subprocess.check_output(command, cwd=tree))["packages"]
+    targets: list[sources.Table] = [it for package in packages for it in package["targets"]]
+    return sorted({it["name"] for it in targets if it["kind"] == ["test"] and "required-features" not in it})
+
+
 def build(tree: Path, names: list[str]) -> list[Program]:
     targets: list[str] = [f"--test={name}" for name in names]
     command: list[str] = ["cargo", "test", "--no-run", "--message-format=json-render-diagnostics"]
@@ -106,7 +114,6 @@ def passes(program: Program, excused: set[str]) -> bool:
 
 def main() -> None:
     excused: dict[str, set[str]] = excuses()
-    names: list[str] = ["*"] if sys.argv[1:] == ["all"] else sys.argv[1:] or PROGRAMS
     # A folder of its own, since cargo would take these crates for those of the checkout.
     target: Path = (
         Path(os.environ.get("CARGO_TARGET_DIR", sources.CHECKOUT / "target")).resolve() / "released"
@@ -114,6 +121,7 @@ def main() -> None:
     os.environ["CARGO_TARGET_DIR"] = str(target)
     os.environ.setdefault("IDEM_ROUNDS", "few")
     sources.write(target / "sources")
+    names: list[str] = all_names(target / "sources") if sys.argv[1:] == ["all"] else sys.argv[1:] or PROGRAMS
     programs: list[Program] = build(target / "sources", names)
     with ThreadPoolExecutor(PROGRAMS_AT_ONCE) as pool:
         results: list[bool] = list(pool.map(lambda it: passes(it, excused.get(it.name, set())), programs))
