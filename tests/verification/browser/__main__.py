@@ -17,7 +17,7 @@ def open_row(it: Browser, text: str) -> None:
     it.press(f'//tr[contains(., "{text}")]//a')
 
 
-def settle_one(it: Browser, reference: str, result: str) -> None:
+def settle_one(it: Browser, reference: str, result: str, state: str) -> None:
     it.click("In doubt")
     open_row(it, reference)
     it.see("may have happened", "Last error", "Earlier calls returned string", picture="operation")
@@ -32,7 +32,7 @@ def settle_one(it: Browser, reference: str, result: str) -> None:
     it.click("Check this decision")
     it.see(f'charge happened, with "{result}"', "This cannot be taken back", picture="confirm")
     it.click("Decide")
-    it.see("waiting for its client", "by anna: found in the provider's list", picture="decided")
+    it.see(state, "by anna: found in the provider's list", picture="decided")
 
 
 def tell_the_demo(it: Browser) -> None:
@@ -40,7 +40,7 @@ def tell_the_demo(it: Browser) -> None:
     it.emulate("setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
     it.see(picture="dark")
     it.emulate("setEmulatedMedia", features=[])
-    settle_one(it, "invoice 501", "ch_3QK9")
+    settle_one(it, "invoice 501", "ch_3QK9", "unfinished")
 
     # The payout was made, and nothing was recorded by name.
     it.click("In doubt")
@@ -119,7 +119,7 @@ def withdraw_a_meaning(it: Browser, export: Path) -> None:
 
 def settle_the_incident(it: Browser, export: Path) -> None:
     it.emulate("setScriptExecutionDisabled", value=True)
-    settle_one(it, "invoice 52,", "ch_52")
+    settle_one(it, "invoice 52,", "ch_52", "waiting for its client")
 
     it.click("In doubt")
     it.see("53 in doubt", picture="doubts")
