@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
-# Finds the servers that the tests need, then runs the tests. If a server is missing and there is Docker, the
-# tests run in a container. Otherwise, as root or in CI, it installs the server with apt-get, which also starts
-# it as a service; elsewhere it prints the command to run.
-# Without arguments it runs the tests that tests/quick.txt lists, and with `--slow` all the others. Other
-# arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. With `--servers` it only looks for the
-# servers, for other scripts, and so uses no container.
+# Runs all tests. Plain `cargo test` runs those that need no server.
+# If a program that the tests need is missing and there is Docker, they run in a container. Otherwise, as root or
+# in CI, it installs the program with apt-get, which also starts a server as a service; elsewhere it prints the
+# command to run.
+# Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. `--slow` is the same as none. With
+# `--servers` it only looks for the programs, for other scripts, and so uses no container.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 # The whole run has no time limit. A test that says nothing for so many seconds hangs, however busy the machine is.
@@ -43,6 +43,10 @@ initdb=(initdb /usr/lib/postgresql/*/bin/initdb /opt/homebrew/opt/postgresql@*/b
     || missing+=(redis-server)
 [ -n "${IDEM_TEST_NATS_URL:-}" ] || there_is "${IDEM_TEST_NATS_PROGRAM:-}" nats-server /usr/sbin/nats-server /opt/homebrew/bin/nats-server \
     || missing+=(nats-server)
+# The tests send signals with `kill`, run the manual's scripts, and give the command a terminal with `script`.
+for program in kill=procps python3=python3 script=bsdutils; do
+    type -P "${program%=*}" >/dev/null || missing+=("${program#*=}")
+done
 if [ ${#missing[@]} -gt 0 ]; then
     if [ "${1:-}" != --servers ] && [ -z "${CI:-}" ] && [ "${IDEM_TEST_DOCKER:-}" != never ] &&
         docker version >/dev/null 2>&1; then
@@ -56,7 +60,7 @@ if [ ${#missing[@]} -gt 0 ]; then
     [ "$(id -u)" = 0 ] || root='sudo '
     if ! there_is apt-get || { [ -n "$root" ] && { [ -z "${CI:-}" ] || ! there_is sudo; }; }; then
         there_is apt-get || root=
-        printf 'The tests run against real servers. Missing: %s. Run this, then ./test.sh again:\n\n    %s\n' \
+        printf 'The tests need real servers and some tools. Missing: %s. Run this, then ./test.sh again:\n\n    %s\n' \
             "${missing[*]}" "$root$install" >&2
         exit 1
     fi
@@ -77,19 +81,18 @@ if [ $# -gt 0 ] && [ "$*" != --slow ]; then
     exec "$built/with-postgres" cargo test "$@"
 fi
 all=(--workspace --features charges/postgres)
-export IDEM_ROUNDS=${IDEM_ROUNDS:-few}
-build() {
-    cargo test --no-run --message-format=json-render-diagnostics "${all[@]}" "$@"
-}
-if [ $# -gt 0 ]; then
-    part=slow programs=$(build --tests)
-else
-    # cargo names a test program after its folder or its file.
-    targets=$(sed -nE '\|/src/|d; s|/main\.rs$|.rs|; s|^[a-z].*/(.*)\.rs$|--test=\1|p' tests/quick.txt)
-    # shellcheck disable=SC2086 # one word for each program
-    part=quick programs=$(build $targets --test=proxy) # its package has with-postgres and side-by-side
-    # The unit tests of these crates take long to compile. The feature keeps cargo from building a crate again.
-    programs+=$(build --lib --exclude=idem-{conformance,console,postgres} --features idem-postgres/__test)
-fi
+cargo test --no-run "${all[@]}"
 echo "test.sh: built in $SECONDS s"
-exec "$built/with-postgres" "$built/side-by-side" "$part" "${all[@]}" <<<"$programs"
+# A killed process loses nothing that the kernel has, so no test needs a disk if 4 GiB of memory are free.
+room=$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print $4 }') || true
+[ "${room:-0}" -lt 4194304 ] || export TMPDIR=${TMPDIR:-/dev/shm}
+if ! cargo nextest --version >/dev/null 2>&1; then
+    # Whatever the number of cores: the connections of the shared Postgres have to suffice.
+    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-8}
+    exec "$built/with-postgres" cargo test --no-fail-fast "${all[@]}"
+fi
+failed=0
+# nextest watches each test for a hang, and says nothing while they pass.
+env -u IDEM_TEST_HANGS_AFTER "$built/with-postgres" cargo nextest run "${all[@]}" || failed=1
+"$built/with-postgres" cargo test --doc --no-fail-fast "${all[@]}" || failed=1
+exit $failed

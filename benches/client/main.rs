@@ -1,4 +1,4 @@
-//! The cost of writing an intent down before it is sent: `cargo bench --bench client`.
+//! The cost of writing an intent down before it is sent: `cargo bench -p idem-benches --bench client`.
 //!
 //! The same request goes to the same server in the same run: by reqwest alone, and through a client with its journal. They take
 //! turns, so that the figures differ only by the journal. The server runs in this process and does nothing but answer.

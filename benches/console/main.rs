@@ -1,4 +1,5 @@
-//! How long each page of the console takes with a million records: `cargo bench --bench console`.
+//! How long each page of the console takes with a million records:
+//! `cargo bench -p idem-benches --bench console`.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]

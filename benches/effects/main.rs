@@ -1,4 +1,4 @@
-//! How time and WAL of one operation grow with its effects: `cargo bench --bench effects`.
+//! How time and WAL of one operation grow with its effects: `cargo bench -p idem-benches --bench effects`.
 //!
 //! The effects are keyed, their calls cost nothing, and their results are random, so that Postgres cannot
 //! compress them. The sizes take turns.

@@ -1,4 +1,4 @@
-//! How copying and erasing grow with the number of records: `cargo bench --bench lifecycle`.
+//! How copying and erasing grow with the number of records: `cargo bench -p idem-benches --bench lifecycle`.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]

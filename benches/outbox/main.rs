@@ -1,4 +1,4 @@
-//! The cost of the outbox and its relay: `cargo bench --bench outbox`.
+//! The cost of the outbox and its relay: `cargo bench -p idem-benches --bench outbox`.
 //!
 //! The library does each job. In the same run, SQL by hand does the same job on an equal table: the same INSERT in the same
 //! transaction, and for the relay the usual loop of *select some, publish, mark*. They take turns, so that the figures differ

@@ -1,4 +1,5 @@
-//! What keys cost the server's disk, and the calls of operators on a large table: `cargo bench --bench postgres`.
+//! What keys cost the server's disk, and the calls of operators on a large table:
+//! `cargo bench -p idem-benches --bench postgres`.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]

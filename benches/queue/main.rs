@@ -1,4 +1,4 @@
-//! The cost of queued jobs, compared with `Job::run`: `cargo bench --bench queue`.
+//! The cost of queued jobs, compared with `Job::run`: `cargo bench -p idem-benches --bench queue`.
 //!
 //! The job makes one keyed call that returns at once, and commits a row. Both ways run equally many at a time.
 

@@ -1,4 +1,5 @@
-//! Whole requests through axum, beside the usual recipe on its own table: `cargo bench --bench request`.
+//! Whole requests through axum, beside the usual recipe on its own table:
+//! `cargo bench -p idem-benches --bench request`.
 //!
 //! The arguments `loopback`, `sqlite`, `link` and `standby` choose tables, and `charge` their first job. `IDEM_BENCH_ROWS` compares a database with so many keys
 //! with an empty one instead. `benches/peer` builds this bench with durare beside idem.

@@ -1,4 +1,4 @@
-//! The time that idem adds to an axum route: `cargo bench --bench route`.
+//! The time that idem adds to an axum route: `cargo bench -p idem-benches --bench route`.
 //!
 //! The same handler answers the same requests in the same run, without and with idem. Keys are in memory, and no socket is used.
 //! The printed figure is the difference: the additional time for each request.

@@ -1,4 +1,4 @@
-//! The stores side by side, with every commit synced: `cargo bench --bench stores`.
+//! The stores side by side, with every commit synced: `cargo bench -p idem-benches --bench stores`.
 
 #![expect(
     clippy::expect_used,

@@ -1,4 +1,5 @@
-//! The load that a Redis in front of Postgres saves, and its cost: `cargo bench --bench storm`.
+//! The load that a Redis in front of Postgres saves, and its cost:
+//! `cargo bench -p idem-benches --bench storm`.
 //!
 //! The same store runs with and without Redis, in the same run and in turns. Postgres syncs its commits.
 

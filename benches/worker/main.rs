@@ -1,4 +1,4 @@
-//! How fast a worker catches up: `cargo bench --bench worker`.
+//! How fast a worker catches up: `cargo bench -p idem-benches --bench worker`.
 //!
 //! Clients have abandoned their requests, and the work itself takes no time. Two workers stand for two processes: each has a store
 //! with connections of its own. Then a broker comes back after a night.

@@ -16,7 +16,7 @@ use idem_core::{
     store::{Claim, OperationId, RecoveryPoint, Repeat, State, transaction::Step},
 };
 use idem_memory::{ManualClock, MemoryStore};
-use idem_test_support::panics::message;
+use idem_test_helpers::panics::message;
 use tokio::{
     sync::{Mutex, RwLock},
     task::yield_now,

@@ -58,7 +58,7 @@ async fn each_run_ends_as_the_table_says() {
     }
     let table =
         sections.iter().fold(HEAD.to_owned(), |table, (headings, lines)| table + "\n" + headings + lines);
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("engine/endings/table.txt");
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("endings/table.txt");
     if env::var_os("IDEM_WRITE_ENDINGS").is_some() {
         fs::write(&file, &table).expect("a writable checkout");
     }

@@ -17,7 +17,7 @@ use idem::{
     store::{Claim, RecoveryPoint, Repeat, transaction::Step},
     worker::{Finding, Worker},
 };
-use idem_test_support::{Hook, Hooked};
+use idem_test_helpers::{Hook, Hooked};
 
 use crate::{
     gateway::{KEYED, ONCE},

@@ -17,7 +17,7 @@ use idem::{
     error::{StoreError, StoreErrorKind},
     store::{Claim, RecoveryPoint, Repeat},
 };
-use idem_test_support::{Hook, Hooked};
+use idem_test_helpers::{Hook, Hooked};
 
 use crate::{
     gateway::{Does, Gateway, KEYED, ONCE},

@@ -115,7 +115,7 @@ async fn a_provider_that_is_away_for_days_delays_no_other_and_catches_up_in_minu
     let running = worker(&rig, &week).spawn();
     let mut left = 0;
     // The time of this test grows with the number of operations that wait.
-    let every = idem_test_support::rounds(4 * 3600, 1800);
+    let every = idem_test_helpers::rounds(4 * 3600, 1800);
     while week.now() < HOUR * 24 * 7 {
         if week.now().as_secs().is_multiple_of(every) && week.now() < HOUR * (24 * 7 - 1) {
             for provider in PROVIDERS {

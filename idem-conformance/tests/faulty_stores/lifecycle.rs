@@ -16,7 +16,7 @@ use idem_core::{
     error::StoreError,
     store::{Record, RepeatUntil},
 };
-use idem_test_support::{Hook, Hooked};
+use idem_test_helpers::{Hook, Hooked};
 
 /// The case that has to reject the store.
 static DEFECT: Mutex<&str> = Mutex::new("");

@@ -19,7 +19,7 @@ use idem_core::{
     store::{ClaimOutcome, ClaimRequest, MAX_SPAN},
 };
 use idem_memory::{ManualClock, MemoryStore};
-use idem_test_support::{Hook, Hooked, panics::message};
+use idem_test_helpers::{Hook, Hooked, panics::message};
 
 use crate::{Defect, Verdict, trial, wrong};
 

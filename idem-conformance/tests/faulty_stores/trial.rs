@@ -12,7 +12,7 @@ use idem_conformance::{
 };
 use idem_core::admin::Admin;
 use idem_memory::ManualClock;
-use idem_test_support::panics::{QUIET, message, quiet};
+use idem_test_helpers::panics::{QUIET, message, quiet};
 use tokio::{runtime::Builder, task_local, time::timeout};
 
 use crate::{defect::Defect, rows::Shared, store::FaultyStore};

@@ -19,7 +19,7 @@ use idem_core::{
     store::{Claim, ClaimOutcome, ClaimRequest},
 };
 use idem_memory::MemoryStore;
-use idem_test_support::{Hook, Hooked};
+use idem_test_helpers::{Hook, Hooked};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Defect {

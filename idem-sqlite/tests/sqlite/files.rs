@@ -2,6 +2,7 @@
 
 use std::{fmt::Debug, fs, os::unix::fs::MetadataExt as _, process::Command};
 
+use futures_util::future::join_all;
 use idem_core::{
     KeyStore as _, StoredResponse,
     admin::{Admin as _, Filter, Search as _},
@@ -136,11 +137,11 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
         "cp keys.db-copy keys.db",
         ": >keys.db",
     ];
-    for (change, is_idle) in changes.into_iter().flat_map(|change| [(change, true), (change, false)]) {
-        // The log hides what is written over the file itself. See docs/guides/sqlite.md.
-        if !is_idle && !change.starts_with(['r', 'm']) {
-            continue;
-        }
+    let cases = changes.into_iter().flat_map(|change| [(change, true), (change, false)]);
+    // The log hides what is written over the file itself. See docs/guides/sqlite.md.
+    let cases = cases.filter(|(change, is_idle)| *is_idle || change.starts_with(['r', 'm']));
+    // All at once, since each waits for a checkpoint.
+    join_all(cases.map(async |(change, is_idle)| {
         let rig = Rig::new().await;
         // In another process, since closing the file here would end SQLite's locks.
         let shell = |line| {
@@ -167,7 +168,8 @@ async fn a_deleted_or_replaced_file_stops_the_store() {
         println!("{change} {is_idle}");
         says(rig.store.claim(&request("done")).await, "deleted or replaced");
         says(rig.store.find(&id("done")).await, "deleted or replaced");
-    }
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use idem_core::{
     engine::{Answer, Completed},
 };
 use idem_sqlite::{Message, SqliteStore};
-use idem_test_support::Hooked;
+use idem_test_helpers::Hooked;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     task::JoinSet,

@@ -2,13 +2,14 @@
 
 use std::{env, path::PathBuf, process::Stdio, time::Duration};
 
-use idem_conformance::{Harness as _, SqliteHarness};
+use idem_conformance::SqliteHarness;
 use idem_core::{
     BoxError, Engine, Fingerprint, KeyId, KeyStore, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, Completed, RunError},
     store::{Claim, ClaimOutcome, ClaimRequest},
 };
 use idem_sqlite::{Settings, SqliteStore};
+use idem_test_helpers::folder_in_memory;
 use sqlx::AssertSqlSafe;
 use tokio::process::Command;
 
@@ -22,7 +23,9 @@ pub(crate) struct Rig {
 
 impl Rig {
     pub(crate) async fn new() -> Self {
-        let harness = SqliteHarness::start().await;
+        // A killed process loses nothing that the kernel has, so no test needs a disk.
+        let folder = folder_in_memory().unwrap_or_else(env::temp_dir);
+        let harness = SqliteHarness::in_folder(folder).await.unwrap();
         let rig = Self { store: harness.sqlite(), harness };
         rig.sql("CREATE TABLE orders (id INTEGER PRIMARY KEY, item TEXT)").await;
         rig

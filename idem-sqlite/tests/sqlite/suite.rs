@@ -22,7 +22,7 @@ use idem_core::{
     error::{StoreError, StoreErrorKind},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_support::{Hooked, emit, rounds};
+use idem_test_helpers::{Hooked, emit, rounds};
 use sqlx::SqliteConnection;
 use tokio::sync::OnceCell;
 
@@ -60,7 +60,7 @@ impl Harness for Sqlite {
     }
 
     fn most_rounds() -> usize {
-        idem_test_support::race_rounds()
+        idem_test_helpers::race_rounds()
     }
 
     fn has_real_clock(&self) -> bool {

@@ -10,7 +10,7 @@ use idem_core::{
     store::{ClaimOutcome, ClaimRequest, probe::Probe},
 };
 use idem_sqlite::SqliteStore;
-use idem_test_support::Hook;
+use idem_test_helpers::Hook;
 
 type Result<T> = std::result::Result<T, StoreError>;
 /// Gets the name of the write, and whether it is done.

@@ -30,7 +30,7 @@ use idem::{
     },
     worker::{Handler, Worker},
 };
-use idem_test_support::{Hook, Hooked};
+use idem_test_helpers::{Hook, Hooked};
 use tokio::time::sleep;
 use tower::ServiceExt as _;
 

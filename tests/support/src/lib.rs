@@ -32,7 +32,7 @@
 //! | `IDEM_TEST_POSTGRES_URL` | use this server; its user must be allowed to create databases |
 //! | `IDEM_PG_BIN` | the folder of the server programs (`postgres`, `initdb`) |
 //! | `IDEM_PG_FSYNC` | `on` for a shared server that `PostgresStore::check` accepts |
-//! | `IDEM_ROUNDS` | `few` shortens what [`rounds`] counts; the default is `all`, and `few` in `./test.sh` |
+//! | `IDEM_ROUNDS` | `all` runs every round that [`rounds`] counts; the default is `few` |
 //! | `IDEM_TEST_REDIS_URL` | use this Redis, without TLS |
 //! | `IDEM_TEST_REDIS_PROGRAM` | use only this `redis-server` or `valkey-server` |
 //! | `IDEM_TEST_NATS_URL` | use this NATS server; it must have `JetStream` |
@@ -47,10 +47,7 @@ mod daemon;
 mod database;
 mod elapse;
 mod frames;
-mod hooked;
-mod memory;
 mod nats;
-pub mod panics;
 mod plan;
 mod postgres;
 mod process;
@@ -58,26 +55,16 @@ mod proxy;
 mod redis;
 mod server;
 mod session;
-mod twists;
 mod watchdog;
 
 pub use database::Database;
 pub use elapse::{elapse, elapse_all};
-pub use hooked::{Hook, Hooked};
-pub use memory::folder_in_memory;
+pub use idem_test_helpers::{
+    Hook, Hooked, emit, folder_in_memory, panics, postgres_twist, race_rounds, rounds,
+};
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};
 pub use postgres::{Builder, Postgres, postgres};
 pub use proxy::Proxy;
 pub use redis::{Redis, cluster::Cluster, fake::FakeRedis, redis, replies::BadReply, sentinel::Sentinel};
 pub use server::Server;
-
-/// How often a test repeats something slow: `few` times if `IDEM_ROUNDS` is `few`, and otherwise `all` times.
-pub fn rounds<T>(few: T, all: T) -> T {
-    if std::env::var_os("IDEM_ROUNDS").is_some_and(|it| it == "few") { few } else { all }
-}
-
-/// The limit for the rounds of the suite's races. Sixteen run each variant of a race in both orders.
-pub fn race_rounds() -> usize {
-    rounds(16, usize::MAX)
-}

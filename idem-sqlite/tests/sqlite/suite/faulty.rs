@@ -18,7 +18,7 @@ use idem_core::{
     outbox::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_support::{panics::message, rounds};
+use idem_test_helpers::{panics::message, rounds};
 use uuid::Uuid;
 
 use super::Sqlite;
