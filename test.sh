@@ -43,6 +43,7 @@ initdb=(initdb /usr/lib/postgresql/*/bin/initdb /opt/homebrew/opt/postgresql@*/b
     || missing+=(redis-server)
 [ -n "${IDEM_TEST_NATS_URL:-}" ] || there_is "${IDEM_TEST_NATS_PROGRAM:-}" nats-server /usr/sbin/nats-server /opt/homebrew/bin/nats-server \
     || missing+=(nats-server)
+there_is "${IDEM_TEST_PGBOUNCER_PROGRAM:-}" pgbouncer /usr/sbin/pgbouncer || missing+=(pgbouncer)
 # The tests send signals with `kill`, run the manual's scripts, and give the command a terminal with `script`.
 for program in kill=procps python3=python3 script=bsdutils; do
     type -P "${program%=*}" >/dev/null || missing+=("${program#*=}")

@@ -33,7 +33,7 @@ pub(crate) use kind::{Kind, Turn};
 pub(crate) use role::DENIED;
 pub(crate) use server::{Backend, Server};
 pub(crate) use sessions::{Session, Sessions};
-pub(crate) use standby::{MAY_CONFIRM, NEEDED};
+pub(crate) use standby::{MAY_CONFIRM, NEEDED, Origin};
 pub(crate) use transaction::Tx;
 
 /// Counts the savepoints of a connection.

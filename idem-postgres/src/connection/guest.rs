@@ -1,7 +1,5 @@
 //! Statements of the store in a transaction whose connection it has only borrowed.
 
-use std::io;
-
 use futures_util::FutureExt as _;
 use sqlx::{
     Connection as _, Row as _, SqlSafeStr as _,
@@ -11,7 +9,7 @@ use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
 use super::{
-    Backend, Bound, Failure, Manager, Sessions, Turn, after_sending,
+    Bound, Failure, Manager, Sessions, Turn, after_sending,
     role::{DENIED, Roles},
 };
 use crate::sql::Statement;
@@ -90,16 +88,12 @@ impl Sessions {
     }
 
     async fn confirm_beside(&self, row: &PgRow) -> Result<(), Failure> {
-        let standby = &self.server().standby;
-        standby.note(row);
-        if !standby.is_synchronous() {
+        let origin = self.server().origin_of(row).map_err(Failure::unsent)?;
+        if !self.server().standby.is_synchronous() {
             return Ok(());
         }
         let mut session = self.enter(Turn::Other, Instant::now()).await?;
-        if session.started() != Some(Backend::of(row).map_err(Failure::unsent)?.started) {
-            return Err(Failure::unsent(io::Error::other("another server is the primary by now").into()));
-        }
-        session.confirm(Instant::now() + self.call_timeout()).await.map_err(Failure::not_done)
+        session.confirm(origin, Instant::now() + self.call_timeout()).await.map_err(Failure::not_done)
     }
 }
 

@@ -26,7 +26,11 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{role::Roles, standby::Standby};
+use super::{
+    Failure,
+    role::Roles,
+    standby::{Origin, Sharing, Standby, Unconfirmed},
+};
 
 /// A login that has switched to another role cannot see what its own sessions do.
 const SIGHT: &str = "
@@ -159,6 +163,29 @@ impl Server {
             warn!("Postgres has restarted, or another server is the primary; replacing the connections");
             self.close_idle(usize::MAX);
         }
+    }
+
+    /// The origin of a row that has the columns [`BACKEND`](crate::sql::BACKEND) and
+    /// [`STANDBYS`](crate::sql::STANDBYS).
+    pub(crate) fn origin_of(&self, row: &PgRow) -> Result<Origin, sqlx::Error> {
+        self.standby.note(row);
+        Ok(self.standby.origin(Backend::of(row)?.started))
+    }
+
+    /// Confirms that the synchronous standbys have everything that was visible on the `origin`.
+    pub(super) async fn confirm(
+        &self,
+        connection: &mut PgConnection,
+        origin: Origin,
+        sharing: Sharing,
+        until: Instant,
+    ) -> Result<(), Failure> {
+        let confirmed = self.standby.confirm(connection, origin, sharing, until).await;
+        // Connections to a pooler outlive a server, so nothing else may tell of the new one.
+        if let Err(Unconfirmed::OtherServer { started }) = confirmed {
+            self.reached(started);
+        }
+        Ok(confirmed?)
     }
 
     pub(super) fn is_full(&self) -> bool {

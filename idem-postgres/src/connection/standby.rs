@@ -2,6 +2,8 @@
 //!
 //! A commit is visible without them if its wait was cancelled, its backend was terminated, or the server has
 //! restarted. After a cancel its client even gets a success, with a warning that the driver only logs.
+//!
+//! A pooler chooses the server anew after each commit, so a confirmation also names the server that gives it.
 
 mod queue;
 
@@ -56,8 +58,8 @@ static CONFIRM: LazyLock<String> = LazyLock::new(|| {
          COMMIT;
          SELECT ({NEEDED})::bigint, ({reached} - '0/0')::bigint, count(*) - count(sync_state),
            (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
-           CASE WHEN current_setting('synchronous_commit') <> 'remote_write'
-                THEN ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint END
+           ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint,
+           current_setting('synchronous_commit') <> 'remote_write'
          FROM {senders}"
     )
 });
@@ -65,9 +67,42 @@ static CONFIRM: LazyLock<String> = LazyLock::new(|| {
 /// A confirmation that takes fewer microseconds is always quick.
 const QUICK: i64 = 10_000;
 
+/// The server on which something was committed or read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Origin {
+    /// The time of its start, which stands for it.
+    pub(super) started: i64,
+    /// Whether it named standbys then. The store may have reached a primary without any since.
+    had_standby: bool,
+}
+
 #[derive(Debug, thiserror::Error)]
-#[error("the synchronous standby has not confirmed the commit")]
-struct Unconfirmed;
+pub(super) enum Unconfirmed {
+    #[error("the synchronous standby has not confirmed the commit")]
+    Late,
+    #[error("Postgres has restarted, or another server is the primary, so the commit is not confirmed")]
+    OtherServer { started: i64 },
+    #[error(transparent)]
+    Failed(#[from] sqlx::Error),
+}
+
+impl From<Unconfirmed> for Failure {
+    fn from(unconfirmed: Unconfirmed) -> Self {
+        let error = match unconfirmed {
+            Unconfirmed::Late => io::Error::new(io::ErrorKind::TimedOut, unconfirmed).into(),
+            Unconfirmed::OtherServer { .. } => io::Error::other(unconfirmed).into(),
+            Unconfirmed::Failed(error) => error,
+        };
+        Self::Is(StoreErrorKind::Unknown, Arc::new(error))
+    }
+}
+
+/// Whether a confirmation may wait for those of others, which then cover it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sharing {
+    Shared,
+    Alone,
+}
 
 pub(crate) struct Standby {
     is_named: AtomicBool,
@@ -101,22 +136,26 @@ impl Standby {
         self.is_named.load(Relaxed) && self.is_awaited.load(Relaxed)
     }
 
-    /// Sends nothing if there is no synchronous standby. After a failure the connection has to be closed.
-    ///
-    /// A transaction that has itself read the start time of its `server` may be covered by another's confirmation.
+    /// Describes the server that has this start time, as it is known now.
+    pub(super) fn origin(&self, started: i64) -> Origin {
+        Origin { started, had_standby: self.is_named.load(Relaxed) }
+    }
+
+    /// Sends nothing if there was and is no synchronous standby. After a failure the connection has to be closed.
     pub(super) async fn confirm(
         &self,
         connection: &mut PgConnection,
-        server: Option<i64>,
+        origin: Origin,
+        sharing: Sharing,
         until: Instant,
-    ) -> Result<(), Failure> {
-        if !self.is_synchronous() {
+    ) -> Result<(), Unconfirmed> {
+        let is_named = origin.had_standby || self.is_named.load(Relaxed);
+        if !is_named || !self.is_awaited.load(Relaxed) {
             return Ok(());
         }
-        let late = |_| Err(io::Error::new(io::ErrorKind::TimedOut, Unconfirmed).into());
-        let shared = Box::pin(self.queue.share(server, self.repeat(connection)));
-        let confirmed = timeout_at(until, shared).await.unwrap_or_else(late);
-        confirmed.map_err(|error| Failure::Is(StoreErrorKind::Unknown, Arc::new(error)))
+        let server = (sharing == Sharing::Shared).then_some(origin.started);
+        let shared = Box::pin(self.queue.share(server, self.repeat(connection, origin)));
+        timeout_at(until, shared).await.unwrap_or(Err(Unconfirmed::Late))
     }
 
     /// The wait of a confirmation can be cancelled too. The standbys' positions show it. If they are hidden from
@@ -124,14 +163,22 @@ impl Standby {
     /// grows, so that a standby that has become slower still counts.
     ///
     /// Returns the server's start time if the positions show a flush, which is enough for every role and setting.
-    async fn repeat(&self, connection: &mut PgConnection) -> Result<Option<i64>, sqlx::Error> {
+    async fn repeat(
+        &self,
+        connection: &mut PgConnection,
+        origin: Origin,
+    ) -> Result<Option<i64>, Unconfirmed> {
         let mut quick = (self.usual.load(Relaxed) * 3).max(QUICK);
         loop {
             let rows = connection.fetch_all(CONFIRM.as_str()).await?;
-            let [first, _, last] = rows.as_slice() else { return Err(sqlx::Error::RowNotFound) };
-            let (needed, reached, hidden, took, server) = <(i64, Option<i64>, i64, i64, _)>::from_row(last)?;
+            let [first, _, last] = rows.as_slice() else { return Err(sqlx::Error::RowNotFound.into()) };
+            let (needed, reached, hidden, took, started, is_flushed) =
+                <(i64, Option<i64>, i64, i64, i64, bool)>::from_row(last)?;
+            if started != origin.started {
+                return Err(Unconfirmed::OtherServer { started });
+            }
             if needed == 0 || reached >= Some(first.try_get(0)?) {
-                return Ok(server);
+                return Ok(is_flushed.then_some(started));
             }
             if hidden >= needed && took <= quick.min(self.longest) {
                 self.usual.store(took, Relaxed);

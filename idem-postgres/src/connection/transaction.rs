@@ -18,8 +18,12 @@ use tokio::{
 };
 
 use super::{
-    BEGIN, Backend, Bound, CONNECTIONS, Failure, Line, Manager, Sessions, after_sending, guest::end_session,
-    in_time, role::DENIED, server::Server,
+    BEGIN, Backend, Bound, CONNECTIONS, Failure, Line, Manager, Sessions, after_sending,
+    guest::end_session,
+    in_time,
+    role::DENIED,
+    server::Server,
+    standby::{Origin, Sharing},
 };
 use crate::sql::Statement;
 
@@ -28,6 +32,7 @@ pub(crate) struct Tx {
     held: Held,
     server: Arc<Server>,
     backend: Backend,
+    origin: Origin,
     _open: Arc<()>,
 }
 
@@ -134,6 +139,7 @@ impl Tx {
             held,
             server: Arc::clone(sessions.server()),
             backend: Backend::default(),
+            origin: Origin::default(),
             _open: Arc::clone(open),
         }
     }
@@ -152,7 +158,7 @@ impl Tx {
         let mut rows = rows.map_err(|failure| self.failed(failure))?;
         let row = rows.pop().ok_or_else(|| Failure::unsent(sqlx::Error::RowNotFound))?;
         self.backend = Backend::of(&row).map_err(Failure::unsent)?;
-        self.server.standby.note(&row);
+        self.origin = self.server.origin_of(&row).map_err(Failure::unsent)?;
         Ok(row)
     }
 
@@ -189,15 +195,16 @@ impl Tx {
 
     /// Commits, and has the commit confirmed by the synchronous standbys.
     pub(crate) async fn commit(mut self, until: Instant) -> Result<(), Failure> {
-        let (server, started) = (Arc::clone(&self.server), self.backend.started);
+        let server = Arc::clone(&self.server);
+        let origin = self.origin;
         let mut committed = in_time(until, Manager::commit(&mut self)).await;
         if committed.is_ok() {
-            committed = server.standby.confirm(&mut self, Some(started), until).await;
+            committed = server.confirm(&mut self, origin, Sharing::Shared, until).await;
         }
         if committed.as_ref().is_err_and(|failure| !failure.spares_connection()) {
             Handle::current().spawn(async move {
                 if server.standby.is_synchronous() {
-                    server.outwait(&mut self, started).await;
+                    server.outwait(&mut self, origin.started).await;
                 }
                 self.spoil();
             });

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::Warning;
 use crate::{
-    connection::{Columns, Kind, MAY_CONFIRM, NEEDED, Turn},
-    sql::STANDBYS,
+    connection::{Columns, Kind, MAY_CONFIRM, NEEDED, Origin, Turn, after_sending},
+    sql::{BACKEND, STANDBYS},
     store::PostgresStore,
 };
 
@@ -41,9 +41,11 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     };
     let server = row(format!(
         "SELECT {STANDBYS}, ({NEEDED})::bigint AS needed, current_setting('synchronous_commit') = 'local' AS is_local,
-           {MAY_CONFIRM} AS may_confirm, pg_has_role('pg_read_all_stats', 'USAGE') AS sees"
+           {MAY_CONFIRM} AS may_confirm, pg_has_role('pg_read_all_stats', 'USAGE') AS sees, {BACKEND}"
     ))
     .await?;
+    let origin = store.sessions.server().origin_of(&server);
+    let origin = origin.map_err(|error| after_sending(error).into_error("check"))?;
     let server = Columns::of(&server, "check");
     let needed = server.count("needed")?;
     let (senders, physical, has_stand_in) = match row(SENDERS.to_owned()).await {
@@ -64,7 +66,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     }
     let warning = if !server.value::<bool>("may_confirm")? {
         Some(Warning::CannotConfirm)
-    } else if senders < needed || !confirms(store).await? {
+    } else if senders < needed || !confirms(store, origin).await? {
         Some(Warning::StandbyAbsent)
     } else if has_stand_in {
         let replication = if physical == 0 { Replication::None } else { Replication::Asynchronous };
@@ -75,8 +77,8 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     Ok((Replication::Synchronous, warning))
 }
 
-async fn confirms(store: &PostgresStore) -> Result<bool, StoreError> {
+async fn confirms(store: &PostgresStore, origin: Origin) -> Result<bool, StoreError> {
     let session = store.sessions.enter(Turn::Other, Instant::now()).await;
     let mut session = session.map_err(|failure| failure.into_error("check"))?;
-    Ok(session.confirm(Instant::now() + store.settings.call_timeout.min(WITHIN)).await.is_ok())
+    Ok(session.confirm(origin, Instant::now() + store.settings.call_timeout.min(WITHIN)).await.is_ok())
 }

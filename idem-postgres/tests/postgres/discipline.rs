@@ -5,6 +5,7 @@ mod checks;
 mod driver;
 mod hosts;
 mod paths;
+mod poolers;
 mod recovery;
 mod standbys;
 

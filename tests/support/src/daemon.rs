@@ -117,6 +117,10 @@ impl<P: Program> Daemon<P> {
         self.port
     }
 
+    pub(crate) fn folder(&self) -> &Path {
+        &self.folder
+    }
+
     /// The log since the first start.
     pub(crate) fn log(&self) -> String {
         let log = fs::read(self.folder.join("log")).unwrap_or_default();

@@ -5,6 +5,7 @@
 //!   command that installs Postgres. No test is ever skipped.
 //! * [`Postgres::builder`]: a separate server, which a test can configure, stop, kill and start again.
 //! * [`Postgres::database`]: a fresh database for each test. [`elapse`] lets time pass for its records.
+//! * [`Pooler`]: a `PgBouncer` in front of such a database.
 //! * [`redis()`] and [`Redis`]: the same for Redis or Valkey.
 //! * [`Sentinel`] and [`Cluster`]: several Redis servers, for tests that lose one.
 //! * [`FakeRedis`]: a Redis that gives wrong answers by a seeded plan.
@@ -33,6 +34,7 @@
 //! | `IDEM_PG_BIN` | the folder of the server programs (`postgres`, `initdb`) |
 //! | `IDEM_PG_FSYNC` | `on` for a shared server that `PostgresStore::check` accepts |
 //! | `IDEM_ROUNDS` | `all` runs every round that [`rounds`] counts; the default is `few` |
+//! | `IDEM_TEST_PGBOUNCER_PROGRAM` | use only this `pgbouncer` |
 //! | `IDEM_TEST_REDIS_URL` | use this Redis, without TLS |
 //! | `IDEM_TEST_REDIS_PROGRAM` | use only this `redis-server` or `valkey-server` |
 //! | `IDEM_TEST_NATS_URL` | use this NATS server; it must have `JetStream` |
@@ -49,6 +51,7 @@ mod elapse;
 mod frames;
 mod nats;
 mod plan;
+mod pooler;
 mod postgres;
 mod process;
 mod proxy;
@@ -64,6 +67,7 @@ pub use idem_test_helpers::{
 };
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};
+pub use pooler::Pooler;
 pub use postgres::{Builder, Postgres, postgres};
 pub use proxy::Proxy;
 pub use redis::{Redis, cluster::Cluster, fake::FakeRedis, redis, replies::BadReply, sentinel::Sentinel};

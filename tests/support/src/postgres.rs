@@ -7,6 +7,7 @@ use std::{io, sync::OnceLock};
 use sqlx::postgres::PgConnectOptions;
 
 use crate::{Database, daemon::Program, server::Server};
+pub(crate) use program::Account;
 use program::PostgresServer;
 
 /// The server that all tests of this process share. The first call starts it, and it ends with the process.

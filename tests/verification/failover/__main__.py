@@ -19,19 +19,21 @@ from random import Random
 from audit import LOSSES, NEVER
 from cluster import Cluster
 from patroni import Patroni
+from pooler import Pooled
 from system import OWNER
 from trial import Trial
 
 LOST = ["kill", "freeze", "silence", "wedge", "backlog"]
 UNREPLICATED = ["absent", "cancel", "terminate", "restart"]
-# "proxy" and "hosts" have a synchronous standby, and differ in how the service finds the primary.
+# "proxy", "hosts" and "pooler" have a synchronous standby, and differ in how the service finds the primary.
 SETUPS = {
     "proxy": LOST + UNREPLICATED,
     "hosts": LOST + UNREPLICATED,
+    "pooler": ["pause_cancel", "pause_terminate", "kill", "cancel", "terminate"],
     "async": LOST + ["lag"],
     "patroni": ["switchover", "kill_host", "freeze_host"],
 }
-SHORT = ["proxy:terminate,wedge", "proxy:absent", "hosts:cancel,freeze,restart", "async:lag,kill"]
+SHORT = ["proxy:terminate,wedge", "proxy:absent", "hosts:cancel,freeze,restart", "async:lag,kill", "pooler:pause_cancel"]
 
 
 def wide(random: Random) -> list[str]:
@@ -39,6 +41,7 @@ def wide(random: Random) -> list[str]:
     plans = [("proxy", both + ["silence"] * 4 + ["backlog"])] * 2
     plans += [("hosts", both + ["kill", "kill", "freeze", "freeze", "cancel"])] * 3
     plans += [("async", ["lag"] * 9 + ["kill", "freeze", "silence"])]
+    plans += [("pooler", ["pause_cancel", "pause_terminate"] * 4 + ["kill", "cancel", "terminate"])]
     return [f"{setup}:{','.join(random.sample(faults, len(faults)))}" for setup, faults in plans]
 
 
@@ -54,6 +57,14 @@ def own(folder: Path) -> Path:
     if OWNER:
         shutil.chown(folder, **OWNER)
     return folder
+
+
+def cluster_of(setup: str, folder: Path) -> Cluster:
+    if setup == "patroni":
+        return Patroni(folder)
+    if setup == "pooler":
+        return Pooled(folder)
+    return Cluster(folder, is_synchronous=setup != "async", has_proxy=setup != "hosts")
 
 
 def report(name: str, trials: list[Trial]) -> None:
@@ -99,9 +110,7 @@ def main() -> None:
     trials = []
     for number, (setup, faults) in enumerate(plans, 1):
         folder = own(root / f"{setup}{number}")
-        is_synchronous, has_proxy = setup != "async", setup != "hosts"
-        cluster = Patroni(folder) if setup == "patroni" else Cluster(folder, is_synchronous, has_proxy)
-        trials.append(Trial(cluster, faults, 440 if given.wide else 80, seed))
+        trials.append(Trial(cluster_of(setup, folder), faults, 440 if given.wide else 80, seed))
     print(f"seed {seed}; the logs are in {root}, and stay there after a failure")
     try:
         asyncio.run(run(trials, given.server.resolve()))

@@ -7,6 +7,7 @@ from random import Random
 
 from cluster import WAITING, Cluster
 from patroni import Patroni
+from pooler import Pooled
 from service import ROUTES, SERVERS, Operation, Service
 from system import end, until
 
@@ -67,6 +68,12 @@ class Faults:
 
     async def terminate(self) -> None:
         await self._end_waits("pg_terminate_backend")
+
+    async def pause_cancel(self) -> None:
+        await self._pause("pg_cancel_backend")
+
+    async def pause_terminate(self) -> None:
+        await self._pause("pg_terminate_backend")
 
     async def restart(self) -> None:
         """A restart makes the commits visible that waited for the standby."""
@@ -132,6 +139,13 @@ class Faults:
         await self.cluster.primary.has(WAITING)
         await asyncio.sleep(0.3)
         return aimed
+
+    async def _pause(self, function: str) -> None:
+        """The old primary lives until the pooler has switched, and its waits are ended during the pause."""
+        assert isinstance(self.cluster, Pooled)
+        self.cluster.ends_waits = function
+        for operation in await self._unreplicated():
+            self.service.tasks.create_task(self.service.attempt(operation))
 
     async def _end_waits(self, function: str) -> None:
         """Several times, as a watchdog does. This also hits a write that is to confirm an earlier one."""

@@ -1,5 +1,5 @@
 //! The service of `tests/verification/run failover`. Its standard output is the provider's ledger and the
-//! broker's log.
+//! broker's log. Its own statements have no names, so that it also works behind an older pooler.
 //!
 //! Arguments: the URL of the database, the lease in milliseconds, and `true` for `doubt_unseen`.
 
@@ -68,7 +68,7 @@ async fn charge(
     let mut tx = store.begin(op).await?;
     before("insert", &item).await;
     let insert = sqlx::query_scalar("INSERT INTO orders (item, charge) VALUES ($1, $2) RETURNING id::text");
-    let order: String = insert.bind(&item).bind(&charge).fetch_one(&mut *tx).await?;
+    let order: String = insert.bind(&item).bind(&charge).persistent(false).fetch_one(&mut *tx).await?;
     before("emit", &item).await;
     tx.emit(Message::json("order.placed", &item)?.stable_id()).await?;
     before("commit", &item).await;
@@ -105,7 +105,8 @@ async fn consume(
     let work = async {
         let mut tx = store.pool().begin().await?;
         if store.inbox().once(&mut tx, "shipping", event.as_str()).await? {
-            sqlx::query("INSERT INTO parcels (event) VALUES ($1)").bind(&event).execute(&mut *tx).await?;
+            let insert = sqlx::query("INSERT INTO parcels (event) VALUES ($1)").bind(&event);
+            insert.persistent(false).execute(&mut *tx).await?;
         }
         Ok::<_, Problem>(tx)
     };

@@ -3,14 +3,18 @@
 use std::{mem, time::Duration};
 
 use sqlx::{
-    Connection as _,
+    Column as _, Connection as _, Row as _,
     postgres::{PgConnection, PgRow},
 };
 use tokio::time::Instant;
 
 use super::Sessions;
 use crate::{
-    connection::{Bound, Failure, Kind, citus, in_time, opening::Own},
+    connection::{
+        Backend, Bound, Failure, Kind, after_sending, citus, in_time,
+        opening::Own,
+        standby::{Origin, Sharing},
+    },
     sql::Sql,
 };
 
@@ -33,14 +37,21 @@ impl Session {
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send,
         until: Instant,
     ) -> Result<Vec<PgRow>, Failure> {
+        // Few statements name their server. One that is known before the statement and still confirms after it
+        // has also run it, since a pooler never goes back to an old primary.
+        let known = self.own.as_ref().map_or(0, |own| own.started);
+        let mut origin = self.sessions.server().standby.origin(known);
         let mut rows = Vec::new();
         for text in sql.texts() {
             if rows.is_empty() {
                 rows = self.exchange(bind(sqlx::query(text.clone())), until).await?;
             }
         }
-        if kind.needs_standby() && !rows.is_empty() {
-            self.confirm(until).await?;
+        if let Some(row) = rows.first().filter(|_| kind.needs_standby()) {
+            if row.columns().iter().any(|column| column.name() == "started") {
+                origin.started = Backend::of(row).map_err(after_sending)?.started;
+            }
+            self.confirm(origin, until).await?;
         }
         Ok(rows)
     }
@@ -82,18 +93,14 @@ impl Session {
         Err(if is_new { failure.lasting() } else { failure })
     }
 
-    /// Confirms that the synchronous standbys have everything that is visible on this server.
-    pub(crate) async fn confirm(&mut self, until: Instant) -> Result<(), Failure> {
+    /// Confirms that the synchronous standbys have everything that was visible on the `origin`.
+    pub(crate) async fn confirm(&mut self, origin: Origin, until: Instant) -> Result<(), Failure> {
         let Some(own) = &mut self.own else { return Err(Failure::unsent(sqlx::Error::PoolClosed)) };
         (own.is_ready, own.is_awaited) = (false, true);
-        let confirmed = self.sessions.server().standby.confirm(&mut own.place, None, until).await;
+        let confirmed = self.sessions.server().confirm(&mut own.place, origin, Sharing::Alone, until).await;
         (own.is_ready, own.is_awaited) =
             (confirmed.is_ok(), confirmed.as_ref().is_err_and(Failure::is_timeout));
         confirmed
-    }
-
-    pub(crate) fn started(&self) -> Option<i64> {
-        self.own.as_ref().map(|own| own.started)
     }
 
     pub(super) async fn is_alive(&mut self) -> bool {

@@ -9,11 +9,14 @@ use std::{
 use futures_util::future::join_all;
 use idem_core::{KeyStore as _, admin::Admin as _, error::StoreErrorKind};
 use idem_postgres::{PostgresStore, Replication, Warning};
-use idem_test_support::{Postgres, Proxy, postgres};
+use idem_test_support::{Postgres, Proxy, contains, postgres};
 use uuid::Uuid;
 
 use super::{Path, in_the_end, interrupted, name_standby, paths::count, pause, settings, shop};
 use crate::rig::{Rig, asks, id, kind, pool, pool_to, statements_of_calls};
+
+/// A part of the statement that confirms a commit.
+pub(super) const CONFIRMATION: &str = "SAVEPOINT confirm";
 
 /// `pg_receivewal`, which confirms WAL as a standby does.
 pub(super) struct Standby(Child, PathBuf);
@@ -145,6 +148,32 @@ async fn without_a_standby_nothing_is_confirmed() {
         let sent = statements_of_calls(&proxy).split_off(before);
         assert_eq!(sent.len(), statements, "{sent:#?}");
     }
+}
+
+/// Transactions wait only briefly for a confirmation of others, so on a busy machine a round may share none.
+#[tokio::test]
+async fn transactions_that_commit_together_share_confirmations() {
+    const TOGETHER: usize = 8;
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    let _standby = Standby::of(&server, &rig).await;
+    let proxy = Proxy::to(server.addr()).await;
+    let store =
+        PostgresStore::with(pool_to(proxy.options(&rig.database), 16), settings(60_000)).await.unwrap();
+    let mut sent = TOGETHER;
+    for _ in 0..1000 {
+        let before = proxy.count(contains(CONFIRMATION));
+        let open = join_all((0..TOGETHER).map(|_| store.pool().begin())).await;
+        for committed in join_all(open.into_iter().map(|tx| store.commit(tx.unwrap()))).await {
+            committed.unwrap();
+        }
+        sent = proxy.count(contains(CONFIRMATION)) - before;
+        if sent < TOGETHER {
+            break;
+        }
+    }
+    name_standby(&rig, "").await;
+    assert!((1..TOGETHER).contains(&sent), "{sent}");
 }
 
 #[tokio::test]

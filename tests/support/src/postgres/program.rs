@@ -25,9 +25,9 @@ pub struct PostgresServer {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Account {
-    uid: u32,
-    gid: u32,
+pub(crate) struct Account {
+    pub(crate) uid: u32,
+    pub(crate) gid: u32,
 }
 
 impl PostgresServer {
@@ -147,7 +147,7 @@ fn usual_folders() -> Vec<PathBuf> {
 }
 
 impl Account {
-    fn if_root() -> Option<Self> {
+    pub(crate) fn if_root() -> Option<Self> {
         let own_files_belong_to = fs::metadata("/proc/self").ok()?.uid();
         if own_files_belong_to != 0 {
             return None;
