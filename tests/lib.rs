@@ -35,6 +35,8 @@ mod snippets {
     struct Sqlite;
     #[doc = include_str!("../docs/guides/testing.md")]
     struct Testing;
+    #[doc = include_str!("../docs/reference/connections.md")]
+    struct Connections;
     #[doc = include_str!("../CHANGELOG.md")]
     struct Changelog;
     #[doc = include_str!("compat/7dc7878/README.md")]

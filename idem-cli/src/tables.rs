@@ -10,6 +10,8 @@ use crate::{Output, arguments::Database, connect, keyring};
 const SWEPT: u32 = 1000;
 /// The connections of two processes with the default pool, as during a deploy.
 const TWO_POOLS: u32 = 70;
+const POOLER: &str = "This URL leads to a pooler: the pools of all processes have to fit into its sessions, or in \
+                      transaction mode into its limit of clients.\n";
 
 pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Output {
     let checked = store.check().await?;
@@ -32,9 +34,13 @@ pub(crate) async fn check(store: &PostgresStore, keys: Option<Keyring>) -> Outpu
         )
     });
     let limit = limit.unwrap_or_default();
+    let pooler = if checked.has_pooler { POOLER } else { "" };
     let version = checked.server_version / 10_000;
     let (in_use, code) = keyring::check(store, keys).await;
-    Ok((format!("{warnings}{standby}{limit}{shards}Postgres {version} is fit for keys.\n{in_use}"), code))
+    Ok((
+        format!("{warnings}{standby}{limit}{pooler}{shards}Postgres {version} is fit for keys.\n{in_use}"),
+        code,
+    ))
 }
 
 /// Adds the command's own word to an error that ends with a remedy of the library.

@@ -30,6 +30,7 @@ pub(crate) use foreign::Foreign;
 pub(crate) use gate::Line;
 pub use hosts::Hosts;
 pub(crate) use kind::{Kind, Turn};
+pub(crate) use limit::refusal;
 pub(crate) use role::DENIED;
 pub(crate) use server::{Backend, Server};
 pub(crate) use sessions::{Session, Sessions};

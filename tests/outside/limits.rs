@@ -3,7 +3,7 @@
 use std::{fs, sync::Arc, time::Duration};
 
 use idem::{PostgresStore, postgres::Settings};
-use idem_test_support::{Database, Postgres};
+use idem_test_support::{Database, Pooler, Postgres};
 use sqlx::{AssertSqlSafe, Connection as _, PgConnection};
 use tokio::time::{sleep, timeout};
 
@@ -74,4 +74,42 @@ async fn a_transaction_that_gets_no_new_connection_takes_one_that_comes_free() {
     drop(held);
     timeout(Duration::from_secs(40), ordered).await.unwrap().unwrap();
     assert!(fs::read_to_string(log.path()).unwrap().contains("too many connections for role"));
+}
+
+#[tokio::test]
+async fn a_start_at_a_full_server_names_the_limit() {
+    let server = Postgres::builder().start().await;
+    let (database, url) = hosted(&server).await;
+    let store = PostgresStore::connect(&url).await.unwrap();
+    send(&database, "ALTER ROLE shop CONNECTION LIMIT 0").await;
+    let (connected, migrated) = tokio::join!(PostgresStore::connect(&url), store.migrate());
+    for error in [connected.unwrap_err(), migrated.unwrap_err()] {
+        assert!(error.to_string().contains("too many connections for role"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_role_that_may_not_read_the_other_roles_works() {
+    let server = Postgres::builder().start().await;
+    let (database, url) = hosted(&server).await;
+    send(&database, "REVOKE SELECT ON pg_roles, pg_auth_members FROM PUBLIC").await;
+    let store = PostgresStore::connect(&url).await.unwrap();
+    store.migrate().await.unwrap();
+    order(store, "first").await;
+}
+
+#[tokio::test]
+async fn the_log_names_a_pooler_once() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let subscriber = tracing_subscriber::fmt().with_writer(Arc::new(log.reopen().unwrap())).finish();
+    // The tasks of the store run on this thread too.
+    let _default = tracing::subscriber::set_default(subscriber);
+    let database = idem_test_support::postgres().database().await;
+    let pooler = Pooler::to(&database).await;
+    for (url, times) in [(database.url(), 0), (pooler.url(), 1)] {
+        let store = PostgresStore::connect(&url).await.unwrap();
+        store.migrate().await.unwrap();
+        futures_util::future::try_join_all((0..16).map(|_| store.migration())).await.unwrap();
+        assert_eq!(fs::read_to_string(log.path()).unwrap().matches("behind a pooler").count(), times);
+    }
 }

@@ -1,6 +1,6 @@
 //! The command on a server with a standby, named in a list of hosts.
 
-use idem_test_support::Postgres;
+use idem_test_support::{Pooler, Postgres};
 use tokio::net::TcpListener;
 
 use crate::idem;
@@ -39,4 +39,16 @@ async fn check_names_a_limit_of_connections_that_the_default_pool_exceeds() {
     assert_eq!(idem(&url, &["migrate"]).await.code, 0);
     let said = idem(&url, &["check"]).await;
     assert!(said.code == 0 && said.text.contains("only 20 connections"), "{said:?}");
+}
+
+#[tokio::test]
+async fn check_names_a_pooler() {
+    let server = Postgres::builder().setting("fsync", "on").start().await;
+    let database = server.database().await;
+    let pooler = Pooler::to(&database).await;
+    assert_eq!(idem(&database.url(), &["migrate"]).await.code, 0);
+    for (url, times) in [(database.url(), 0), (pooler.url(), 1)] {
+        let said = idem(&url, &["check"]).await;
+        assert!(said.code == 0 && said.text.matches("pooler").count() == times, "{said:?}");
+    }
 }

@@ -167,8 +167,8 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
         return error.because(lateness.to_string()).with_source(source);
     }
     match Refusal::of(&source) {
-        // These messages name only tables, schemas and features.
-        Some(refusal) if matches!(&*refusal.code, READ_ONLY | "0A000" | "3F000" | "42501" | "42P01") => {
+        // These messages name only tables, schemas, roles and features.
+        Some(refusal) if matches!(&*refusal.code, READ_ONLY | "0A000" | "3F000" | "42501" | "42P01" | "53300") => {
             error.because(refusal.to_string()).with_source(refusal)
         }
         // No statement was sent yet, so the message quotes no value.
@@ -186,7 +186,7 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
             error.because(source.to_string()).with_source(source)
         }
         None if kind == StoreErrorKind::Unavailable && matches!(*source, sqlx::Error::PoolTimedOut) => error
-            .because("the connection to Postgres failed or timed out; or the pool is full, or its hook fails")
+            .because("the connection to Postgres failed or timed out; or the pool is full, or its hook fails, or the server allows no more connections")
             .with_source(source),
         None if kind == StoreErrorKind::Unavailable => {
             error.because("the connection to Postgres failed or timed out").with_source(source)

@@ -3,10 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use idem_core::error::StoreError;
-use sqlx::{Postgres, pool::PoolConnection};
-use tokio::time::{Instant, sleep_until};
+use sqlx::{Connection as _, PgConnection, Postgres, pool::PoolConnection, postgres::PgConnectOptions};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Call, Columns, Kind, Server, Sessions, server::REFUSAL_COUNTS_FOR};
+use super::{
+    Call, Columns, Kind, Server, Sessions,
+    server::{LOOK_WITHIN, REFUSAL_COUNTS_FOR},
+};
 
 /// A superuser may take the reserved connections, and has no other limit.
 const LIMIT: &str = "
@@ -20,6 +23,14 @@ FROM pg_roles r, pg_database d WHERE r.rolname = session_user AND d.datname = cu
 const SLOW: Duration = Duration::from_millis(250);
 const POLL_EVERY: Duration = Duration::from_millis(10);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
+
+/// Returns the error with which the server refuses a new connection. A pool of sqlx tries again until its timeout,
+/// and then reports only that.
+pub(crate) async fn refusal(options: &PgConnectOptions) -> Option<sqlx::Error> {
+    let tried = async { PgConnection::connect_with(options).await?.close().await };
+    let error = timeout(LOOK_WITHIN, Box::pin(tried)).await.ok()?.err()?;
+    error.as_database_error().is_some().then_some(error)
+}
 
 impl Sessions {
     /// How many connections the server, the database and the role allow. A pooler's limit is unknown.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     Backend, Failure, MAY_CONFIRM,
     citus::{Citus, INSTALLED},
-    role::MAY_SWITCH,
+    role::{DENIED, MAY_SWITCH},
     server::Server,
 };
 use crate::{
@@ -165,7 +165,13 @@ impl Opener {
                 Err(sqlx::Error::Database(_)) => false,
                 are_tracked => are_tracked.map_err(Failure::unsent)?,
             };
-            self.is_pooled.store(true, Ordering::Relaxed);
+            if !self.is_pooled.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    size = self.server.pool.options().get_max_connections(),
+                    "Postgres is behind a pooler, whose limit is unknown; the pools of all processes have to fit into \
+                     its sessions, or in transaction mode into its limit of clients"
+                );
+            }
             self.has_names.store(are_tracked, Ordering::Relaxed);
         }
         self.without_settings().await
@@ -191,13 +197,21 @@ impl Opener {
     async fn greeted(&self) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
         let mut connection = self.server.home.open(Box::pin(self.own.acquire())).await?;
         connection.close_on_drop();
-        let question = format!(
-            "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
+        let question = |may_switch: &str| {
+            AssertSqlSafe(format!(
+                "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
                AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND}, {STANDBYS},
-               NOT pg_is_in_recovery() AS is_primary, {INSTALLED}, {MAY_SWITCH} AS may_switch,
+               NOT pg_is_in_recovery() AS is_primary, {INSTALLED}, {may_switch} AS may_switch,
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
-        );
-        let rows = connection.fetch_all(AssertSqlSafe(question)).await?;
+            ))
+        };
+        let rows = match connection.fetch_all(question(MAY_SWITCH)).await {
+            // A role that may not read the other roles has to expect any.
+            Err(sqlx::Error::Database(refusal)) if refusal.code().is_some_and(|code| code == DENIED) => {
+                connection.fetch_all(question("true")).await?
+            }
+            rows => rows?,
+        };
         let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
         if row.try_get("is_primary")? {
             self.server.standby.note(row);

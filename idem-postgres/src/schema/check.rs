@@ -60,6 +60,9 @@ pub struct Checked {
     pub distribution: Option<Distribution>,
     /// How many connections the server, the database and the role allow. It is unknown behind a pooler.
     pub connection_limit: Option<u32>,
+    /// Whether the store has found a pooler in front of the server. The pools of all processes then have to fit
+    /// into the pooler's limit, which the store cannot see.
+    pub has_pooler: bool,
     /// Settings that the operator should change.
     pub warnings: Vec<Warning>,
 }
@@ -166,6 +169,7 @@ impl PostgresStore {
         }
         Ok(Checked {
             connection_limit,
+            has_pooler: !self.sessions.is_direct(),
             server_version,
             replication,
             distribution: self.sessions.citus().distribution(),

@@ -10,7 +10,7 @@ use sqlx::{
 use tokio::time::Instant;
 
 use crate::{
-    connection::{BEGIN, Backend, DENIED, Failure, after_sending, in_time},
+    connection::{BEGIN, Backend, DENIED, Failure, after_sending, in_time, refusal},
     settings::{LOG, Settings},
     sql::BACKEND,
     store::PostgresStore,
@@ -147,7 +147,12 @@ impl PostgresStore {
     /// Returns what is applied afterwards, or `None` if another process migrates.
     async fn try_to_migrate(&self, migrations: &[Migration]) -> Result<Option<Applied>, Failure> {
         // The connection is used only once, since an error can leave a transaction open on it.
-        let mut connection = self.sessions.connect().await?;
+        let mut connection = match self.sessions.connect().await {
+            Err(late) if late.is_timeout() => {
+                return Err(refusal(&self.sessions.server().options()).await.map_or(late, Failure::unsent));
+            }
+            connected => connected?,
+        };
         let until = Instant::now() + self.settings.call_timeout;
         let mut transaction = in_time(until, connection.begin_with(BEGIN)).await?;
         let row = in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND}")))).await?;

@@ -15,7 +15,7 @@ use tokio::{runtime::Handle, time::timeout};
 
 use super::PostgresStore;
 use crate::{
-    connection::{Hosts, Server, connecting},
+    connection::{Hosts, Server, connecting, refusal},
     settings::Settings,
 };
 
@@ -29,7 +29,8 @@ const TESTED_FOR: Duration = Duration::from_millis(20);
 impl PostgresStore {
     /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
     /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves a fifth
-    /// of them free, and at most five.
+    /// of them free, and at most five. It cannot see the limit of a pooler, so behind one choose the size with
+    /// [`connect_with`](Self::connect_with).
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
@@ -70,9 +71,16 @@ impl PostgresStore {
         settings: Settings,
     ) -> Result<Self, StoreError> {
         let options = Box::pin(hosts.primary()).await?;
-        let pool =
-            Box::pin(Hosts::with_or_without_tls(options, |options| pool.clone().connect_with(options)));
-        let (_, pool) = pool.await.map_err(connecting)?;
+        let pool = Box::pin(Hosts::with_or_without_tls(options.clone(), |options| {
+            pool.clone().connect_with(options)
+        }));
+        let pool = match pool.await {
+            Ok((_, pool)) => pool,
+            Err(late @ sqlx::Error::PoolTimedOut) => {
+                return Err(connecting(refusal(&options).await.unwrap_or(late)));
+            }
+            Err(error) => return Err(connecting(error)),
+        };
         let store = Self::with(pool, settings).await?;
         if hosts.are_several() {
             Handle::current().spawn(hosts.follow(Arc::downgrade(store.sessions.server())));
