@@ -260,7 +260,7 @@ pub(crate) struct Reconcile {
     /// Read only the rows that have this value in this column, as in `Type=Refund`
     #[arg(long = "where", value_name = "NAME=VALUE")]
     pub(crate) filter: Option<String>,
-    /// Read the results as JSON of any type, as `idem settle` does
+    /// Read the results as JSON of any type, as `idem settle` does. Also accepts a result that looks like no id, or like a rounded number
     #[arg(long)]
     pub(crate) any_shape: bool,
     #[command(flatten)]

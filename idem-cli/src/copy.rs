@@ -1,21 +1,13 @@
 //! `idem copy`: takes the rows of one store along to another.
 
-use std::{
-    io::{self, Write as _},
-    time::Duration,
-};
-
 use idem_core::{
     BoxError,
     admin::{Search, copy},
     error::{Invalid, StoreErrorKind},
 };
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
-use crate::{Output, arguments::Database, open, refusal, sqlite, table::table};
-
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+use crate::{Output, arguments::Database, open, progress::Progress, refusal, sqlite, table::table};
 
 pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -> Output {
     if database.demo {
@@ -23,14 +15,9 @@ pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -
     }
     let (source, target) = (side(database, "FROM", from).await?, side(database, "TO", to).await?);
     let ((from, _), (to, _)) = (source.place().await?, target.place().await?);
-    let mut next = Instant::now() + PROGRESS_EVERY;
-    let progress = |pass: &str, table: copy::Table, rows| {
-        if Instant::now() >= next {
-            next = Instant::now() + PROGRESS_EVERY;
-            // The copy goes on without a reader.
-            let _ = writeln!(io::stderr(), "{pass} {}: {rows}", table.name());
-        }
-    };
+    let mut progress = Progress::start();
+    let progress =
+        |pass: &str, table: copy::Table, rows| progress.tell(format_args!("{pass} {}: {rows}", table.name()));
     let copied = copy::run(&*source, &*target, progress).await.map_err(|error| -> BoxError {
         let is_refusal = (error.kind(), error.operation()) == (StoreErrorKind::Invalid, "copy");
         if is_refusal { refusal(error.to_string()) } else { error.into() }

@@ -12,6 +12,7 @@ mod list;
 mod look;
 mod orders;
 mod outbox;
+mod progress;
 mod reconcile;
 mod serve;
 mod shell;

@@ -14,6 +14,7 @@ use crate::{
     arguments::Reconcile,
     confirm, input,
     look::{counted, json_lines, none},
+    progress::Progress,
     shell::quote,
     table::table,
 };
@@ -35,7 +36,9 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     }
     let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
     let reading = Reading { key, status, meanings, filter, needs_each_meaning: true, any_shape };
-    let mut plan = desk.reconcile(&sheet, &reading).await?;
+    let mut progress = Progress::start();
+    let compared = |records| progress.tell(format_args!("comparing with the newest records: {records}"));
+    let mut plan = desk.reconcile(&sheet, &reading, compared).await?;
     for proposal in &plan.proposals {
         proposal.signed(&decided.by, &decided.why)?;
     }

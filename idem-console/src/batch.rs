@@ -6,6 +6,15 @@ use idem_core::{admin::Decided, error::Invalid};
 
 use crate::{Case, Desk, Refused, Ruling, shape::Known};
 
+/// The cells of a row that decide, each for a column of the preview.
+pub(crate) struct Excerpt {
+    pub(crate) key: String,
+    pub(crate) status: String,
+    pub(crate) filter: String,
+    /// All cells with their names, in the order of the file.
+    pub(crate) whole: String,
+}
+
 /// The findings of a person about one operation.
 pub(crate) struct Findings {
     pub(crate) case: Case,
@@ -13,8 +22,9 @@ pub(crate) struct Findings {
     pub(crate) effects: Vec<(String, Option<String>)>,
     /// Where they come from, such as `row 12`. It is added to the reason.
     pub(crate) source: String,
-    /// The cells of those rows.
+    /// The cells of those rows, as lines for the command and as columns for a page.
     pub(crate) cells: Vec<String>,
+    pub(crate) excerpts: Vec<Excerpt>,
 }
 
 /// A decision that has passed its checks.
@@ -25,6 +35,7 @@ pub struct Proposal {
     pub ruling: Ruling,
     pub source: String,
     pub cells: Vec<String>,
+    pub(crate) excerpts: Vec<Excerpt>,
 }
 
 impl Desk {
@@ -36,9 +47,9 @@ impl Desk {
         known: &mut Known,
     ) -> (Vec<Proposal>, Vec<String>) {
         let (mut proposals, mut problems) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for Findings { case, effects, source, cells } in all {
+        for Findings { case, effects, source, cells, excerpts } in all {
             match self.settle_among(&case, &effects, any_shape, false, known).await {
-                Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells }),
+                Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells, excerpts }),
                 Err(refused) => problems.entry(refused.to_string()).or_default().push(named(&case, &source)),
             }
         }
@@ -74,6 +85,11 @@ impl Desk {
 }
 
 impl Proposal {
+    /// Whether a call will be made again, which moves money twice if the finding is wrong.
+    pub(crate) fn repeats(&self) -> bool {
+        self.ruling.results.len() < self.case.open().len()
+    }
+
     /// The words of the ruling, without the name before them and the sentence after them.
     pub fn finding(&self) -> &str {
         let words = &self.ruling.words;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 /// Shorter ids are usually counters, whose length grows.
-const RANDOM: usize = 12;
+pub(crate) const RANDOM: usize = 12;
 
 /// Such as `25.00`, `1,250` or `1.2E+17`.
 pub(crate) fn is_formatted_number(text: &str) -> bool {
@@ -13,26 +13,37 @@ pub(crate) fn is_formatted_number(text: &str) -> bool {
         && text.chars().all(is_part)
 }
 
-/// Whether a text can name an object of a provider. A random one may have no digit.
+/// Whether a cell in a column that is called id has one, however it is spelled.
+pub(crate) fn can_be_id(text: &str) -> bool {
+    let is_nothing = text.trim_matches('0').is_empty() || text == "null";
+    !is_nothing && !is_formatted_number(text) && !text.contains(' ')
+}
+
+/// Whether a text by itself looks like the id of a provider's object. A random one may have no digit.
 pub(crate) fn is_id(text: &str) -> bool {
     let is_random =
         |part: &str| part.len() >= 14 && part.chars().filter(char::is_ascii_uppercase).count() >= 3;
-    let is_none = is_formatted_number(text) || text.contains(' ') || text.trim_matches('0').is_empty();
-    !is_none && (text.contains(|it: char| it.is_ascii_digit()) || text.split(['_', '-']).any(is_random))
+    can_be_id(text)
+        && (text.contains(|it: char| it.is_ascii_digit()) || text.split(['_', '-']).any(is_random))
 }
 
-/// The ids in a result. A number in a field is one only if the field is called so.
+/// The values in a result that look like ids.
 pub(crate) fn ids_in(result: &Value) -> Vec<String> {
+    values_in(result).into_iter().filter(|it| is_id(it)).collect()
+}
+
+/// The values in a result that could be ids. A number in a field is one only if the field is called so.
+pub(crate) fn values_in(result: &Value) -> Vec<String> {
     let field = |(name, value): (&String, &Value)| {
-        if value.is_number() && !names_an_id(name) { Vec::new() } else { ids_in(value) }
+        if value.is_number() && !names_an_id(name) { Vec::new() } else { values_in(value) }
     };
     let text = match result {
         Value::Object(fields) => return fields.iter().flat_map(field).collect(),
-        Value::Array(items) => return items.iter().flat_map(ids_in).collect(),
+        Value::Array(items) => return items.iter().flat_map(values_in).collect(),
         Value::String(text) => text.clone(),
         Value::Number(_) | Value::Bool(_) | Value::Null => result.to_string(),
     };
-    Vec::from_iter(is_id(&text).then_some(text))
+    Vec::from_iter(can_be_id(&text).then_some(text))
 }
 
 /// Such as `id`, `Charge ID` or `chargeId`, but not `paid`.
@@ -41,8 +52,13 @@ pub(crate) fn names_an_id(name: &str) -> bool {
         || name.rsplit([' ', '_', '-']).next().is_some_and(|it| it.eq_ignore_ascii_case("id"))
 }
 
-/// Whether an id has the prefix and the alphabet of an earlier one, and about its length.
+/// Whether a text looks like an id by itself, and has the form of an earlier one.
 pub(crate) fn is_like(earlier: &str, new: &str) -> bool {
+    is_id(new) && has_form_of(earlier, new)
+}
+
+/// Whether an id has the prefix and the alphabet of an earlier one, and about its length.
+pub(crate) fn has_form_of(earlier: &str, new: &str) -> bool {
     // Such as `ch`. The start of a UUID is longer.
     fn prefix(id: &str) -> Option<&str> {
         let (start, _) = id.split_once(['_', '-'])?;
@@ -53,8 +69,7 @@ pub(crate) fn is_like(earlier: &str, new: &str) -> bool {
         it.is_ascii_digit() || earlier.contains(it) || !is_number && (it.is_alphabetic() || "_-".contains(it))
     };
     let is_counter = prefix(earlier).is_some() && earlier.len() < RANDOM;
-    is_id(new)
-        && prefix(earlier) == prefix(new)
+    prefix(earlier) == prefix(new)
         && new.chars().all(is_usual)
         && (is_counter || earlier.len().abs_diff(new.len()) <= (earlier.len() / 8).max(1))
 }

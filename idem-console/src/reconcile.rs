@@ -3,6 +3,8 @@
 mod calls;
 mod columns;
 mod decided;
+mod excerpt;
+mod others;
 mod results;
 mod reused;
 mod rows;
@@ -15,12 +17,12 @@ use crate::{
     batch::{Findings, Proposal, named},
     label::label,
     shape::Known,
-    sheet::{Row, Sheet},
+    sheet::{Row, Sheet, is_named},
 };
 pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
-use reused::SEVERAL;
+use reused::{Comparison, FilteredOut, SEVERAL};
 use rows::{Said, damage};
 
 /// The status of every row of a file that has no column for it.
@@ -88,6 +90,18 @@ pub struct Plan {
 /// The rows of each call.
 type Rows<'a> = BTreeMap<Call<'a>, Vec<Said<'a>>>;
 
+/// Is told how many records were compared with the file so far.
+type Progress<'a> = &'a mut (dyn FnMut(usize) + Send);
+
+/// The rows of a file, by what they are about.
+#[derive(Default)]
+struct Sorted<'a> {
+    said: Rows<'a>,
+    filtered_out: FilteredOut<'a>,
+    /// The rows of calls that are not in doubt.
+    unmatched: Vec<&'a Row>,
+}
+
 /// Remarks, each with the rows that it is about.
 #[derive(Default)]
 struct Remarks(BTreeMap<String, BTreeSet<usize>>);
@@ -103,12 +117,18 @@ impl Remarks {
 }
 
 impl Desk {
-    /// Matches the rows of a file with the operations in doubt, and writes nothing. Not a stable interface.
+    /// Matches the rows of a file with the operations in doubt, and writes nothing. `progress` is told how many
+    /// records it has compared. Not a stable interface.
     ///
     /// # Errors
     /// `Decision` if the file has no header, or lacks a column or a value that was named, or every named status. `Store`.
     #[doc(hidden)]
-    pub async fn reconcile(&self, sheet: &Sheet, reading: &Reading) -> Result<Plan, Refused> {
+    pub async fn reconcile(
+        &self,
+        sheet: &Sheet,
+        reading: &Reading,
+        mut progress: impl FnMut(usize) + Send,
+    ) -> Result<Plan, Refused> {
         let (cases, doubts) = self.waiting(|it| it.in_doubt, usize::MAX).await?;
         let calls = Calls::of(&cases);
         let columns = Columns::find(sheet, reading, &calls)?;
@@ -124,15 +144,19 @@ impl Desk {
         if reading.needs_each_meaning {
             plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
         }
+        plan.warnings.extend(results_without_brackets(&columns, reading));
         let Some(key) = columns.key else {
             plan.problems.push(columns.without_key(&calls));
             return Ok(plan);
         };
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
-        let (mut said, unmatched) = plan.read(key, &columns, reading, &calls, &mut unusable);
+        let Sorted { mut said, filtered_out, unmatched } =
+            plan.read(key, &columns, reading, &calls, &mut unusable);
         self.refuse_other_results(&calls, &mut said, &columns, reading.any_shape, &mut known, &mut warnings)
             .await;
-        self.refuse_reused(&calls, &mut said, key, reading.filter.is_some(), &mut warnings).await?;
+        let mut comparison = Comparison::of(&said, &columns, key, filtered_out);
+        self.read_others(&mut comparison.others, &cases, &mut progress).await?;
+        comparison.refuse_reused(&calls, &mut said, &mut warnings);
         for it in said.values().flatten() {
             if let Err(why) = &it.says {
                 unusable.add(why, it.row);
@@ -148,7 +172,7 @@ impl Desk {
             plan.warnings.splice(..0, self.contradictions(&unmatched, key, &columns, reading).await?);
         }
         plan.warnings.extend(warnings.sentences());
-        let findings = findings(&calls, &said, &columns, &mut plan.problems);
+        let findings = findings(&calls, &said, &columns, reading, &mut plan.problems);
         let (proposals, refused) = self.propose(findings, reading.any_shape, &mut known).await;
         plan.problems.extend(refused);
         Ok(Plan { proposals, ..plan })
@@ -173,8 +197,32 @@ fn absent_statuses(columns: &Columns<'_>, reading: &Reading) -> Result<Vec<Strin
     }
 }
 
+/// Returns a warning for each result that is the name of a column, and so the same text for every row.
+fn results_without_brackets(columns: &Columns<'_>, reading: &Reading) -> Vec<String> {
+    let warning = |(_, meaning): &(String, Meaning)| {
+        let Meaning::Happened(result) = meaning else { return None };
+        let is_column = !result.contains('<') && columns.header.cells.iter().any(|it| is_named(it, result));
+        (is_column && !result.is_empty()).then(|| {
+            format!("the result {result:?} is this very text; for the cell of that column, write <{result}>")
+        })
+    };
+    reading.meanings.iter().filter_map(warning).collect()
+}
+
 impl Plan {
-    /// Returns what the rows say about each call in doubt, and the rows of other calls.
+    /// Decides nothing, and has only the header and a person's choices, so that a form can show them again.
+    pub(crate) fn of_choices(sheet: &Sheet, reading: &Reading) -> Result<Self, Refused> {
+        let (header, _) = columns::table(sheet, reading)?;
+        let statuses = reading.meanings.iter().map(|(status, meaning)| (status.clone(), 0, meaning.clone()));
+        Ok(Self {
+            header: header.cells.clone(),
+            key: reading.key.clone(),
+            status: reading.status.clone().filter(|name| !name.is_empty()),
+            statuses: statuses.collect(),
+            ..Self::default()
+        })
+    }
+
     fn read<'a>(
         &mut self,
         key: usize,
@@ -182,8 +230,8 @@ impl Plan {
         reading: &Reading,
         calls: &'a Calls<'_>,
         unusable: &mut Remarks,
-    ) -> (Rows<'a>, Vec<&'a Row>) {
-        let (mut rows, mut unmatched) = (Rows::new(), Vec::new());
+    ) -> Sorted<'a> {
+        let Sorted { said: mut rows, mut filtered_out, mut unmatched } = Sorted::default();
         let mut left_out = Vec::new();
         for row in columns.rows {
             let refused = |why: &str| Said::refused(row, why);
@@ -226,6 +274,9 @@ impl Plan {
         }
         // A wrong "not done" moves money twice, so the other rows of such a call must not vanish.
         for (call, row, meaning) in left_out {
+            if !columns.is_kept(row) {
+                filtered_out.entry(call).or_default().push(row);
+            }
             let Some(rows) = rows.get_mut(&call).filter(|rows| rows.iter().any(|it| it.says == Ok(None)))
             else {
                 continue;
@@ -233,15 +284,15 @@ impl Plan {
             if matches!(meaning, Meaning::Happened(_)) && !columns.is_of_another_kind(row) {
                 rows.push(Said::refused(
                     row,
-                    "the filter leaves it out, but it says that a call happened which another row denies",
+                    "the filter leaves it out, but it says that a call happened which another row denies; filter by the kind of call, or settle it by hand",
                 ));
             } else {
-                let shown = columns.cells(row);
+                let shown = columns.line(row, reading);
                 self.warnings
                     .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
             }
         }
-        (rows, unmatched)
+        Sorted { said: rows, filtered_out, unmatched }
     }
 
     fn count(&mut self, status: String, meaning: &Meaning) {
@@ -270,6 +321,7 @@ fn findings(
     calls: &Calls<'_>,
     said: &Rows<'_>,
     columns: &Columns<'_>,
+    reading: &Reading,
     problems: &mut Vec<String>,
 ) -> Vec<Findings> {
     let (said, mut all): (Vec<_>, _) = (said.iter().collect(), Vec::new());
@@ -296,13 +348,16 @@ fn findings(
                     "one row says that {effect} happened, and another that it did not; ignore the status of an earlier try"
                 )),
                 Some(_) | None => {
-                    problem(&format!("the rows differ about {effect}, which may have been done twice"));
+                    problem(&format!(
+                        "the rows differ about {effect}, which may have been done twice; ask the provider, and settle it by hand"
+                    ));
                 }
             }
         }
         if findings.len() == effects.len() {
-            let shown = rows().take(SHOWN).map(|it| columns.cells(it.row)).collect();
-            all.push(Findings { case: case.clone(), effects: findings, source, cells: shown });
+            let cells = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
+            let excerpts = rows().take(SHOWN).map(|it| columns.excerpt(it.row)).collect();
+            all.push(Findings { case: case.clone(), effects: findings, source, cells, excerpts });
         }
     }
     all

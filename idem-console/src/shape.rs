@@ -95,16 +95,20 @@ fn is_variant(known: &[Value], result: &Value) -> bool {
     result.as_str().is_some_and(is_code) && known.iter().filter_map(Value::as_object).any(|it| it.len() == 1)
 }
 
+const NO_EARLIER: &str = "there is no earlier result to compare its type with";
+const OTHER_WORDS: &str = "the earlier results are other words, which may be the variants of an enum";
+pub(crate) const CAVEATS: [&str; 2] = [NO_EARLIER, OTHER_WORDS];
+
 /// Says why the earlier results do not vouch for a new one.
-pub(crate) fn caveat(known: &[Value], new: &RawValue) -> &'static str {
+pub(crate) fn caveat(known: &[Value], new: &RawValue) -> String {
     let is_other_word =
         |it: &Value| it.as_str().is_some_and(|word| is_code(word) && new.get().trim_matches('"') != word);
     if known.is_empty() {
-        " (there is no earlier result to compare its type with)"
+        format!(" ({NO_EARLIER})")
     } else if known.iter().all(is_other_word) {
-        " (the earlier results are other words, which may be the variants of an enum)"
+        format!(" ({OTHER_WORDS})")
     } else {
-        ""
+        String::new()
     }
 }
 

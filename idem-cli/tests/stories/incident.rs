@@ -6,6 +6,8 @@
 mod files;
 #[path = "incident/lists.rs"]
 mod lists;
+#[path = "incident/mixed.rs"]
+mod mixed;
 #[path = "incident/slips.rs"]
 mod slips;
 

@@ -36,16 +36,26 @@ pub(super) fn column(header: &Row, name: &str) -> Result<usize, String> {
     };
     match (&all(&|cell| cell == name)[..], &all(&|cell| is_named(cell, name))[..]) {
         ([only], _) | ([], [only]) => Ok(*only),
-        (_, []) => Err(format!("the header in row {} has no column {name:?}", header.number)),
-        _ => Err(format!("the header in row {} has several columns {name:?}", header.number)),
+        (_, []) => {
+            Err(format!("the header in row {} has no column {name:?}; check the spelling", header.number))
+        }
+        _ => Err(format!(
+            "the header in row {} has several columns {name:?}; rename one in the file",
+            header.number
+        )),
     }
+}
+
+/// Returns the header, and the rows below it.
+pub(super) fn table<'a>(sheet: &'a Sheet, reading: &Reading) -> Result<(&'a Row, &'a [Row]), Refused> {
+    let given = [&reading.key, &reading.status].into_iter().flatten().map(String::as_str);
+    let names: Vec<_> = given.chain(KEYS).chain(STATUSES).chain(RESULTS).chain(["reference"]).collect();
+    sheet.table(&names)
 }
 
 impl<'a> Columns<'a> {
     pub(super) fn find(sheet: &'a Sheet, reading: &Reading, calls: &Calls<'_>) -> Result<Self, Refused> {
-        let given = [&reading.key, &reading.status].into_iter().flatten().map(String::as_str);
-        let names: Vec<_> = given.chain(KEYS).chain(STATUSES).chain(RESULTS).chain(["reference"]).collect();
-        let (header, rows) = sheet.table(&names)?;
+        let (header, rows) = table(sheet, reading)?;
         let mut above = sheet.rows.iter().take_while(|row| row.number <= header.number);
         if let Some(row) = above.find(|row| row.cells.iter().any(|cell| calls.is_id(cell))) {
             return Err(Refused::Decision(format!(
@@ -97,9 +107,9 @@ impl<'a> Columns<'a> {
             version,
         };
         match &reading.filter {
-            Some((name, value)) if !rows.iter().any(|row| columns.is_kept(row)) => {
-                Err(sheet.refusal(format!("no row has {value:?} in the column {name:?}")))
-            }
+            Some((name, value)) if !rows.iter().any(|row| columns.is_kept(row)) => Err(sheet.refusal(
+                format!("no row has {value:?} in the column {name:?}; give the whole text of a cell"),
+            )),
             Some(_) | None => Ok(columns),
         }
     }

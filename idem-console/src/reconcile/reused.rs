@@ -1,154 +1,179 @@
 //! Finds references and ids that stand for more than one call, and so prove nothing about either.
 
-use std::{
-    collections::HashMap,
-    time::{Duration, SystemTime},
+use std::collections::{BTreeMap, HashMap};
+
+use idem_core::store::Record;
+
+use super::{
+    Remarks, Rows,
+    calls::{Call, Calls},
+    columns::Columns,
+    others::{Other, Others},
+    rows::{HAS_RUN_AGAIN, Said},
+};
+use crate::{
+    ids::{is_id, names_an_id},
+    label::label,
+    pasted::visible,
+    sheet::Row,
 };
 
-use idem_core::{
-    Scope,
-    admin::{Filter, Notes, Recorded, Wanted},
-    store::{Record, State},
-};
+pub(super) const SEVERAL: &str = "the key fits several calls; use a column with provider keys, or the console's list. \
+    If a payment and its refund share a reference, keep the payment's row in the file, and leave it out with a \
+    filter such as Type=Refund";
+const OTHER_TRY: &str = "the row may be about an earlier try or a later one, since an operation of this account has \
+    failed; settle it by hand, or with the console's list";
+const FILLED_DOWN: &str =
+    "one id is given for several calls, as after filling a column down; correct the cells";
+const MIXED: &str = "the file seems to have rows of other calls with these references; keep those of one kind with \
+    a filter, such as Type=Refund, or remove those of the operation that is named here";
+const TWO_IDS: &str = "one reference has several ids; if the file has rows of other calls, such as payments beside \
+    refunds, keep those of one kind with a filter";
 
-use super::{Remarks, Rows, calls::Calls, rows::Said};
-use crate::{Desk, Refused, ids::ids_in, pasted::visible, store::optional};
+/// The rows of each call's reference that the filter leaves out.
+pub(super) type FilteredOut<'a> = BTreeMap<Call<'a>, Vec<&'a Row>>;
 
-pub(super) const SEVERAL: &str = "the key fits several calls; use a column with provider keys";
-/// How long before a call a failed try may have had its reference.
-const EARLIER: Duration = Duration::from_hours(24);
-
-/// What the newest records have in common with the rows. An export also has operations that have ended.
-#[derive(Default)]
-struct Others {
-    /// How many calls have each reference.
-    references: HashMap<String, usize>,
-    /// The operations and effects that have each id in their result.
-    owners: HashMap<String, Vec<(String, String)>>,
-    /// When each account began operations that did nothing. Such a record has lost its reference.
-    refused: HashMap<Scope, Vec<SystemTime>>,
+/// The file and the records, as each row is compared with them.
+pub(super) struct Comparison<'a> {
+    pub(super) others: Others,
+    columns: &'a Columns<'a>,
+    /// The column of the references.
+    key: usize,
+    filtered_out: FilteredOut<'a>,
+    /// The calls for which the file gives these ids together, and those for which it gives this one.
+    by_ids: HashMap<Vec<String>, Vec<Call<'a>>>,
+    by_id: HashMap<String, Vec<Call<'a>>>,
 }
 
-impl Others {
-    fn note(&mut self, record: &Record) {
-        if matches!(record.state, State::Failed { .. }) {
-            self.refused.entry(record.id.scope().clone()).or_default().push(record.created_at);
-        }
-        let notes = Notes::of(record);
-        for Recorded { name, result } in Recorded::of(record).unwrap_or_default() {
-            let reference = notes.reference(&name).map(visible);
-            if let Some(count) = reference.and_then(|it| self.references.get_mut(it.trim())) {
-                *count += 1;
-            }
-            for id in result.and_then(|it| serde_json::from_str(&it).ok()).iter().flat_map(ids_in) {
-                if let Some(owners) = self.owners.get_mut(&id) {
-                    owners.push((record.id.name(), name.clone()));
-                }
-            }
-        }
-    }
-
-    /// Returns an effect of another operation whose result has all these ids, and prefers one of this name.
-    fn owner(&self, ids: &[String], record: &Record, effect: &str) -> Option<&(String, String)> {
-        let of = |id| self.owners.get(id).into_iter().flatten();
-        let owners = of(ids.first()?).filter(|it| ids.iter().all(|id| of(id).any(|other| other == *it)));
-        owners.filter(|(name, _)| *name != record.id.name()).max_by_key(|(_, other)| other == effect)
-    }
+enum Verdict {
+    Usable,
+    Warning(String),
+    Refusal(String),
+    /// A refusal which shows that the file has rows of other calls under the same references.
+    RowOfOtherCall(String),
 }
 
-impl Desk {
-    async fn read_others(&self, others: &mut Others) -> Result<(), Refused> {
-        if others.references.is_empty() && others.owners.is_empty() {
-            return Ok(());
-        }
-        let mut filter = Filter::default();
-        filter.limit = 500;
-        for _ in 0..Wanted::WINDOW / filter.limit {
-            let Some(page) = optional(self.store.list_records(&filter).await)? else { break };
-            for record in &page.records {
-                others.note(record);
-            }
-            let Some(next) = page.next else { break };
-            filter.before = next;
-        }
-        Ok(())
-    }
-
-    /// Refuses each row whose reference or id also belongs to another call. `key` is the column of the references.
-    pub(super) async fn refuse_reused(
-        &self,
-        calls: &Calls<'_>,
-        rows: &mut Rows<'_>,
+impl<'a> Comparison<'a> {
+    pub(super) fn of(
+        rows: &Rows<'a>,
+        columns: &'a Columns<'a>,
         key: usize,
-        is_filtered: bool,
-        warnings: &mut Remarks,
-    ) -> Result<(), Refused> {
-        let ids = |said: &Said<'_>| said.result().map(|it| it.ids.clone()).unwrap_or_default();
-        let (mut others, mut given) = (Others::default(), HashMap::<_, Vec<_>>::new());
-        let mut each_id = HashMap::<_, Vec<_>>::new();
-        // Whether the file is known to have rows of other calls under the same references.
-        let mut is_mixed = false;
-        for (call, rows) in rows.iter() {
+        filtered_out: FilteredOut<'a>,
+    ) -> Self {
+        let mut others = Others::default();
+        let mut by_ids = HashMap::<_, Vec<_>>::new();
+        let mut by_id = HashMap::<_, Vec<_>>::new();
+        for (call, rows) in rows {
             for said in rows {
-                others.references.extend(said.is_by_reference.then(|| (visible(said.row.cell(key)), 0)));
-                others.owners.extend(ids(said).into_iter().map(|id| (id, Vec::new())));
-                given.entry(ids(said)).or_default().push(*call);
-                for id in ids(said) {
-                    each_id.entry(id).or_default().push(*call);
+                others.ask_for(said.is_by_reference.then(|| visible(said.row.cell(key))), said.ids());
+                by_ids.entry(said.ids().to_vec()).or_default().push(*call);
+                for id in said.ids() {
+                    by_id.entry(id.clone()).or_default().push(*call);
                 }
             }
-            is_mixed |= has_two_ids(rows);
         }
-        self.read_others(&mut others).await?;
+        Self { others, columns, key, filtered_out, by_ids, by_id }
+    }
+
+    /// Refuses each row whose reference or id also belongs to another call.
+    pub(super) fn refuse_reused(&self, calls: &Calls<'_>, rows: &mut Rows<'a>, warnings: &mut Remarks) {
+        let is_filtered = self.columns.filter.is_some();
+        let mut is_mixed = false;
         for (call, rows) in rows.iter_mut() {
-            let Some(record) = calls.case(*call).map(|it| &it.record) else { continue };
-            let is_near =
-                |at: &SystemTime| record.created_at.duration_since(*at).is_ok_and(|it| it < EARLIER);
-            let follows_refusal = others.refused.get(record.id.scope()).into_iter().flatten().any(is_near);
+            let Some(case) = calls.case(*call) else { continue };
             for said in rows.iter_mut().filter(|it| it.says.is_ok()) {
-                let (ids, reference) = (ids(said), visible(said.row.cell(key)));
-                if said.is_by_reference && others.references.get(&reference) > Some(&1) {
-                    said.says = Err(SEVERAL.to_owned());
-                } else if said.is_by_reference && follows_refusal && said.says == Ok(None) {
-                    let why = "the row may be about an earlier try of this account, which failed; settle it by \
-                               hand, or with the console's list";
-                    said.says = Err(why.to_owned());
-                } else if !ids.is_empty() && given.get(&ids).into_iter().flatten().any(|it| it != call) {
-                    said.says =
-                        Err("one id is given for several calls, as after filling a column down".to_owned());
-                } else if let Some((name, effect)) = others.owner(&ids, record, call.effect) {
-                    let why = format!("its id is a result of another operation, {name}");
-                    // A capture rightly returns the id of its payment.
-                    if said.is_by_reference && !is_filtered || effect == call.effect {
-                        (is_mixed, said.says) = (is_mixed || said.is_by_reference, Err(why));
-                    } else {
-                        warnings.add(why, said.row);
+                match self.judge(said, *call, &case.record) {
+                    Verdict::Usable => {}
+                    Verdict::Warning(why) => warnings.add(why, said.row),
+                    Verdict::Refusal(why) => said.says = Err(why),
+                    Verdict::RowOfOtherCall(why) => {
+                        said.says = Err(why);
+                        is_mixed = true;
                     }
-                } else if ids.iter().any(|id| {
-                    each_id.get(id).into_iter().flatten().any(|it| it != call)
-                        || others.owner(std::slice::from_ref(id), record, call.effect).is_some()
-                }) {
-                    warnings.add("one of its ids also belongs to another call", said.row);
                 }
             }
         }
-        // A call with two ids keeps its rows, so that it is named: it may have been done twice.
-        let rest = rows
-            .values_mut()
-            .filter(|rows| !has_two_ids(rows))
-            .flatten()
-            .filter(|it| it.is_by_reference && it.says.is_ok());
-        for said in rest.filter(|_| is_mixed && !is_filtered) {
-            let why = "the file seems to have rows of other calls with these references; keep those of one kind with \
-                       a filter, such as Type=Refund, or remove those of the operation that is named here";
-            said.says = Err(why.to_owned());
+        for rows in rows.values_mut().filter(|_| !is_filtered) {
+            // A call with two ids keeps its rows, so that it is named: it may have been done twice.
+            let has_two_ids = has_two_ids(rows);
+            for said in rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok()) {
+                if has_two_ids {
+                    warnings.add(TWO_IDS, said.row);
+                } else if is_mixed {
+                    said.says = Err(MIXED.to_owned());
+                }
+            }
         }
-        Ok(())
+    }
+
+    fn judge(&self, said: &Said<'_>, call: Call<'a>, record: &Record) -> Verdict {
+        let ids = said.ids();
+        let owner = self.others.owner(ids, record, call.effect);
+        let is_other_call = |it: &Call<'a>| *it != call;
+        if said.is_by_reference {
+            let sharing = self.others.sharing(&visible(said.row.cell(self.key)), record, call.effect);
+            if !sharing.into_iter().all(|other| self.is_filtered_out(other, said, call)) {
+                let is_other_kind = owner.is_some_and(|it| it.effect != call.effect);
+                let why = SEVERAL.to_owned();
+                return if is_other_kind { Verdict::RowOfOtherCall(why) } else { Verdict::Refusal(why) };
+            }
+            if ids.is_empty() && self.others.has_failure_near(record) {
+                return Verdict::Refusal(OTHER_TRY.to_owned());
+            }
+            // Our own list has the version of the record, which tells its runs apart.
+            if ids.is_empty() && record.token > 1 && self.columns.version.is_none() {
+                return Verdict::Refusal(HAS_RUN_AGAIN.to_owned());
+            }
+        }
+        if !ids.is_empty() && self.by_ids.get(ids).into_iter().flatten().any(is_other_call) {
+            return Verdict::Refusal(FILLED_DOWN.to_owned());
+        }
+        if let Some(owner) = owner {
+            return judge_owned(owner, said, call, record);
+        }
+        let is_shared = |id: &String| {
+            self.by_id.get(id).into_iter().flatten().any(is_other_call)
+                || self.others.owner(std::slice::from_ref(id), record, call.effect).is_some()
+        };
+        if ids.iter().any(is_shared) {
+            return Verdict::Warning("one of its ids also belongs to another call".to_owned());
+        }
+        Verdict::Usable
+    }
+
+    /// Whether the filter leaves out the row of another kind of call with the same reference. That row has the
+    /// call's stored id, and unlike a customer's id, the kept row does not have it in that column too.
+    fn is_filtered_out(&self, other: &Other, kept: &Said<'_>, call: Call<'a>) -> bool {
+        let has_its_id = |row: &&Row| {
+            row.cells.iter().enumerate().any(|(at, cell)| {
+                let is_an_id = is_id(cell) || names_an_id(self.columns.header.cell(at));
+                is_an_id && other.values.contains(cell) && kept.row.cell(at) != cell
+            })
+        };
+        other.effect != call.effect && self.filtered_out.get(&call).into_iter().flatten().any(has_its_id)
+    }
+}
+
+/// Judges a row whose id is the result of another call.
+fn judge_owned(owner: &Other, said: &Said<'_>, call: Call<'_>, record: &Record) -> Verdict {
+    let why = if owner.operation == record.operation {
+        format!("its id is a result of {} in the same operation", label(&owner.effect))
+    } else {
+        format!("its id is a result of another operation, {}", owner.name)
+    };
+    if said.is_by_reference {
+        Verdict::RowOfOtherCall(format!(
+            "{why}; if this call returns that id too, match it by its provider key"
+        ))
+    } else if owner.effect == call.effect {
+        Verdict::Refusal(format!("{why}; correct the cell, or settle it by hand"))
+    } else {
+        // A capture rightly returns the id of its payment.
+        Verdict::Warning(why)
     }
 }
 
 fn has_two_ids(rows: &[Said<'_>]) -> bool {
-    let ids = rows.iter().filter(|it| it.is_by_reference).filter_map(Said::result).map(|it| &it.ids);
-    let mut ids = ids.filter(|it| !it.is_empty());
+    let mut ids = rows.iter().filter(|it| it.is_by_reference).map(Said::ids).filter(|it| !it.is_empty());
     ids.next().is_some_and(|first| ids.any(|it| it != first))
 }

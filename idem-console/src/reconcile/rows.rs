@@ -8,13 +8,12 @@ use super::{
 };
 use crate::{
     Case,
-    ids::{is_formatted_number, is_id},
-    label::escape_directions,
+    ids::{can_be_id, is_formatted_number, is_id, names_an_id},
     sheet::{Row, UNDECODED, is_named},
 };
 
-/// How many characters of a row stand beside its decision.
-const SHOWN: usize = 300;
+pub(super) const HAS_RUN_AGAIN: &str =
+    "the operation has run again, and the row may be about an earlier call; settle it by hand";
 
 /// What a row says about a call.
 pub(super) struct Said<'a> {
@@ -34,6 +33,10 @@ impl<'a> Said<'a> {
 
     pub(super) fn result(&self) -> Option<&Filled> {
         self.says.as_ref().ok()?.as_ref()
+    }
+
+    pub(super) fn ids(&self) -> &[String] {
+        self.result().map_or(&[], |it| &it.ids)
     }
 }
 
@@ -74,7 +77,10 @@ impl Columns<'_> {
     }
 
     pub(super) fn ragged(&self) -> String {
-        format!("it does not have the {} cells of the header", self.header.cells.len())
+        format!(
+            "it does not have the {} cells of the header; repair the row, or export the file again",
+            self.header.cells.len()
+        )
     }
 
     /// Whether the filter shows that the row is about another call than those that it keeps.
@@ -93,11 +99,12 @@ impl Columns<'_> {
                 .map(Some)
         };
         let says = match meaning {
-            _ if status.is_empty() => Err("the status is empty".to_owned()),
+            _ if status.is_empty() => Err("the status is empty; fill it in to decide the call".to_owned()),
             _ if status.contains(char::REPLACEMENT_CHARACTER) => Err(format!("the status {UNDECODED}")),
             Meaning::Happened(result) => fill(&result),
             Meaning::NotDone if self.has_result(row, &status, reading) => {
-                Err("it has a result, but is not marked as happened".to_owned())
+                Err("it has a result, but is not marked as happened; correct its status, or empty the cell"
+                    .to_owned())
             }
             Meaning::NotDone => Ok(None),
             Meaning::Unknown if is_assumed => fill(""),
@@ -120,6 +127,7 @@ impl Columns<'_> {
         let (cell, is_ours) = (row.cell(at), own_meaning(status).is_some());
         match (is_ours, is_named(self.header.cell(at), "result")) {
             (true, true) => !cell.is_empty(),
+            (true, false) if names_an_id(self.header.cell(at)) => can_be_id(cell),
             (true, false) | (false, true) => is_id(cell),
             (false, false) => false,
         }
@@ -128,23 +136,10 @@ impl Columns<'_> {
     /// Says why the row may be about an earlier call of this operation.
     pub(super) fn outdated(&self, said: &Said<'_>, case: &Case) -> Option<&'static str> {
         match self.version.map(|at| case.version() == said.row.cell(at)) {
-            Some(false) => Some("the operation has changed since this list was made"),
-            None if said.says == Ok(None) && case.record.token > 1 => Some(
-                "the operation has run again, and the row may be about an earlier call; settle it by hand",
-            ),
+            Some(false) => Some("the operation has changed since this list was made; download a new one"),
+            None if said.says == Ok(None) && case.record.token > 1 => Some(HAS_RUN_AGAIN),
             Some(true) | None => None,
         }
-    }
-
-    /// The cells of a row with their names, for a person who checks its decision.
-    pub(super) fn cells(&self, row: &Row) -> String {
-        let cells = self.header.cells.iter().zip(&row.cells).enumerate();
-        let cells = cells
-            .filter(|(at, (_, cell))| !cell.is_empty() && ![self.key, self.version].contains(&Some(*at)));
-        let text = cells.map(|(_, (name, cell))| format!("{name}: {cell}")).collect::<Vec<_>>().join("; ");
-        let mut shown: String = text.chars().take(SHOWN).collect();
-        shown.extend((shown.len() < text.len()).then_some('…'));
-        escape_directions(&shown.replace(char::is_control, " "))
     }
 }
 

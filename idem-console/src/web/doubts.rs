@@ -20,7 +20,7 @@ use crate::{
     ids::is_id,
     label::label,
     list::Line,
-    shape::Known,
+    shape::{CAVEATS, Known},
 };
 
 /// How many operations one page offers.
@@ -116,6 +116,27 @@ pub(super) struct Preview {
 }
 
 impl Preview {
+    pub(super) fn repeats_first(&self) -> Vec<&Proposal> {
+        let mut proposals: Vec<_> = self.proposals.iter().collect();
+        proposals.sort_by_key(|it| !it.repeats());
+        proposals
+    }
+
+    /// Whether the findings come from a file.
+    pub(super) fn has_rows(&self) -> bool {
+        self.proposals.iter().any(|it| !it.excerpts.is_empty())
+    }
+
+    pub(super) fn has_filter(&self) -> bool {
+        self.proposals.iter().flat_map(|it| &it.excerpts).any(|it| !it.filter.is_empty())
+    }
+
+    /// The caveats of the findings from a file, whose words the table folds away.
+    pub(super) fn caveats(&self) -> Vec<&'static str> {
+        let is_given = |caveat: &&str| self.proposals.iter().any(|it| it.finding().contains(caveat));
+        CAVEATS.into_iter().filter(|caveat| self.has_rows() && is_given(caveat)).collect()
+    }
+
     /// The fields of the form that confirms exactly these decisions, with the results as they were read.
     pub(super) fn fields(&self) -> Fields {
         let mut fields = Fields::new();
@@ -180,7 +201,7 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
         }
         if !effects.is_empty() {
             let source = get(&format!("source {operation}")).to_owned();
-            all.push(Findings { case, effects, source, cells: Vec::new() });
+            all.push(Findings { case, effects, source, cells: Vec::new(), excerpts: Vec::new() });
         }
     }
     let any_shape = is_confirmed || by_name.contains_key("any shape");

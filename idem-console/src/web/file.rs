@@ -11,7 +11,7 @@ use axum::{
 use super::{
     Frame,
     doubts::Preview,
-    page::{Fields, OrPage as _, Page, field, page},
+    page::{Fields, OrPage as _, Page, field, page, status_and_title},
 };
 use crate::{
     Refused,
@@ -28,6 +28,8 @@ struct FilePage {
     reading: Reading,
     totals: String,
     preview: Preview,
+    /// The title of the page, if the file cannot be read with these choices.
+    refusal: Option<&'static str>,
 }
 
 impl FilePage {
@@ -92,9 +94,21 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         needs_each_meaning: false,
         any_shape: get("any shape").is_some(),
     };
-    let mut plan = frame.desk.reconcile(&sheet, &reading).await.or_page(&frame)?;
+    let (mut plan, status, refusal) = match frame.desk.reconcile(&sheet, &reading, |_| {}).await {
+        Ok(plan) => (plan, StatusCode::OK, None),
+        // A file that has just been uploaded has no choices to keep.
+        Err(refused) if fields.is_empty() => return Err(refused).or_page(&frame),
+        Err(refused) => {
+            let mut plan = Plan::of_choices(&sheet, &reading).or_page(&frame)?;
+            plan.warnings.push(refused.to_string());
+            plan.result = get("result 0").unwrap_or_default();
+            let (status, title) = status_and_title(&refused);
+            (plan, status, Some(title))
+        }
+    };
     let totals = plan.totals();
     let (proposals, problems) = (std::mem::take(&mut plan.proposals), std::mem::take(&mut plan.problems));
     let preview = Preview { proposals, problems, why: String::new() };
-    Ok(page(&FilePage { frame, text: sheet.text, plan, reading, totals, preview }))
+    let page = page(&FilePage { frame, text: sheet.text, plan, reading, totals, preview, refusal });
+    Ok(if page.status().is_success() { (status, page).into_response() } else { page })
 }

@@ -42,14 +42,16 @@ pub(super) struct Notice {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let Self(frame, refused) = self;
-        let (status, title) = match refused {
-            Refused::Decision(_) => (StatusCode::CONFLICT, "Nothing was written"),
-            Refused::NotFound(_) => (StatusCode::NOT_FOUND, "Not found"),
-            Refused::Store(_) | Refused::Unknown(_) => {
-                (StatusCode::SERVICE_UNAVAILABLE, "The database failed")
-            }
-        };
+        let (status, title) = status_and_title(&refused);
         (status, page(&Notice { frame: *frame, title, text: refused.to_string() })).into_response()
+    }
+}
+
+pub(super) fn status_and_title(refused: &Refused) -> (StatusCode, &'static str) {
+    match refused {
+        Refused::Decision(_) => (StatusCode::CONFLICT, "Nothing was written"),
+        Refused::NotFound(_) => (StatusCode::NOT_FOUND, "Not found"),
+        Refused::Store(_) | Refused::Unknown(_) => (StatusCode::SERVICE_UNAVAILABLE, "The database failed"),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Decisions about many operations.
 
+use idem_console::__command::{Meaning, Reading, Sheet};
+
 use super::*;
 
 const ME: [(&str, &str); 2] = [("person", "anna"), OWN];
@@ -15,11 +17,18 @@ fn hidden(page: &Page) -> String {
 }
 
 async fn upload(app: &Router, person: &str, file: &str) -> Page {
+    upload_with(app, person, &[("file", file)]).await
+}
+
+async fn upload_with(app: &Router, person: &str, fields: &[(&str, &str)]) -> Page {
     let request = Request::post("/admin/idem/doubts/file")
         .header("person", person)
         .header(OWN.0, OWN.1)
         .header("content-type", "multipart/form-data; boundary=cut");
-    let body = format!("--cut\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n{file}\r\n--cut--\r\n");
+    let parts = fields.iter().map(|(name, text)| {
+        format!("--cut\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{text}\r\n")
+    });
+    let body = parts.collect::<Vec<_>>().concat() + "--cut--\r\n";
     ask(app, request.body(body.into()).expect("a request")).await
 }
 
@@ -114,4 +123,81 @@ async fn a_file_above_the_limit_is_refused_with_the_limit() {
     for megabytes in [17, 33] {
         assert!(upload(&app, "anna", &"a".repeat(megabytes << 20)).await.text.contains("16 MiB"));
     }
+}
+
+/// An export with a long note, in which the last of three refunds has failed, and the choices that read it.
+async fn export(app: &Router) -> (String, Vec<(&'static str, &'static str)>) {
+    let list = see(app, "anna", "/doubts.csv").await.text;
+    let keys =
+        list.lines().filter(|line| line.contains("/refunds")).filter_map(|line| line.split(',').next());
+    let rows = keys.zip(["Completed,re_71", "Completed,re_72", "Denied,re_73"]);
+    let rows: Vec<_> = rows.map(|(key, rest)| format!("{key},{},Refund,{rest}\n", "x".repeat(400))).collect();
+    let choices = vec![
+        ("key column", "Key"),
+        ("status column", "Status"),
+        ("filter column", "Type"),
+        ("status 0", "completed"),
+        ("means 0", "happened"),
+        ("result 0", "<Refund ID>"),
+        ("status 1", "denied"),
+        ("means 1", "not done"),
+    ];
+    (format!("Key,Note,Type,Status,Refund ID\n{}", rows.concat()), choices)
+}
+
+#[tokio::test]
+async fn the_preview_has_a_column_for_each_cell_that_decides_and_repeats_come_first() {
+    let (app, _) = console().await;
+    let (file, mut fields) = export(&app).await;
+    fields.push(("filter value", "Refund"));
+    let preview = upload_with(&app, "anna", &[&fields[..], &[("file", &file)]].concat()).await.text;
+    let table = preview.split_once("3 decisions").expect(&preview).1;
+    let cells = |heading: &str| -> Vec<_> {
+        let start = format!("data-th=\"{heading}\"");
+        let cells = table.split(&start).skip(1).filter_map(|rest| rest.split("</td>").next());
+        cells.map(ToOwned::to_owned).collect()
+    };
+    for (heading, texts) in [
+        ("Decision", ["called again", "happened", "happened"]),
+        ("Status", ["Denied", "Completed", "Completed"]),
+        ("Filter", ["Refund"; 3]),
+        ("Result", ["", "re_7", "re_7"]),
+    ] {
+        let cells = cells(heading);
+        assert!(cells.len() == 3 && cells.iter().zip(texts).all(|(it, text)| it.contains(text)), "{cells:?}");
+    }
+    assert!(cells("Key").iter().all(|it| file.lines().any(|row| it.contains(&row[..10]))));
+}
+
+#[tokio::test]
+async fn the_comparison_with_the_records_tells_its_progress() {
+    let (app, desk) = console().await;
+    let (file, _) = export(&app).await;
+    let sheet = Sheet::read(file.as_bytes()).expect("a sheet");
+    let meanings = vec![("completed".to_owned(), Meaning::Happened("<Refund ID>".to_owned()))];
+    let mut told = Vec::new();
+    let reading = Reading { meanings, ..Reading::default() };
+    desk.reconcile(&sheet, &reading, |records| told.push(records)).await.expect("a plan");
+    assert!(told.is_sorted() && told.last() > Some(&12), "{told:?}");
+}
+
+#[tokio::test]
+async fn a_mistake_in_the_form_keeps_the_file_and_the_choices() {
+    let (app, _) = console().await;
+    let (file, mut fields) = export(&app).await;
+    fields.push(("filter value", "Refnud"));
+    let page = upload_with(&app, "anna", &[&fields[..], &[("file", &file)]].concat()).await;
+    assert_eq!(page.status, StatusCode::CONFLICT);
+    for part in [
+        "no row has",
+        &file,
+        r#"value="Refnud""#,
+        r#"value="Key" selected"#,
+        r#"value="Type" selected"#,
+        r#"value="not done" selected"#,
+        "&#60;Refund ID&#62;",
+    ] {
+        assert!(page.text.contains(part), "{part}: {page:?}");
+    }
+    assert!(!page.text.contains("/doubts/decide"), "{page:?}");
 }

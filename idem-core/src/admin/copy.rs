@@ -51,7 +51,9 @@ pub async fn run(
     mut progress: impl FnMut(&str, Table, u64) + Send,
 ) -> Result<Vec<Copied>, StoreError> {
     if from.identity().is_some() && from.identity() == to.identity() {
-        return Err(refused("the source and the target are the same store".to_owned()));
+        return Err(refused(
+            "the source and the target are the same store; name another database as the target".to_owned(),
+        ));
     }
     let mut copied = TABLES.map(|table| Copied { table, rows: 0, added: 0, only_in_target: 0 });
     for (pass, name) in [(Pass::Check, "checking"), (Pass::Add, "copying"), (Pass::Compare, "comparing")] {
@@ -83,7 +85,8 @@ async fn merge(
                 (Some(held), _) if held.has_content_of(&row) => {}
                 (Some(_), Pass::Check) => {
                     return Err(refused(format!(
-                        "the target has other content for {row:?}; nothing was added"
+                        "the target has other content for {row:?}; nothing was added. Empty the target if a rehearsal \
+                         has left this. If a service has used both stores, compare the two rows by hand"
                     )));
                 }
                 (None, Pass::Check) => {}

@@ -16,7 +16,12 @@ on_both! {
 
 impl Incident {
     /// Previews a file in which `K1` and so on stand for provider keys. Checks its text, and returns its findings.
-    async fn preview(&self, file: impl AsRef<[u8]>, flags: &[&str], parts: &[&str]) -> Vec<String> {
+    pub(super) async fn preview(
+        &self,
+        file: impl AsRef<[u8]>,
+        flags: &[&str],
+        parts: &[&str],
+    ) -> Vec<String> {
         let mut file = file.as_ref().to_vec();
         while let Some(at) = file.windows(3).position(|it| matches!(it, [b'\n', b'K', b'1'..=b'9'])) {
             file.splice(at + 1..at + 3, self.key(u32::from(file[at + 2] - b'0')).into_bytes());
@@ -35,7 +40,7 @@ impl Incident {
         findings
     }
 
-    async fn with_earlier(self, ids: [&str; 2], lost: u32) -> Self {
+    pub(super) async fn with_earlier(self, ids: [&str; 2], lost: u32) -> Self {
         for (order, id) in (1001..).zip(ids) {
             self.pay(order, json!(id)).await.expect("paid");
         }
@@ -44,7 +49,7 @@ impl Incident {
     }
 }
 
-const NONE: [&str; 0] = [];
+pub(super) const NONE: [&str; 0] = [];
 
 async fn a_status_is_never_taken_for_a_result(incident: Incident) {
     incident.lose([9]).await;

@@ -1,0 +1,256 @@
+//! Exports with ids of many shapes, and with the rows of other calls under the same references.
+
+use super::{slips::NONE, *};
+
+const COMPLETED: &str = "--happened=Completed=<Transaction ID>";
+const WITH_CENTS: &str = r#"--happened=Completed={"id":"<Transaction ID>","cents":<Cents>}"#;
+const REFUNDS: &str = "--where=Type=Refund";
+
+fn reference(order: u32) -> String {
+    format!("invoice {order}, 25 EUR")
+}
+
+/// An export in which each row has its type, status, id and order.
+fn export(rows: &[(&str, &str, &str, u32)]) -> String {
+    let rows = rows.iter().map(|(kind, status, id, order)| {
+        format!("{kind},{status},{id},\"{}\",USD,2500,cus_77\n", reference(*order))
+    });
+    "Type,Status,Transaction ID,Reference,Currency,Cents,Customer ID\n".to_owned() + &rows.collect::<String>()
+}
+
+/// How a provider replies.
+#[derive(Clone)]
+enum Reply {
+    Value(Value),
+    Refusal,
+    Silence,
+}
+
+impl Incident {
+    /// Runs an operation with these effects. Each has its name, and the order that is its reference.
+    async fn operate(&self, number: u32, effects: Vec<(&'static str, Option<u32>, Reply)>) {
+        let calls = Arc::clone(&self.calls);
+        let work = async move |mut op: Operation| {
+            for (name, order, reply) in effects {
+                let name = EffectName::from(name);
+                let name = if let Some(order) = order { name.reference(reference(order)) } else { name };
+                let calls = Arc::clone(&calls);
+                let call = async move |key: idem::engine::ProviderKey| match reply {
+                    Reply::Value(value) => Ok(value),
+                    Reply::Refusal => Err(idem::Fault::not_done("refused")),
+                    Reply::Silence => {
+                        calls.lock().expect("no panic").push((number, key.hex(), key.uuid()));
+                        Err(idem::Fault::unknown("timeout"))
+                    }
+                };
+                let _: Value = op.effect(name, Effect::at_most_once(), call).await?;
+            }
+            Ok::<_, BoxError>(op.complete(StoredResponse::json(201, &())?).await?)
+        };
+        let engine = Engine::new(Arc::clone(&self.store));
+        drop(engine.run(Self::id(number), Fingerprint::of("a").finish(), &Policy::default(), work).await);
+    }
+
+    /// Pays in an operation of its own.
+    async fn payment(&self, number: u32, order: Option<u32>, result: Value) {
+        self.operate(number, vec![("payment", order, Reply::Value(result))]).await;
+    }
+
+    /// Pays, and then loses the refund in the same operation.
+    async fn payment_and_refund(&self, order: u32, id: &str) {
+        let effects =
+            vec![("payment", None, Reply::Value(json!(id))), ("charge", Some(order), Reply::Silence)];
+        self.operate(order, effects).await;
+    }
+}
+
+#[tokio::test]
+async fn an_id_without_a_digit_is_booked_and_compared_like_any_other() {
+    let it = Incident::on_sqlite().await.with_earlier(["re_7kPq2xWm9A", "re_bQwErTyUiO"], 3).await;
+    let file = "key,status,Refund ID\nK1,refunded,re_gHwKcRtMyb";
+    let flags = ["--happened=refunded=<Refund ID>"];
+    assert_eq!(it.preview(file, &flags, &[]).await, ["re_gHwKcRtMyb invoice 1"]);
+    let said = it.reconcile(file.replace("K1", &it.key(1)), &[flags[0], "--dry-run"]).await;
+    assert!(!said.text.contains("Warning"), "{said:?}");
+    for (rows, cause) in [
+        ("K1,not done,re_gHwKcRtMyb", "it has a result"),
+        ("K1,happened,re_gHwKcRtMyb\nK2,happened,re_gHwKcRtMyb", "one id is given for several calls"),
+        ("K1,happened,re_bQwErTyUiO", "its id is a result of another operation"),
+        ("K1,happened,null", "--any-shape"),
+    ] {
+        assert_eq!(it.preview(format!("key,status,id\n{rows}"), &[], &[cause]).await, NONE);
+    }
+}
+
+#[tokio::test]
+async fn any_shape_overrides_the_guess_that_a_number_was_rounded() {
+    let it = Incident::on_sqlite().await.with_earlier(["8835511210680001", "8835511210680002"], 1).await;
+    let file = "key,status,id\nK1,happened,8835511210689870";
+    assert_eq!(it.preview(file, &[], &["a spreadsheet has rounded", "--any-shape"]).await, NONE);
+    let parts = [r#"with "8835511210689870""#, "Warning: row 2: the number ends in zeros"];
+    assert_eq!(it.preview(file, &["--any-shape"], &parts).await.len(), 1);
+    let damaged = "key,status,id\nK1,happened,8.83551E+15";
+    assert_eq!(it.preview(damaged, &["--any-shape"], &["a spreadsheet has rounded"]).await, NONE);
+}
+
+#[tokio::test]
+async fn an_amount_is_never_an_id() {
+    let it = Incident::on_sqlite().await;
+    it.lose(1..=2).await;
+    let file = "key,status,Refund ID,Cents\nK1,ok,re_1,2500\nK2,ok,re_1,2600";
+    for cents in ["<Cents>", r#""<Cents>""#] {
+        let flag = format!(r#"--happened=ok={{"refund":"<Refund ID>","cents":{cents}}}"#);
+        assert_eq!(it.preview(file, &[&flag], &["one id is given for several calls"]).await, NONE);
+    }
+    let file = "key,status,Cents\nK1,no,2500\nK2,no,2500";
+    it.preview(file, &[r#"--happened=no={"declined":<Cents>}"#], &["decides 2 of 2"]).await;
+}
+
+#[tokio::test]
+async fn by_reference_the_id_of_a_payment_is_never_booked_as_its_refund() {
+    let it = Incident::on_sqlite().await;
+    it.payment(101, None, json!("5TY05013RG002845M")).await;
+    it.lose([1]).await;
+    it.payment_and_refund(2, "7KX05013RG002846N").await;
+    let with_customer = r#"--happened=Completed={"id":"<Transaction ID>","customer":"<Customer ID>"}"#;
+    for (id, order) in [("5TY05013RG002845M", 1), ("7KX05013RG002846N", 2)] {
+        let file = export(&[("Payment", "Completed", id, order)]);
+        for flags in [&[COMPLETED][..], &[COMPLETED, "--where=Currency=USD"], &[WITH_CENTS], &[with_customer]]
+        {
+            assert_eq!(it.preview(&file, flags, &["row 2: its id is a result of"]).await, NONE, "{flags:?}");
+        }
+    }
+    // A capture returns the id of its payment.
+    let capture = "key,status,id\nK2,happened,7KX05013RG002846N";
+    assert_eq!(it.preview(capture, &[], &["Warning: row 2: its id is a result of payment"]).await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_payment() {
+    let it = Incident::on_sqlite().await;
+    it.payment(101, Some(1), json!({ "id": "tr_gHwKcRtMyb", "customer": "cus_77" })).await;
+    it.lose([1]).await;
+    let payment = ("Payment", "Completed", "tr_gHwKcRtMyb", 1);
+    let refund = ("Refund", "Completed", "re_1", 1);
+    let flags = [COMPLETED, REFUNDS];
+    let first = "    Type: Refund; Status: Completed; Transaction ID: re_1; Currency";
+    assert_eq!(it.preview(export(&[payment, refund]), &flags, &[first]).await, ["re_1 invoice 1"]);
+    let remedy = ["the key fits several calls", "keep the payment's row in the file"];
+    let other_payment = ("Payment", "Completed", "tr_other", 1);
+    for (rows, flags) in [
+        (&[payment, refund][..], &flags[..1]),
+        (&[refund], &flags),
+        (&[other_payment, refund], &flags),
+        (&[payment, refund], &[COMPLETED, "--where=Type=Payment"]),
+    ] {
+        assert_eq!(it.preview(export(rows), flags, &remedy).await, NONE, "{rows:?}");
+    }
+    // The filter does not tell two refunds apart.
+    it.send(103, &reference(1), Some(json!("re_0"))).await;
+    let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Denied", "re_2", 1)]);
+    assert_eq!(it.preview(file, &["--not-done=Denied", REFUNDS], &remedy[..1]).await, NONE);
+}
+
+#[tokio::test]
+async fn a_row_without_an_id_decides_nothing_if_it_may_be_about_another_try() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1, 2]).await;
+    it.operate(3, vec![("charge", Some(1), Reply::Refusal)]).await;
+    let file = export(&[("Refund", "failed", "re_1", 1), ("Refund", "failed", "re_2", 2)]);
+    let cause = ["row 2: the row may be about an earlier try"];
+    assert_eq!(it.preview(&file, &["--not-done=failed"], &cause).await, ["invoice 2 again"]);
+    assert_eq!(it.preview(&file, &["--happened=failed=Declined"], &cause).await, ["Declined invoice 2"]);
+
+    // The other try is an earlier run of the same operation.
+    it.reconcile(&file, &["--not-done=failed", "--yes"]).await;
+    it.lose([2]).await;
+    assert_eq!(
+        it.preview(&file, &["--happened=failed=Declined"], &["row 3: the operation has run again"]).await,
+        NONE
+    );
+}
+
+#[tokio::test]
+async fn two_ids_for_one_reference_hold_up_only_that_operation() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1, 9]).await;
+    let rows = [("ch_1", 1), ("ch_8", 9), ("ch_9", 9)].map(|(id, order)| ("Payment", "Completed", id, order));
+    let parts = ["may have been done twice", "Warning: rows 3 to 4: one reference has several ids"];
+    assert_eq!(it.preview(export(&rows), &[COMPLETED], &parts).await, ["ch_1 invoice 1"]);
+
+    it.payment(101, Some(9), json!("ch_8")).await;
+    assert_eq!(it.preview(export(&rows), &[COMPLETED], &["rows of other calls"]).await, NONE);
+}
+
+#[tokio::test]
+async fn two_columns_and_a_result_without_brackets_get_a_warning() {
+    let it = Incident::on_sqlite().await;
+    it.lose([1]).await;
+    let warning = ["Warning: row 2: the file has no status"];
+    assert_eq!(it.preview("key,id\nK1,re_1", &[], &warning).await, ["re_1 invoice 1"]);
+    let file = "key,status,Charge ID\nK1,paid,ch_1";
+    it.preview(file, &["--happened=paid=Charge ID"], &["Warning: the result", "write <Charge ID>"]).await;
+}
+
+/// Each order was paid, and those with an even number were refunded. A file may leave any refund in doubt, but
+/// must not decide one wrongly.
+#[tokio::test]
+async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_shape() {
+    const ORDERS: u32 = 12;
+    const LETTERS: &str = "abcdefghjkmnpqrstvwxyzABCDEFGHJKMNPQRSTVWXYZ";
+    let shapes = [
+        ("re_", LETTERS, 10),
+        ("re_", "abcdefghjkmnpqrstvwxyzABCDEFGH0123456789", 10),
+        ("", "abcdefghjkmnpqrstvwxyz", 8),
+        ("", "ABCDEFGHJKMNPQRSTVWXYZ0123456789", 17),
+        ("88", "123456789", 14),
+        ("", "123456789", 6),
+    ];
+    let seeds = env::var("IDEM_SEEDS").map_or(12, |it| it.parse().expect("a number"));
+    for (number, (prefix, alphabet, length)) in (0..).zip(shapes) {
+        let it = Incident::on_sqlite().await;
+        let mut random = fastrand::Rng::with_seed(number);
+        let mut id = || {
+            let characters =
+                (0..length).map(|_| random.choice(alphabet.as_bytes()).map(|it| char::from(*it)));
+            prefix.to_owned() + &characters.flatten().collect::<String>()
+        };
+        let ledger: Vec<_> = (1..=ORDERS).map(|order| (order, id(), id())).collect();
+        for (order, payment, _) in &ledger {
+            if order % 3 == 0 {
+                it.payment_and_refund(*order, payment).await;
+            } else {
+                it.payment(100 + order, (order % 3 == 1).then_some(*order), json!(payment)).await;
+                it.lose([*order]).await;
+            }
+        }
+        let mut decided = 0;
+        for seed in 0..seeds {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut rows = Vec::new();
+            for (order, payment, refund) in &ledger {
+                let status = if order % 2 == 0 { "Completed" } else { "Denied" };
+                rows.extend((random.u8(..4) > 0).then_some(("Payment", "Completed", &**payment, *order)));
+                rows.extend((random.u8(..4) > 0).then_some(("Refund", status, &**refund, *order)));
+            }
+            random.shuffle(&mut rows);
+            let mut flags = vec![[COMPLETED, WITH_CENTS][random.usize(..2)], "--not-done=Denied"];
+            flags.extend(
+                [Some(REFUNDS), Some("--where=Currency=USD"), None]
+                    [usize::try_from(seed % 3).expect("small")],
+            );
+            let file = export(&rows);
+            let said = it.reconcile(&file, &[&flags[..], &["--dry-run", "--json"]].concat()).await;
+            let said: Value = serde_json::from_str(&said.text).expect(&said.error);
+            for decision in said["decisions"].as_array().expect("a list") {
+                let finding = decision["finding"].as_str().expect("text");
+                let about = ledger.iter().find(|(order, ..)| finding.contains(&reference(*order)));
+                let (order, _, refund) = about.expect("an order");
+                let truth = if order % 2 == 0 { refund } else { "did not happen" };
+                assert!(finding.contains(truth), "seed {seed}, {flags:?}: {finding}\n{file}");
+                decided += 1;
+            }
+        }
+        assert!(decided >= 2 * seeds, "only {decided} decisions with ids such as {}", ledger[0].1);
+    }
+}
