@@ -355,9 +355,9 @@ fn findings(
             }
         }
         if findings.len() == effects.len() {
-            let cells = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
+            let lines = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
             let excerpts = rows().take(SHOWN).map(|it| columns.excerpt(it.row)).collect();
-            all.push(Findings { case: case.clone(), effects: findings, source, cells, excerpts });
+            all.push(Findings { case: case.clone(), effects: findings, source, cells: lines, excerpts });
         }
     }
     all

@@ -203,8 +203,8 @@ async fn a_restart_behind_a_pooler_costs_no_charge_its_order() {
         in_the_call.wait().await;
         standby
     };
-    let (charged, _after) = in_the_end(async { tokio::join!(charges, restart) }).await;
-    assert!(charged.iter().all(|it| matches!(it, Ok(Answer::Executed(_)))), "{charged:?}");
+    let (answers, _after) = in_the_end(async { tokio::join!(charges, restart) }).await;
+    assert!(answers.iter().all(|it| matches!(it, Ok(Answer::Executed(_)))), "{answers:?}");
     assert_eq!(count(&rig, "orders").await, i64::try_from(CHARGES).unwrap());
     // The connections of this store have not noticed the restart.
     assert!(!idle.store.check().await.unwrap().warnings.contains(&Warning::StandbyAbsent));
