@@ -1,5 +1,6 @@
 //! A real Prometheus scrapes a service in trouble.
 
+#![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(clippy::expect_used, clippy::panic, reason = "a test's helpers fail like the test itself")]
 #![expect(
     clippy::disallowed_methods,

@@ -1,8 +1,5 @@
 //! Finishes stored requests without their client, by a call of the service.
 
-#[cfg(feature = "axum")]
-mod router;
-
 use std::{
     future::poll_fn,
     panic::AssertUnwindSafe,
@@ -58,6 +55,7 @@ impl Idempotency {
     /// add what that layer would with [`restore`](Self::restore).
     ///
     /// ```
+    /// # #![allow(deprecated)]
     /// use axum::{Router, routing::post};
     /// use idem_core::{Engine, Operation, Scope, StoredResponse, admin::Admin, worker::Worker};
     /// use idem_http::{Idempotency, Problem, Reply};
@@ -74,9 +72,19 @@ impl Idempotency {
     /// }
     /// ```
     #[cfg(feature = "axum")]
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `Worker::route`; a layer, a fallback or a rollback can lead this worker to a handler that is not \
+                wrapped, which charges again"
+    )]
     pub fn finisher_of(&self, app: &axum::Router) -> Handler {
-        let app = router::guarded(app, Arc::clone(&self.settings.wiring));
-        self.finisher::<axum::body::Body, _>(app.into_service())
+        self.guarded_finisher(app)
+    }
+
+    #[cfg(feature = "axum")]
+    fn guarded_finisher(&self, app: &axum::Router) -> Handler {
+        let app = crate::discovery::router::guarded(app, self.settings.wiring.clone());
+        self.direct_finisher::<axum::body::Body, _>(app.into_service())
     }
 
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a
@@ -105,12 +113,30 @@ impl Idempotency {
     {
         #[cfg(feature = "axum")]
         if let Some(app) = <dyn std::any::Any>::downcast_ref(&service) {
-            return self.finisher_of(app);
+            return self.guarded_finisher(app);
         }
+        self.direct_finisher(service)
+    }
+
+    /// Returns the handler that sends each stored request to this service, which is trusted to have the wrapper.
+    pub(crate) fn direct_finisher<B, C>(
+        &self,
+        service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>
+        + Clone
+        + Send
+        + Sync
+        + 'static,
+    ) -> Handler
+    where
+        B: From<Bytes> + Send + 'static,
+        C: Body<Data = Bytes> + Send + Unpin + 'static,
+        C::Error: Into<BoxError> + Send,
+    {
         let idem = self.clone();
         let work = move |operation: Operation, mut request: Request<Bytes>| {
-            let (idem, mut service, span) =
-                (idem.clone(), service.clone(), trace::resumed(request.headers_mut()));
+            let idem = idem.clone();
+            let mut service = service.clone();
+            let span = trace::resumed(request.headers_mut());
             let call: Call = Box::new(move |request| {
                 Box::pin(async move {
                     poll_fn(|cx| service.poll_ready(cx)).await.map_err(Into::into)?;
@@ -146,15 +172,15 @@ impl Idempotency {
         let layers = async { layers.await.unwrap_or_else(|_| Err("a layer or the service panicked".into())) };
         // It keeps the response, and with it the thread of a handler of actix-web.
         let mut layers = pin!(maybe_done(layers));
-        let job = tokio::select! {
+        let call = tokio::select! {
             biased;
-            Ok(job) = &mut handed_over => Some(job),
+            Ok(call) = &mut handed_over => Some(call),
             _ = timeout(WAY_THERE, &mut layers) => handed_over.try_recv().ok(),
         };
         drop(handed_over);
         let operation = slot.close();
-        if let Some(job) = job {
-            let mut handler = job(operation.ok_or("a layer has taken the operation")?);
+        if let Some(call) = call {
+            let mut handler = call(operation.ok_or("a layer has taken the operation")?);
             let reported = tokio::select! {
                 biased;
                 reported = &mut handler => reported,
@@ -184,7 +210,8 @@ fn boxed(response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Sen
 
 /// The header with the key is stored only if it has another name or form.
 fn add_key(idem: &Idempotency, id: &KeyId, request: &mut Request<Bytes>) {
-    let (key, headers) = (&idem.settings.key, request.headers_mut());
+    let key = &idem.settings.key;
+    let headers = request.headers_mut();
     if key.member.is_none()
         && !key.names.iter().any(|name| headers.contains_key(name))
         && let Ok(value) = id.key().as_str().parse()

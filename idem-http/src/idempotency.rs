@@ -3,7 +3,6 @@
 mod fingerprints;
 pub(crate) mod first_mark;
 mod stored;
-pub(crate) mod wiring;
 
 use std::{
     fmt,
@@ -16,10 +15,8 @@ use http::{Extensions, HeaderName, HeaderValue, StatusCode, Uri, request::Parts}
 use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints};
 
 use crate::{
-    idempotency::{
-        first_mark::FirstMark,
-        wiring::{Wiring, Wrapper},
-    },
+    discovery::Wiring,
+    idempotency::first_mark::FirstMark,
     problem::rejection::Style,
     request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };
@@ -110,9 +107,7 @@ pub(crate) struct Settings {
     pub(crate) first_mark: FirstMark,
     /// The headers that are stored and not compared.
     pub(crate) stored_headers: Vec<HeaderName>,
-    pub(crate) wiring: Arc<Wiring>,
-    /// The wrapper that has these settings.
-    pub(crate) wrapper: Option<Arc<Wrapper>>,
+    pub(crate) wiring: Wiring,
     pub(crate) is_layer: bool,
 }
 
@@ -185,11 +180,21 @@ impl Idempotency {
             doubt_unseen: false,
             first_mark: FirstMark::Unknown,
             stored_headers: Vec::new(),
-            wiring: Arc::default(),
-            wrapper: None,
+            wiring: Wiring::default(),
             is_layer: false,
         };
         Self { engine, settings: Arc::new(settings) }
+    }
+
+    /// Returns the settings of a new wrapper for the handler `H`.
+    #[track_caller]
+    pub(crate) fn for_wrapper<H>(self, is_layer: bool) -> Self {
+        let needs_write = is_layer && self.settings.covered.is_none();
+        let wiring = self.settings.wiring.for_wrapper::<H>(needs_write);
+        self.set(|settings| {
+            settings.wiring = wiring;
+            settings.is_layer = is_layer;
+        })
     }
 
     pub(crate) fn set(mut self, change: impl FnOnce(&mut Settings)) -> Self {

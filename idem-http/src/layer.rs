@@ -52,7 +52,7 @@ impl Idempotency {
 
 impl Clone for IdempotencyLayer {
     fn clone(&self) -> Self {
-        self.idem.settings.report_clone();
+        self.idem.settings.wiring.report_clone();
         Self { idem: self.idem.clone(), ..*self }
     }
 }

@@ -119,6 +119,7 @@ mod run;
 pub mod actix;
 #[cfg(feature = "axum")]
 mod axum;
+mod discovery;
 mod finisher;
 mod layer;
 mod openapi;

@@ -1,6 +1,7 @@
 //! The checkout keeps what each release in `releases/` stored and offered. See
 //! docs/reference/compatibility.md. `idem-cli/tests/compat.rs` does the same for the command.
 
+#![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

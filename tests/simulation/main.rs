@@ -3,6 +3,7 @@
 //! A seed becomes a [`story`], which the [`world`] plays and the [`judge`] watches. docs/design/verification.md
 //! has the method, and CONTRIBUTING.md the commands.
 
+#![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(
     clippy::unwrap_used,
     clippy::indexing_slicing,

@@ -26,7 +26,7 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 const MOST_UNSETTLED: u32 = 8;
 
 pub(super) struct Lane {
-    pub(super) job: Duty,
+    pub(super) duty: Duty,
     /// The lock is taken while the lane is busy.
     pub(super) backoff: Arc<Mutex<Backoff>>,
     /// The number of operations that have failed. They are at the beginning of each list, and must not hide the others.
@@ -38,13 +38,13 @@ pub(super) struct Lane {
 pub(super) struct Backoff(HashMap<(KeyId, OperationId), (Instant, Duration)>);
 
 impl Lane {
-    pub(super) fn new(job: Duty) -> Self {
-        Self { job, backoff: Arc::default(), put_off: AtomicU32::new(0) }
+    pub(super) fn new(duty: Duty) -> Self {
+        Self { duty, backoff: Arc::default(), put_off: AtomicU32::new(0) }
     }
 
     /// Takes up the operations whose turn has come, until too many of them in a row are not settled.
     pub(super) async fn work(&self, worker: &Worker, backoff: &mut Backoff, mut stuck: Vec<Stuck>) -> Report {
-        let at_once = worker.at_once.saturating_sub(self.job.running()).max(1);
+        let at_once = worker.at_once.saturating_sub(self.duty.running()).max(1);
         for stuck in stuck.iter().filter(|stuck| worker.memory.is_given_back(stuck)) {
             backoff.0.remove(&name(stuck));
         }
@@ -55,14 +55,14 @@ impl Lane {
         while in_a_row < MOST_UNSETTLED
             && let Some((stuck, settled)) = trying.next().await
         {
-            event::tended(self.job.name(), &stuck.id, &settled);
+            event::tended(self.duty.name(), &stuck.id, &settled);
             in_a_row += 1;
             match settled {
                 Ok(true) => {
                     report.settled += 1;
                     in_a_row = 0;
                 }
-                Ok(false) if !stuck.in_doubt && matches!(self.job, Duty::LookUp { .. }) => {
+                Ok(false) if !stuck.in_doubt && matches!(self.duty, Duty::LookUp { .. }) => {
                     backoff.put_off(&stuck);
                 }
                 Ok(false) => {}
@@ -89,7 +89,7 @@ impl Lane {
         if let Some(value) = seen.sealed().pop() {
             return Err(format!("{value}, and this process lacks that key, or the value was changed").into());
         }
-        match &self.job {
+        match &self.duty {
             Duty::Finish(handler) => {
                 let Some(seen) = worker.look_up_first(seen, stuck).await? else { return Ok(false) };
                 worker.memory.note_try(stuck.operation);

@@ -74,6 +74,10 @@ impl<T> Finding<T> {
     /// Returns the finding as it is. **It changes no key,** because a reconciliation cannot see whether the last call
     /// is still under way. An operator gives a new key with [`Doubt::needs_new_key`].
     #[must_use]
+    #[deprecated(
+        since = "0.1.5",
+        note = "it does nothing; remove the call, and give a new key with `Doubt::needs_new_key` or `idem settle --new-key`"
+    )]
     pub fn with_new_key(self, _open: &OpenEffect) -> Self {
         self
     }
@@ -152,7 +156,7 @@ impl Worker {
         let (notes, version) = (Notes::of(seen), (seen.operation, seen.version));
         for effect in doubt.open() {
             let lane = self.lane_for(&WaitsFor::Effect(effect.clone()));
-            let look = match lane.as_ref().map(|(_, lane)| &lane.job) {
+            let look = match lane.as_ref().map(|(_, lane)| &lane.duty) {
                 Some(Duty::LookUp { look, is_early }) if is_in_doubt || *is_early => look,
                 _ if !is_in_doubt => return Ok(false),
                 _ => {

@@ -1,8 +1,10 @@
 //! Gives the worker the wrapped handler of a route.
 
+use std::sync::Arc;
+
 use tracing::error;
 
-use super::{Handler, WaitsFor, Worker};
+use super::{Duty, Handler, Lane, WaitsFor, Worker};
 use crate::store::StoredRequest;
 
 /// A handler that `resumable` or `at_most_once` has wrapped, for [`Worker::route`]. `S` is its state.
@@ -61,6 +63,41 @@ impl Worker {
             "the worker has a handler for {name:?} already; give each a name of its own with `completable`"
         );
         self.finish(name, handler)
+    }
+
+    /// Finishes the operations of this route that their clients have abandoned, with the stored request.
+    ///
+    /// Prefer [`route`](Self::route) for a wrapped handler, and [`job`](Self::job) for work without HTTP. Use
+    /// this method for a tower service, or for a [`Handler`] of your own.
+    ///
+    /// The worker claims the key like any client. So only one of several workers and a retrying client runs
+    /// the handler, and the provider gets the same idempotency keys. A late client gets the stored response.
+    /// After a failure, the operation stays where it was. An operation in doubt needs a finding first.
+    ///
+    /// The worker leaves an operation alone if it failed before anything was done, since the client was told
+    /// to try again.
+    ///
+    /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (the completer).
+    #[must_use]
+    pub fn finish(mut self, route: impl Into<String>, handler: Handler) -> Self {
+        let lane = Lane::new(Duty::Finish(Box::new(handler)));
+        self.lanes.insert(WaitsFor::Client(route.into()), Arc::new(lane));
+        self
+    }
+
+    /// Like [`finish`](Self::finish), for every route that has no handler of its own. Each gets its own lane.
+    ///
+    /// Prefer [`route`](Self::route), which also works if several services share the table.
+    ///
+    /// An operation keeps the retention of its first request. Its other limits are those of the handler's policy.
+    #[must_use]
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `route` for each wrapped handler, and `finish` for each tower service"
+    )]
+    pub fn finish_all(mut self, handler: Handler) -> Self {
+        self.fallback = Some(handler);
+        self
     }
 
     /// Returns the names under which it finishes requests and jobs. Not a stable interface.

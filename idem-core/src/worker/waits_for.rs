@@ -59,7 +59,7 @@ impl Worker {
     pub(super) fn lane_for_blocked(&self, stuck: &Stuck) -> Option<(WaitsFor, Arc<Lane>)> {
         let effect = effect_of(stuck).filter(|_| stuck.is_blocked())?.to_owned();
         let lane = self.lane_for(&WaitsFor::Effect(effect));
-        lane.filter(|(_, lane)| matches!(lane.job, Duty::LookUp { is_early: true, .. }))
+        lane.filter(|(_, lane)| matches!(lane.duty, Duty::LookUp { is_early: true, .. }))
     }
 
     /// The lane with exactly this name, or else the one with the longest prefix of an effect's name, or else a

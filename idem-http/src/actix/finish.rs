@@ -1,6 +1,6 @@
 //! Finishes stored requests without their client, by a call of the application.
 
-use std::{future::poll_fn, panic::AssertUnwindSafe, pin::pin, sync::Arc};
+use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use actix_web::{
     App, FromRequest, HttpMessage as _, HttpRequest, HttpResponse, Responder,
@@ -25,9 +25,17 @@ use tokio::{
 use tracing::{Instrument as _, Span};
 
 use super::{AtMostOnce, Idempotency, OperationHandler, Restore, Resumable, convert, pipe::Pipe};
-use crate::{idempotency::wiring::watch, run::slot::Slot};
+use crate::{discovery, run::slot::Slot};
 
 type Answer = Result<Response<Pipe>, BoxError>;
+
+/// The routes of the application that a worker calls.
+#[derive(Clone, Copy)]
+enum Routes {
+    /// It has one, which is wrapped.
+    Wrapped,
+    Unknown,
+}
 
 impl Idempotency {
     /// Sets how a worker rebuilds the extensions that middleware adds to a request, such as the account of the
@@ -45,6 +53,11 @@ impl Idempotency {
     /// authenticates, and add what it would with [`restore`](Self::restore). The rules of
     /// [the finisher for axum](crate::Idempotency::finisher_of) apply, but actix-web does not show which routes are
     /// wrapped. So prefer [`Worker::route`](idem_core::worker::Worker::route).
+    #[deprecated(
+        since = "0.1.5",
+        note = "use `Worker::route`; a layer, a fallback or a rollback can lead this worker to a handler that is not \
+                wrapped, which charges again"
+    )]
     pub fn finisher_of<T, B>(&self, app: impl Fn() -> App<T> + Send + Sync + 'static) -> Handler
     where
         T: ServiceFactory<
@@ -56,13 +69,29 @@ impl Idempotency {
             > + 'static,
         B: MessageBody + 'static,
     {
-        let (app, restore) = (Arc::new(app), self.restore.clone());
+        self.finisher(app, Routes::Unknown)
+    }
+
+    fn finisher<T, B>(&self, app: impl Fn() -> App<T> + Send + Sync + 'static, routes: Routes) -> Handler
+    where
+        T: ServiceFactory<
+                ServiceRequest,
+                Config = (),
+                Response = ServiceResponse<B>,
+                Error = actix_web::Error,
+                InitError = (),
+            > + 'static,
+        B: MessageBody + 'static,
+    {
+        let app = Arc::new(app);
+        let restore = self.restore.clone();
         let call = move |request| -> BoxFuture<'static, Answer> {
-            let (app, restore) = (Arc::clone(&app), restore.clone());
-            Box::pin(on_thread(async move || call(&*app, request, restore).await))
+            let app = Arc::clone(&app);
+            let restore = restore.clone();
+            Box::pin(on_thread(async move || call(&*app, routes, request, restore).await))
         };
         let rules = self.rules.clone().restore(|scope, extensions| drop(extensions.insert(scope.clone())));
-        rules.finisher(tower::service_fn(call))
+        rules.direct_finisher(tower::service_fn(call))
     }
 
     fn for_worker(
@@ -73,7 +102,7 @@ impl Idempotency {
     ) -> (Option<String>, Handler) {
         let path = path.to_owned();
         let app = move || App::new().route(&path, web::to(handler.clone())).configure(&data);
-        (self.rules.settings.completable.clone(), self.finisher_of(app))
+        (self.rules.settings.completable.clone(), self.finisher(app, Routes::Wrapped))
     }
 }
 
@@ -108,7 +137,12 @@ where
 }
 
 /// Only the module `test` of actix-web can make a request and a service without a server.
-async fn call<T, B>(app: &impl Fn() -> App<T>, request: Request<Bytes>, restore: Option<Restore>) -> Answer
+async fn call<T, B>(
+    app: &impl Fn() -> App<T>,
+    routes: Routes,
+    request: Request<Bytes>,
+    restore: Option<Restore>,
+) -> Answer
 where
     T: ServiceFactory<
             ServiceRequest,
@@ -129,16 +163,12 @@ where
     if let (Some(restore), Some(scope)) = (restore, parts.extensions.get()) {
         restore(scope, &mut theirs.extensions_mut());
     }
-    let (mut starting, mut has_wrapper) = (pin!(async { init_service(app()).await }), false);
-    let service = poll_fn(|context| {
-        let (polled, seen) = watch(|| starting.as_mut().poll(context));
-        has_wrapper |= !seen.is_empty();
-        polled
-    });
-    let service = service.await;
-    if !has_wrapper {
-        return Ok(convert::from_actix(HttpResponse::NotFound().finish()).1);
-    }
+    let starting = async { init_service(app()).await };
+    let service = match routes {
+        Routes::Wrapped => Some(starting.await),
+        Routes::Unknown => discovery::if_wrapped(starting).await,
+    };
+    let Some(service) = service else { return Ok(convert::from_actix(HttpResponse::NotFound().finish()).1) };
     // The handler runs on this thread, which has to outlive a middleware that panics.
     let response = match AssertUnwindSafe(async { service.call(theirs).await }).catch_unwind().await {
         Ok(Ok(response)) => response.map_into_boxed_body().into_parts().1,

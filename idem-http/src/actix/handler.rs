@@ -185,14 +185,14 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
 
 impl<H: Clone, Args> Clone for AtMostOnce<H, Args> {
     fn clone(&self) -> Self {
-        self.idem.rules.settings.report_clone();
+        self.idem.rules.settings.wiring.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
     }
 }
 
 impl<H: Clone, Args> Clone for Resumable<H, Args> {
     fn clone(&self) -> Self {
-        self.idem.rules.settings.report_clone();
+        self.idem.rules.settings.wiring.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
     }
 }

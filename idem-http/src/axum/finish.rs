@@ -2,7 +2,7 @@
 //!
 //! It gets a router of its own, so that neither a prefix nor a layer of the application changes the request.
 
-use axum::{Router, handler::Handler, routing::any};
+use axum::{Router, body::Body, handler::Handler, routing::any};
 use idem_core::worker::{self, Wrapped};
 
 use super::handler::{AtMostOnce, OperationHandler, PlainHandler, Resumable};
@@ -22,7 +22,7 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
+        finisher(&self.idem, Router::new().route(path, any(self.clone())), state)
     }
 }
 
@@ -70,7 +70,7 @@ where
     /// # Panics
     /// If axum does not accept the path.
     pub fn finisher(&self, path: &str, state: S) -> worker::Handler {
-        self.idem.finisher_of(&Router::new().route(path, any(self.clone())).with_state(state))
+        finisher(&self.idem, Router::new().route(path, any(self.clone())), state)
     }
 }
 
@@ -102,9 +102,19 @@ fn for_worker<T: 'static, S: Clone + Send + Sync + 'static>(
     handler: impl Handler<T, S>,
     state: S,
 ) -> (Option<String>, worker::Handler) {
-    let (name, app) = (idem.settings.completable.clone(), Router::new().route(path, any(handler.clone())));
+    let name = idem.settings.completable.clone();
+    let app = Router::new().route(path, any(handler.clone()));
     // A layer may have rewritten the stored path before it matched. But a name can stand for another route too,
     // and a fallback gets no parameters.
     let app = if name.is_none() && !path.contains('{') { app.fallback(handler) } else { app };
-    (name, idem.finisher_of(&app.with_state(state)))
+    (name, finisher(idem, app, state))
+}
+
+/// `app` has only the wrapped handler, and serves to extract the parameters of its path.
+fn finisher<S: Clone + Send + Sync + 'static>(
+    idem: &Idempotency,
+    app: Router<S>,
+    state: S,
+) -> worker::Handler {
+    idem.direct_finisher::<Body, _>(app.with_state(state).into_service())
 }

@@ -314,14 +314,14 @@ fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> R
 
 impl<H: Clone, T, S> Clone for AtMostOnce<H, T, S> {
     fn clone(&self) -> Self {
-        self.idem.settings.report_clone();
+        self.idem.settings.wiring.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), of: PhantomData, ..*self }
     }
 }
 
 impl<H: Clone, T, S> Clone for Resumable<H, T, S> {
     fn clone(&self) -> Self {
-        self.idem.settings.report_clone();
+        self.idem.settings.wiring.report_clone();
         Self { idem: self.idem.clone(), handler: self.handler.clone(), of: PhantomData }
     }
 }

@@ -11,9 +11,9 @@ use axum::{
 use http::{Method, StatusCode};
 use tower::layer::layer_fn;
 
-use crate::idempotency::wiring::{Wiring, watch};
+use super::{Wiring, watch};
 
-pub(super) fn guarded(app: &Router, wiring: Arc<Wiring>) -> Router {
+pub(crate) fn guarded(app: &Router, wiring: Wiring) -> Router {
     let all = app.clone();
     // `with_state` builds the layers, for which some need a runtime. A new layer then gets a copy of every route.
     let shown = Arc::new(LazyLock::new(move || {

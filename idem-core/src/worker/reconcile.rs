@@ -1,0 +1,125 @@
+//! Gives the worker the functions that ask a provider about a call in doubt.
+
+use std::sync::Arc;
+
+use serde::{Serialize, de::DeserializeOwned};
+use tracing::error;
+
+use super::{Case, Duty, Finding, Lane, OpenEffect, WaitsFor, Worker};
+use crate::{BoxError, StoredResponse, journal::effect::EffectName, store::Record};
+
+const TWICE: &str = "this name has two reconciliations, so its doubts are left to a person; give each provider \
+    account an effect name of its own";
+
+impl Worker {
+    /// Asks the provider about each effect of this name that is in doubt, and settles it with the finding.
+    /// A keyed effect is in doubt only after its window.
+    ///
+    /// **A name has to stand for one provider account in the whole table.** A name that is registered twice is left to a
+    /// person. A worker that finishes routes or jobs leaves the stored requests of all others alone.
+    ///
+    /// A `*` at the end of the name stands for any text, so `pay *` covers the effects of a batch. An exact
+    /// name goes before a pattern, and a longer pattern before a shorter one.
+    ///
+    /// `ask` is cloned for each call, so it can be an `async move` closure that captures a client. A call
+    /// fails after 30 seconds. The next run resumes the operation with the finding. If an operation has
+    /// several effects in doubt, each needs a finding, and the worker keeps these in memory until it has all.
+    #[must_use]
+    #[doc(alias = "reconciliation")]
+    pub fn reconcile<T, F, Fut>(self, effect: EffectName<T>, ask: F) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        F: FnOnce(OpenEffect) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        let duty = Duty::look_up(move |open| ask.clone()(open), false);
+        self.reconciliation(WaitsFor::pattern(effect.name.into_owned()), duty)
+    }
+
+    /// Like [`reconcile`](Self::reconcile), and it also asks about a keyed effect within its window, as soon as the
+    /// operation is [blocked](crate::admin::Stuck::is_blocked). Use it for a provider that refuses repeats, or replays its own error.
+    ///
+    /// The call may then still be under way. `Happened` counts at once, so it must never stand for "nothing found".
+    /// Within the window, no other finding changes anything.
+    #[must_use]
+    pub fn reconcile_early<T, F, Fut>(self, effect: EffectName<T>, ask: F) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        F: FnOnce(OpenEffect) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        self.reconciliation(
+            WaitsFor::pattern(effect.name.into_owned()),
+            Duty::look_up(move |open| ask.clone()(open), true),
+        )
+    }
+
+    /// Like [`reconcile`](Self::reconcile), for the handler of this route, which runs at most once.
+    ///
+    /// `ask` gets the record, with the [stored request](crate::store::StoredRequest), and finds the response
+    /// for the client. So the route has to store its requests. If the handler did nothing, it runs again: at
+    /// once if the worker has this [`route`](Self::route), and with the next request otherwise.
+    #[must_use]
+    pub fn reconcile_handler<F, Fut>(self, route: impl Into<String>, ask: F) -> Self
+    where
+        F: FnOnce(Record) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
+    {
+        let duty = Duty::look_up_answer(move |record| ask.clone()(record));
+        self.reconciliation(WaitsFor::Answer(route.into()), duty)
+    }
+
+    /// An older form of [`reconcile`](Self::reconcile). `look` gets only the
+    /// [`Case`], it is not cloned, and the name is never a pattern.
+    #[must_use]
+    #[deprecated(since = "0.1.5", note = "use `reconcile`, whose function gets the `Case` as `open.case`")]
+    pub fn look_up<T, F, Fut>(self, effect: EffectName<T>, look: F) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        F: Fn(Case) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        self.reconciliation(
+            WaitsFor::Effect(effect.name.into_owned()),
+            Duty::look_up(move |open| look(open.case), false),
+        )
+    }
+
+    /// An older form of [`reconcile`](Self::reconcile). `look` is not cloned.
+    #[must_use]
+    #[deprecated(since = "0.1.5", note = "use `reconcile`, which takes patterns too")]
+    pub fn look_up_matching<T, F, Fut>(self, pattern: EffectName<T>, look: F) -> Self
+    where
+        T: Serialize + DeserializeOwned,
+        F: Fn(OpenEffect) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        self.reconciliation(WaitsFor::pattern(pattern.name.into_owned()), Duty::look_up(look, false))
+    }
+
+    /// An older form of [`reconcile_handler`](Self::reconcile_handler). `look`
+    /// is not cloned.
+    #[must_use]
+    #[deprecated(since = "0.1.5", note = "use `reconcile_handler`")]
+    pub fn look_up_answer<F, Fut>(self, route: impl Into<String>, look: F) -> Self
+    where
+        F: Fn(Record) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
+    {
+        self.reconciliation(WaitsFor::Answer(route.into()), Duty::look_up_answer(look))
+    }
+
+    fn reconciliation(mut self, waits_for: WaitsFor, mut duty: Duty) -> Self {
+        if self.lanes.contains_key(&waits_for) {
+            error!(?waits_for, "{TWICE}");
+            duty = match waits_for {
+                WaitsFor::Answer(_) => Duty::look_up_answer(async |_| Err(TWICE.into())),
+                WaitsFor::Effect(_) | WaitsFor::Prefix(_) | WaitsFor::Client(_) => {
+                    Duty::look_up::<(), _, _>(async |_| Err(TWICE.into()), false)
+                }
+            };
+        }
+        self.lanes.insert(waits_for, Arc::new(Lane::new(duty)));
+        self
+    }
+}

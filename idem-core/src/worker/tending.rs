@@ -1,0 +1,118 @@
+//! The passes of a worker: it lists the stuck operations, and gives each to its lane.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, PoisonError, atomic::Ordering},
+};
+
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use tokio::time::{Instant, sleep_until};
+use tracing::warn;
+
+use super::{Lane, Report, WaitsFor, Worker};
+use crate::{admin::Stuck, error::StoreError, event};
+
+/// The operations of one kind that are listed at once. Only their names are read.
+const LISTED: u32 = 1000;
+
+impl Worker {
+    /// Deletes expired records, and takes up each stuck operation whose turn has come. Does not run the tasks of
+    /// [`with`](Self::with).
+    ///
+    /// # Errors
+    /// The error of the store if it cannot sweep or list. An operation that cannot be settled is tried again later.
+    ///
+    /// # Cancel safety
+    /// Dropping the future loses nothing. Handlers that have started continue in their own tasks.
+    pub async fn pass(&self) -> Result<Report, StoreError> {
+        let mut report = Report { swept: self.sweep().await?, ..Report::default() };
+        let mut lanes: FuturesUnordered<_> = self.due().await?.collect();
+        while let Some(lane) = lanes.next().await {
+            report.settled += lane.settled;
+            report.unsettled += lane.unsettled;
+        }
+        Ok(report)
+    }
+
+    /// Ends the pause after each failure, for tests that move only the store's clock. Not a stable interface.
+    #[cfg(feature = "__probe")]
+    #[doc(hidden)]
+    pub fn end_pauses(&self) {
+        let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
+        for mut backoff in self.lanes.values().chain(met.values()).flat_map(|lane| lane.backoff.try_lock()) {
+            *backoff = super::lane::Backoff::default();
+        }
+    }
+
+    pub(super) async fn keep_tending(&self) {
+        let mut lanes = FuturesUnordered::new();
+        loop {
+            let next = Instant::now() + self.every;
+            let listing = self.due();
+            tokio::pin!(listing);
+            let due = loop {
+                tokio::select! {
+                    due = &mut listing => break due,
+                    // The lanes hold connections, so they must go on.
+                    Some(_) = lanes.next() => {}
+                }
+            };
+            match due {
+                Ok(due) => lanes.extend(due),
+                Err(error) => {
+                    warn!(%error, "listing the stuck operations failed; trying again after the pause");
+                }
+            }
+            let pause = sleep_until(next);
+            tokio::pin!(pause);
+            loop {
+                tokio::select! {
+                    () = &mut pause => break,
+                    // A lane that has settled something may have more to do. The others do not wait for it.
+                    Some(report) = lanes.next() => if report.settled > 0 { break },
+                }
+            }
+        }
+    }
+
+    /// Lists the stuck operations, and returns the lanes that have one to do. A lane that is still busy with its last list gets no
+    /// other.
+    async fn due(&self) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
+        let put_off = {
+            let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
+            self.lanes.values().chain(met.values()).map(|lane| lane.put_off.load(Ordering::Relaxed)).max()
+        };
+        let stuck = self.store.stuck(LISTED.saturating_add(put_off.unwrap_or_default())).await?;
+        event::stuck(&stuck);
+        self.findings.keep_listed(&stuck);
+        self.memory.note_list(&stuck);
+        let mut by_lane: HashMap<WaitsFor, (Arc<Lane>, Vec<Stuck>)> = HashMap::new();
+        for stuck in stuck
+            .into_iter()
+            .filter(|stuck| stuck.stuck_for >= self.grace || self.memory.is_given_back(stuck))
+        {
+            let is_left = stuck.is_stopped() && !stuck.in_doubt;
+            let is_foreign = self.is_foreign(&stuck);
+            let wanted = WaitsFor::of(&stuck).filter(|_| !is_left && !is_foreign);
+            let lane = wanted.and_then(|wanted| self.lane_for(&wanted));
+            let is_new =
+                || self.warned.lock().unwrap_or_else(PoisonError::into_inner).insert(stuck.route.clone());
+            if lane.is_none() && !is_left && (is_foreign || !stuck.in_doubt) && is_new() {
+                event::unfinishable(&stuck.id, stuck.route.as_deref(), &self.routes());
+            }
+            if let Some((name, lane)) = lane.or_else(|| self.lane_for_blocked(&stuck).filter(|_| !is_foreign))
+            {
+                by_lane.entry(name).or_insert((lane, Vec::new())).1.push(stuck);
+            }
+        }
+        let lanes = by_lane.into_iter().filter_map(move |(waits_for, (lane, stuck))| {
+            let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
+            if lane.duty.running() >= self.at_once {
+                warn!(?waits_for, "handlers that hang hold all permits; the other operations wait");
+                return None;
+            }
+            Some(async move { lane.work(self, &mut backoff, stuck).await })
+        });
+        Ok(lanes)
+    }
+}
