@@ -22,14 +22,14 @@ use uuid::Uuid;
 use crate::{Output, arguments::Database, only_postgres, reach};
 pub(crate) use bench::bench;
 pub(crate) use conformance::conformance;
+use postgres::Schema;
 
 /// A place for stores that no service uses.
 enum Scratch {
     Memory,
     /// A folder.
     Sqlite(PathBuf),
-    /// A schema.
-    Postgres(PgPool, String, Option<Distribution>),
+    Postgres(Schema),
 }
 
 impl Scratch {
@@ -43,8 +43,7 @@ impl Scratch {
             Some(_) | None => {
                 let (_, options) = reach(database).await?;
                 let pool = PgPoolOptions::new().max_connections(16).connect_with(options).await?;
-                execute(&pool, format!("CREATE SCHEMA {name}")).await?;
-                Ok(Self::Postgres(pool, name, by))
+                Ok(Self::Postgres(Schema::create(pool, name, by).await?))
             }
         }
     }
@@ -54,7 +53,7 @@ impl Scratch {
             Self::Memory => Ok(()),
             Self::Sqlite(folder) => fs::remove_dir_all(&folder)
                 .map_err(|error| format!("delete {} yourself: {error}", folder.display())),
-            Self::Postgres(pool, schema, _) => {
+            Self::Postgres(Schema { pool, name: schema, .. }) => {
                 let dropped = execute(&pool, format!("DROP SCHEMA {schema} CASCADE")).await;
                 dropped.map_err(|error| format!("drop the schema {schema} yourself: {error}"))
             }

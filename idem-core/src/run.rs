@@ -67,10 +67,6 @@ pub(crate) struct Run {
     pub(crate) stranded: Semaphore,
     /// The work has begun to collect the writes of a transaction.
     pub(crate) expects_transaction: AtomicBool,
-    /// Only for [`CurrentRun`](failure::CurrentRun), like the next field.
-    frees_key: AtomicBool,
-    /// The run has ended, and has left its operation open.
-    is_left_open: AtomicBool,
     /// As in [`Facts`](crate::verdict::Facts).
     frees_unused_key: AtomicBool,
     /// Its end is committed.
@@ -174,8 +170,6 @@ impl Run {
             is_stopping: AtomicBool::new(false),
             stranded: Semaphore::new(0),
             expects_transaction: AtomicBool::new(false),
-            frees_key: AtomicBool::new(false),
-            is_left_open: AtomicBool::new(false),
             awaits_finding: AtomicBool::new(false),
             frees_unused_key: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
@@ -291,7 +285,6 @@ impl Run {
         };
         result.map_err(|error| self.failed(progress, error))?;
         self.note_end(progress, name, Stage::Released);
-        self.is_left_open.store(end == End::ReleaseLease, Ordering::Relaxed);
         if end == End::ReleaseLease && progress.journal.open() == Some(Open::Never) {
             event::left_in_doubt(&self.claim);
         }

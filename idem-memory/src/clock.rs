@@ -47,9 +47,11 @@ impl Default for ManualClock {
     }
 }
 
-/// The clock of a test, or else that of the system.
 #[derive(Clone, Debug)]
-pub(crate) struct Clock(pub(crate) Option<ManualClock>);
+pub(crate) enum Clock {
+    System,
+    Manual(ManualClock),
+}
 
 impl Clock {
     #[expect(
@@ -57,6 +59,9 @@ impl Clock {
         reason = "this is the store's clock, the one place that reads the time of day"
     )]
     pub(crate) fn now(&self) -> SystemTime {
-        self.0.as_ref().map_or_else(SystemTime::now, ManualClock::now)
+        match self {
+            Self::System => SystemTime::now(),
+            Self::Manual(clock) => clock.now(),
+        }
     }
 }

@@ -49,12 +49,12 @@ pub struct MemoryStore {
 impl MemoryStore {
     /// Creates an empty store that uses the clock of the system.
     pub fn new() -> Self {
-        Self { shards: Arc::new(Shards::new()), room: Room::new(), log: Arc::default(), clock: Clock(None) }
+        Self { shards: Arc::new(Shards::new()), room: Room::new(), log: Arc::default(), clock: Clock::System }
     }
 
     /// Creates an empty store with a clock that a test controls.
     pub fn with_clock(clock: ManualClock) -> Self {
-        Self { clock: Clock(Some(clock)), ..Self::new() }
+        Self { clock: Clock::Manual(clock), ..Self::new() }
     }
 
     /// Limits the number of records. The default is [`MAX_RECORDS`](crate::MAX_RECORDS).

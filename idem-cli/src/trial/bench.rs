@@ -38,9 +38,9 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
                     Scratch::Sqlite(folder) => {
                         add(benchmark, "sqlite", SqliteHarness::in_folder(folder).await?, hints)
                     }
-                    Scratch::Postgres(pool, schema, by) => {
-                        let name = if by.is_some() { "citus" } else { "postgres" };
-                        add(benchmark, name, Trial::create(pool, schema, *by).await?, hints)
+                    Scratch::Postgres(schema) => {
+                        let name = if schema.by.is_some() { "citus" } else { "postgres" };
+                        add(benchmark, name, Trial::create(schema).await?, hints)
                     }
                 };
             }

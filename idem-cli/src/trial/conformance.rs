@@ -10,7 +10,10 @@ use idem_conformance::{Case, Harness, MemoryHarness, SqliteHarness, cases};
 use idem_core::BoxError;
 use idem_postgres::Distribution;
 
-use super::{Scratch, execute, in_scratch, postgres::Trial};
+use super::{
+    Scratch, execute, in_scratch,
+    postgres::{Schema, Trial},
+};
 use crate::{Output, arguments::Database};
 
 /// Runs the published suite.
@@ -34,11 +37,12 @@ pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -
 impl Scratch {
     /// Says what the suite will not show. Fails once, and not in every case, if tables cannot be distributed.
     async fn caveat(&self) -> Result<&'static str, BoxError> {
-        let Self::Postgres(pool, schema, by) = self else { return Ok("") };
-        if by.is_some() {
-            return Trial::create(pool, schema, *by).await.map(|_| "");
+        let Self::Postgres(schema) = self else { return Ok("") };
+        if schema.by.is_some() {
+            return Trial::create(schema).await.map(|_| "");
         }
-        let citus = sqlx::raw_sql("SELECT FROM pg_extension WHERE extname = 'citus'").fetch_all(pool).await?;
+        let citus =
+            sqlx::raw_sql("SELECT FROM pg_extension WHERE extname = 'citus'").fetch_all(&schema.pool).await?;
         Ok(if citus.is_empty() {
             ""
         } else {
@@ -50,8 +54,8 @@ impl Scratch {
         match self {
             Self::Memory => Ok(passes(case, MemoryHarness::start().map(Ok)).await),
             Self::Sqlite(folder) => Ok(passes(case, SqliteHarness::in_folder(folder)).await),
-            Self::Postgres(pool, schema, by) => {
-                let passes = passes(case, Trial::create(pool, schema, *by)).await;
+            Self::Postgres(Schema { pool, name: schema, .. }) => {
+                let passes = passes(case, Trial::start().map(Ok)).await;
                 // One transaction cannot drop the tables of all cases, because it needs a lock for each.
                 execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
                 Ok(passes)

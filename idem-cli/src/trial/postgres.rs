@@ -1,6 +1,9 @@
 //! The harness of a scratch schema.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use idem_conformance::Harness;
 use idem_core::{BoxError, admin::Admin};
@@ -10,6 +13,30 @@ use uuid::Uuid;
 
 use super::execute;
 
+/// The first scratch schema of this process, since `Harness::start` takes no argument.
+static FIRST: OnceLock<Schema> = OnceLock::new();
+
+/// A schema that exists only during the command.
+#[derive(Clone)]
+pub(super) struct Schema {
+    pub(super) pool: PgPool,
+    pub(super) name: String,
+    pub(super) by: Option<Distribution>,
+}
+
+impl Schema {
+    pub(super) async fn create(
+        pool: PgPool,
+        name: String,
+        by: Option<Distribution>,
+    ) -> Result<Self, sqlx::Error> {
+        execute(&pool, format!("CREATE SCHEMA {name}")).await?;
+        let schema = Self { pool, name, by };
+        FIRST.get_or_init(|| schema.clone());
+        Ok(schema)
+    }
+}
+
 /// One table in the schema, for one case of the suite or one store of a bench.
 pub(super) struct Trial {
     store: PostgresStore,
@@ -17,14 +44,11 @@ pub(super) struct Trial {
 }
 
 impl Trial {
-    pub(super) async fn create(
-        pool: &PgPool,
-        schema: &str,
-        by: Option<Distribution>,
-    ) -> Result<Self, BoxError> {
+    pub(super) async fn create(schema: &Schema) -> Result<Self, BoxError> {
+        let Schema { pool, name: schema, by } = schema;
         let table = format!("t{}", Uuid::new_v4().simple());
         let store = PostgresStore::with(pool.clone(), Settings::new().schema(schema)?.table(&table)?).await?;
-        match by {
+        match *by {
             Some(by) => store.distribute(by).await?,
             None => store.migrate().await?,
         }
@@ -35,9 +59,8 @@ impl Trial {
 #[expect(clippy::expect_used, reason = "a harness fails by panicking")]
 #[idem_conformance::async_trait]
 impl Harness for Trial {
-    /// The suite and the bench are given a harness from `create`, and start none themselves.
     async fn start() -> Self {
-        panic!("the trial has no schema")
+        Self::create(FIRST.get().expect("a scratch schema")).await.expect("a store")
     }
 
     async fn emptied(self) -> Self {

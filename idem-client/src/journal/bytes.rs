@@ -20,32 +20,30 @@ const V1: u8 = 1;
 const WITHOUT_HEADER: u8 = 0;
 
 /// The fields of an [`Entry`] in their order. Times are in milliseconds since 1970.
-///
-/// The parameters here and in [`ProgressV1`] are the fields in which a [`legacy`] entry differs.
 #[derive(Serialize, Deserialize)]
-struct EntryV1<Header = (String, Bytes), P = ProgressV1> {
+struct EntryV1 {
     name: String,
     key: String,
-    key_header: Header,
+    key_header: (String, Bytes),
     method: String,
     uri: String,
     headers: Vec<(String, Bytes)>,
     body: Bytes,
     horizon: u64,
     recorded_at: u64,
-    progress: P,
+    progress: ProgressV1,
 }
 
 #[derive(Serialize, Deserialize)]
-struct ProgressV1<Uptime = Option<(u128, i64)>, Mark = bool> {
+struct ProgressV1 {
     version: u64,
     attempts: u32,
     first_sent_at: Option<u64>,
-    first_sent_up: Uptime,
+    first_sent_up: Option<(u128, i64)>,
     noted_at: u64,
     busy_until: u64,
     attempt_id: u128,
-    is_unmarked: Mark,
+    is_unmarked: bool,
     answer: Option<(u16, Bytes, Bytes)>,
 }
 

@@ -113,7 +113,7 @@ impl<E> Returned<E> {
             Some(ErrorKind::EffectNotDone) => Denies::Work,
             _ => Denies::Nothing,
         };
-        Facts { leaves_key_free: facts.leaves_key_free || reported.leaves_key_free, denies, ..facts }
+        Facts { leaves_key_free: reported.leaves_key_free, denies, ..facts }
     }
 }
 

@@ -43,7 +43,6 @@ impl Run {
             has_advanced: progress.journal.has_advanced(),
             has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
-            leaves_key_free: self.frees_key.load(Relaxed),
             frees_unused_key: self.frees_unused_key.load(Relaxed),
             ..self.facts_of_claim()
         }

@@ -72,18 +72,6 @@ impl CurrentRun {
         Self(CURRENT.try_with(Arc::clone).ok())
     }
 
-    /// Says that the answer of the work need not be stored if the run has begun nothing.
-    pub fn leave_key_free(&self) {
-        if let Some(run) = &self.0 {
-            run.frees_key.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns whether the run has ended, and has left its operation for a retry or a worker to finish.
-    pub fn is_left_open(&self) -> bool {
-        self.0.as_ref().is_some_and(|run| run.is_left_open.load(Ordering::Relaxed))
-    }
-
     /// Returns the number of runs so far if a keyed call keeps failing. The worker then needs a pause to ask about it.
     pub fn runs_without_finding(&self) -> Option<u64> {
         let run = self.0.as_ref()?;

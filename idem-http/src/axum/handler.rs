@@ -57,12 +57,6 @@ pub trait OperationHandler<T, S>: Clone + Send + Sync + Sized + 'static {
         request: Request,
         state: S,
     ) -> impl Future<Output = Result<Ready, Response>> + Send;
-
-    /// Is never called. An implementation for 0.1.3 may have it.
-    #[doc(hidden)]
-    fn rehearse(_request: Request, _state: S) -> impl Future<Output = Result<(), Response>> + Send {
-        std::future::ready(Ok(()))
-    }
 }
 
 macro_rules! handlers {

@@ -324,48 +324,40 @@ mod tests {
         assert_eq!(kind(sqlx::Error::Encode("x".into())), Invalid);
     }
 
+    /// A failure without its source.
+    #[derive(Debug, PartialEq)]
+    enum Meaning {
+        Again,
+        Outdated,
+        Locked,
+        Is(StoreErrorKind),
+    }
+
+    fn meaning(code: &str, is_error: bool) -> Meaning {
+        match answered(code, is_error, Arc::new(sqlx::Error::WorkerCrashed)) {
+            Failure::Again(_) => Meaning::Again,
+            Failure::Outdated(_) => Meaning::Outdated,
+            Failure::Locked(_) => Meaning::Locked,
+            Failure::Is(kind, _) => Meaning::Is(kind),
+        }
+    }
+
     #[test]
     fn every_class_of_answer_says_whether_it_was_done() {
-        let error = || Arc::new(sqlx::Error::WorkerCrashed);
-        let shown = |failure: Failure| format!("{failure:?}");
-        let rows = [
-            ("40001", Failure::Again(error())),
-            ("40P01", Failure::Again(error())),
-            ("26000", Failure::Outdated(error())),
-            ("42P05", Failure::Outdated(error())),
-            ("55P03", Failure::Locked(error())),
-            ("08006", Failure::Is(Unknown, error())),
-            ("08P01", Failure::Is(Unknown, error())),
-            ("40003", Failure::Is(Unknown, error())),
-            ("57P01", Failure::Is(Unknown, error())),
-            ("57P02", Failure::Is(Unknown, error())),
-            ("57P03", Failure::Is(Unknown, error())),
-            ("25006", Failure::Outdated(error())),
-            ("57014", Failure::Is(Unavailable, error())),
-            ("53100", Failure::Is(Unavailable, error())),
-            ("53300", Failure::Is(Unavailable, error())),
-            ("25P02", Failure::Is(Unavailable, error())),
-            ("P0001", Failure::Is(Unavailable, error())),
-            ("XX000", Failure::Is(Unavailable, error())),
-            ("", Failure::Is(Unavailable, error())),
-            ("XX001", Failure::Is(Corrupt, error())),
-            ("0A000", Failure::Is(Invalid, error())),
-            ("22P04", Failure::Is(Invalid, error())),
-            ("22003", Failure::Is(Corrupt, error())),
-            ("22008", Failure::Is(Corrupt, error())),
-            ("22021", Failure::Is(Invalid, error())),
-            ("22P05", Failure::Is(Invalid, error())),
-            ("23514", Failure::Is(Invalid, error())),
-            ("42P01", Failure::Is(Invalid, error())),
-            ("42501", Failure::Is(Invalid, error())),
-            ("54000", Failure::Is(Invalid, error())),
+        let classes: [(Meaning, &[&str]); 7] = [
+            (Meaning::Again, &["40001", "40P01"]),
+            (Meaning::Outdated, &["26000", "42P05", "25006"]),
+            (Meaning::Locked, &["55P03"]),
+            (Meaning::Is(Unknown), &["08006", "08P01", "40003", "57P01", "57P02", "57P03"]),
+            (Meaning::Is(Unavailable), &["57014", "53100", "53300", "25P02", "P0001", "XX000", ""]),
+            (Meaning::Is(Corrupt), &["XX001", "22003", "22008"]),
+            (Meaning::Is(Invalid), &["0A000", "22P04", "22021", "22P05", "23514", "42P01", "42501", "54000"]),
         ];
-        for (code, expected) in rows {
-            assert_eq!(shown(answered(code, true, error())), shown(expected), "{code}");
-            assert!(
-                matches!(answered(code, false, error()), Failure::Is(Unknown, _)),
-                "{code} as FATAL or PANIC"
-            );
+        for (expected, codes) in classes {
+            for code in codes {
+                assert_eq!(meaning(code, true), expected, "{code}");
+                assert_eq!(meaning(code, false), Meaning::Is(Unknown), "{code} as FATAL or PANIC");
+            }
         }
     }
 

@@ -59,7 +59,10 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
 /// A lone INSERT cannot take a lock timeout to the worker. The look comes first, so that it waits only for a
 /// claim that is not committed yet, and a replay waits for nothing.
 fn insert(table: &str) -> String {
-    let begin = rules::begin(table, "statement_timestamp()", None, |values| format!("VALUES ({values})"));
+    let begin =
+        rules::begin(table, "statement_timestamp()", rules::NewOperation::in_parameters(), |values| {
+            format!("VALUES ({values})")
+        });
     format!("\n{begin}\nRETURNING {BEGUN} AS judged, operation, token, fingerprint")
 }
 

@@ -25,7 +25,7 @@ pub(super) fn fence() -> String {
 /// Only keys that the snapshot does not show are inserted, because an insert would wait for any transaction that holds the key's row.
 /// A key that another transaction has inserted meanwhile returns no row.
 pub(super) fn seeks(table: &str) -> String {
-    let begin = rules::begin(table, "t.now", Some(("f", "by")), |values| {
+    let begin = rules::begin(table, "t.now", rules::NewOperation::in_row("f", "by"), |values| {
         format!(
             "SELECT {values}
   FROM f, t WHERE f.status IS NULL AND f.is_claim

@@ -21,7 +21,7 @@ use super::{
 ///
 /// `$12` to `$14` are the name, the data and the window of a first mark.
 pub(super) fn claim(table: &str) -> String {
-    let begin = rules::begin(table, "now", None, |values| {
+    let begin = rules::begin(table, "now", rules::NewOperation::in_parameters(), |values| {
         format!("SELECT {values}\n  FROM t WHERE lock_timeout IS NOT NULL")
     });
     let judge = rules::judge("$3", "$5::bytea[]");

@@ -51,31 +51,87 @@ pub(super) fn fence(operation: &str, token: &str) -> String {
     format!("k.operation = {operation} AND k.token = {token} AND k.status = 'in_progress'")
 }
 
+/// The expressions from which [`begin`] takes the values of a new operation.
+pub(super) struct NewOperation {
+    scope: String,
+    key: String,
+    operation: String,
+    attempt: String,
+    fingerprint: String,
+    lease: String,
+    retention: String,
+    route: String,
+    data: String,
+    name: String,
+    point: String,
+    journal: String,
+    window: String,
+}
+
+impl NewOperation {
+    /// The values of a single claim.
+    pub(super) fn in_parameters() -> Self {
+        Self {
+            scope: "$1".to_owned(),
+            key: "$2".to_owned(),
+            operation: "gen_random_uuid()".to_owned(),
+            attempt: "$3".to_owned(),
+            fingerprint: "$4".to_owned(),
+            lease: "$6".to_owned(),
+            retention: "$7".to_owned(),
+            route: "$9".to_owned(),
+            data: "$10".to_owned(),
+            name: "$11".to_owned(),
+            point: "$12::text".to_owned(),
+            journal: "$13".to_owned(),
+            window: "$14".to_owned(),
+        }
+    }
+
+    /// The values of a group's member, which are the columns of a row.
+    pub(super) fn in_row(row: &str, attempt_column: &str) -> Self {
+        let column = |name: &str| format!("{row}.{name}");
+        Self {
+            scope: column("scope"),
+            key: column("key"),
+            operation: column("new"),
+            attempt: column(attempt_column),
+            fingerprint: column("print"),
+            lease: column("lease"),
+            retention: column("retention"),
+            route: column("route"),
+            data: column("data"),
+            name: column("name"),
+            point: column("point"),
+            journal: column("journal"),
+            window: column("span"),
+        }
+    }
+}
+
 /// Begins an operation, unless the key has a record: the primary key decides which insert wins. A first mark
 /// without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the list of values.
-///
-/// A single claim has its values in parameters. A `group` has them in a row: it names that row, and the
-/// column with the attempt.
 pub(super) fn begin(
     table: &str,
     now: &str,
-    group: Option<(&str, &str)>,
+    new: NewOperation,
     rows: impl FnOnce(String) -> String,
 ) -> String {
-    let value = |alone: &str, column| group.map_or(alone.to_owned(), |(row, _)| format!("{row}.{column}"));
-    let scope = value("$1", "scope");
-    let key = value("$2", "key");
-    let operation = value("gen_random_uuid()", "new");
-    let attempt = group.map_or("$3".to_owned(), |(row, attempt)| format!("{row}.{attempt}"));
-    let fingerprint = value("$4", "print");
-    let lease = value("$6", "lease");
-    let retention = value("$7", "retention");
-    let route = value("$9", "route");
-    let data = value("$10", "data");
-    let name = value("$11", "name");
-    let point = value("$12::text", "point");
-    let journal = value("$13", "journal");
-    let window = value("$14", "span");
+    let NewOperation {
+        scope,
+        key,
+        operation,
+        attempt,
+        fingerprint,
+        lease,
+        retention,
+        route,
+        data,
+        name,
+        point,
+        journal,
+        window,
+    } = new;
     let rows = rows(format!(
         "{scope}, {key}, {operation}, {attempt}, 1, {fingerprint}, 'in_progress', 1, num_nonnulls({point}),
     {now}, {now} + {lease} * interval '1 microsecond',

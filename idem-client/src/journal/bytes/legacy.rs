@@ -2,31 +2,48 @@
 
 use ::bytes::Bytes;
 use idem_core::BoxError;
+use serde::Deserialize;
 
 use super::{Entry, EntryV1, Progress, ProgressV1, decode};
 
-/// A field that was not written: postcard reads `()` from no bytes.
-type Absent = ();
-type LegacyEntry = EntryV1<Absent, LegacyProgress>;
-type LegacyProgress = ProgressV1<Absent, Absent>;
+#[derive(Deserialize)]
+struct LegacyEntry {
+    name: String,
+    key: String,
+    method: String,
+    uri: String,
+    headers: Vec<(String, Bytes)>,
+    body: Bytes,
+    horizon: u64,
+    recorded_at: u64,
+    progress: LegacyProgress,
+}
+
+#[derive(Deserialize)]
+struct LegacyProgress {
+    version: u64,
+    attempts: u32,
+    first_sent_at: Option<u64>,
+    noted_at: u64,
+    busy_until: u64,
+    attempt_id: u128,
+    answer: Option<(u16, Bytes, Bytes)>,
+}
 
 pub(in crate::journal) fn entry(bytes: &[u8]) -> Result<Entry, BoxError> {
-    let LegacyEntry { name, key, method, uri, headers, body, horizon, recorded_at, progress, .. } =
-        decode(bytes)?;
-    // A guessed form could be another key for the server. Only the client's rules know the right one.
-    let key_header = ("idempotency-key".to_owned(), Bytes::new());
-    let progress = progress.into();
+    let old: LegacyEntry = decode(bytes)?;
     Entry::from_v1(EntryV1 {
-        name,
-        key,
-        key_header,
-        method,
-        uri,
-        headers,
-        body,
-        horizon,
-        recorded_at,
-        progress,
+        name: old.name,
+        key: old.key,
+        // A guessed form could be another key for the server. Only the client's rules know the right one.
+        key_header: ("idempotency-key".to_owned(), Bytes::new()),
+        method: old.method,
+        uri: old.uri,
+        headers: old.headers,
+        body: old.body,
+        horizon: old.horizon,
+        recorded_at: old.recorded_at,
+        progress: old.progress.into(),
     })
 }
 

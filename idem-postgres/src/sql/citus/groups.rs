@@ -12,7 +12,7 @@ const SCOPE: &str = "($1::text[])[1]";
 /// A worker lacks the planner settings of the store's connections, and may take a large scope for a small one.
 /// The limit makes it look up each key.
 pub(super) fn seeks(table: &str) -> String {
-    let begin = rules::begin(table, "f.now", Some(("r", "attempt")), |values| {
+    let begin = rules::begin(table, "f.now", rules::NewOperation::in_row("r", "attempt"), |values| {
         format!("SELECT {values}
   FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
       $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bigint[]) WITH ORDINALITY
