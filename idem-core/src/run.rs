@@ -57,7 +57,7 @@ pub(crate) struct Run {
     engine: u32,
     /// The deaths that the claim has found.
     deaths: u32,
-    /// An earlier run has left a mark or a result.
+    /// An earlier run has left a start record or a result.
     pub(crate) has_effects: bool,
     /// The `Operation` holds a clone.
     pub(crate) handle: Arc<()>,
@@ -88,6 +88,17 @@ pub(crate) struct Run {
     progress: Arc<Mutex<Progress>>,
 }
 
+/// A key that this process has claimed, with what its run needs to write the record.
+pub(crate) struct Claimed {
+    pub(crate) store: Arc<dyn KeyStore>,
+    pub(crate) policy: Policy,
+    pub(crate) request: ClaimRequest,
+    pub(crate) claim: Claim,
+    /// When the claim was sent. The lease counts from then.
+    pub(crate) sent: Instant,
+    pub(crate) permit: Permit,
+}
+
 /// The operation that a worker has listed and wants to finish.
 pub(crate) struct Listed {
     pub(crate) operation: OperationId,
@@ -103,9 +114,9 @@ pub(crate) struct Progress {
     pub(crate) journal: Journal,
     early: Option<EarlyMark>,
     pub(crate) stage: Stage,
-    /// The committed answer.
+    /// The committed response.
     pub(crate) kept: Option<Kept>,
-    /// Set if an answer of the work cannot end the operation.
+    /// Set if a response of the work cannot end the operation.
     pub(crate) objection: Option<Objection>,
     /// The transaction that was to end the operation was dropped.
     pub(crate) dropped_transaction: bool,
@@ -117,7 +128,7 @@ pub(crate) struct Progress {
     met_calls: std::collections::HashSet<String>,
     /// As in [`Facts`](crate::verdict::Facts).
     was_denied_call: bool,
-    /// The calls without a mark that have begun, and are not known to have failed.
+    /// The calls without a start record that have begun, and are not known to have failed.
     pub(crate) unmarked_calls: usize,
     /// The work has returned.
     pub(crate) is_ending: bool,
@@ -134,7 +145,7 @@ impl Progress {
     }
 
     /// # Errors
-    /// `Invalid` or `EffectUnknown` if no answer of this run may end the operation.
+    /// `Invalid` or `EffectUnknown` if no response of this run may end the operation.
     pub(crate) fn check_end(&self) -> Result<(), Error> {
         self.check_blocked()?;
         self.journal.check_used()?;
@@ -146,15 +157,15 @@ impl Progress {
 pub(crate) type ProgressGuard = OwnedMutexGuard<Progress>;
 
 impl Run {
-    /// Creates the run of a claim. `sent` is the time when the claim was sent.
+    /// Creates the run of a claim. `early` is a start record that the claim has committed.
     pub(crate) fn new(
-        store: Arc<dyn KeyStore>,
-        (request, claim, sent): (ClaimRequest, Claim, Instant),
-        policy: Policy,
-        (journal, early): (Journal, Option<EarlyMark>),
-        permit: Permit,
-        (engine, listed): (u32, Option<Listed>),
+        claimed: Claimed,
+        journal: Journal,
+        early: Option<EarlyMark>,
+        engine: u32,
+        listed: Option<Listed>,
     ) -> Arc<Self> {
+        let Claimed { store, policy, request, claim, sent, permit } = claimed;
         let has_effects = journal.recorded().next().is_some();
         Arc::new(Self {
             store,
@@ -240,7 +251,7 @@ impl Run {
         change(&mut self.permit.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Splits an answer into a stored and a sent part. Replaces a stored part that is too large.
+    /// Splits a response into a stored and a sent part. Replaces a stored part that is too large.
     pub(crate) fn kept(&self, answer: StoredResponse) -> Kept {
         let status = answer.status();
         let is_stored =
@@ -254,7 +265,7 @@ impl Run {
         Kept { stored, sent: Some(sent) }
     }
 
-    /// Writes the end of the run. Only `End::Complete` needs an answer.
+    /// Writes the end of the run. Only `End::Complete` needs a response.
     pub(crate) async fn end(
         &self,
         progress: &mut Progress,
@@ -264,7 +275,9 @@ impl Run {
         if let Err(error) = self.withdraw_early(progress, true).await {
             return Err(self.failed(progress, error));
         }
-        let (store, claim, retention) = (&self.store, &*self.claim, self.policy.retention_span());
+        let store = &self.store;
+        let claim = &*self.claim;
+        let retention = self.policy.retention_span();
         let (name, result) = match (end, kept) {
             (End::Complete, Some(kept)) => {
                 let complete = || store.complete(claim, &kept.stored, retention);

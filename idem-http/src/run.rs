@@ -13,13 +13,15 @@ use http_body::Body;
 use idem_core::{
     BoxError, KeyId, Operation,
     engine::{Answer, CurrentRun, RunError},
+    error::Invalid,
+    fingerprint::Fingerprints,
     store::StoredRequest,
 };
 use tokio::sync::oneshot;
 
 use crate::{
     Idempotency, Rejection,
-    idempotency::IDEMPOTENCY_ATTEMPT,
+    idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
     meaning::Meaning,
     problem::rejection::pause_after_runs,
     request::{budget::Reservation, route::route, upload},
@@ -34,7 +36,7 @@ pub(crate) enum Failed<E> {
     Service(E),
     /// The start of the handler could not be recorded, so the handler was not called.
     NotStarted(idem_core::Error),
-    /// An answer from in front of the handler must not be sent, and the operation is blocked.
+    /// A response from in front of the handler must not be sent, and the operation is blocked.
     Blocked(Rejection),
 }
 
@@ -79,7 +81,8 @@ impl Idempotency {
         let answering = async {
             let style = &self.settings.style;
             let (mut parts, mut body) = request.into_parts();
-            let (closes, is_http_1) = (upload::grows_buffer(&parts, &body), parts.version < Version::HTTP_2);
+            let closes = upload::grows_buffer(&parts, &body);
+            let is_http_1 = parts.version < Version::HTTP_2;
             let refuse = |rejection: Rejection| {
                 let mut response = rejection.response(style);
                 if closes {
@@ -87,11 +90,12 @@ impl Idempotency {
                 }
                 response
             };
+            // The bytes of a body that is searched for its key.
             let mut searched = None;
             let id = match self.settings.admit(&parts, &mut body, &mut searched).await {
                 Ok(Admitted::Keyed(id)) => id,
                 Ok(Admitted::FromWorker(visit)) => {
-                    // As below.
+                    // The handler may send another request with these extensions.
                     parts.extensions.remove::<Slot>();
                     return Box::pin(self.receive(visit, parts, call)).await;
                 }
@@ -116,7 +120,7 @@ impl Idempotency {
             drop(searched);
             let mut reservation = self.settings.budget.reservation(Some(id.scope().clone()));
             let answer = match upload::read(&parts, body, self.settings.max_request, &mut reservation).await {
-                Ok(body) => self.run(id, (parts, body, reservation), call).await?,
+                Ok(body) => self.run(id, parts, body, reservation, call).await?,
                 Err(rejection) => Ok(refuse(rejection)),
             };
             let mut response = answer.unwrap_or_else(|rejection| rejection.response(style));
@@ -128,7 +132,7 @@ impl Idempotency {
         };
         let mut response = answering.await?;
         if !is_inner {
-            // A handler may return this response as its own answer.
+            // A handler may return this response as its own response.
             response.extensions_mut().remove::<Meaning>();
         }
         Ok(response)
@@ -137,7 +141,9 @@ impl Idempotency {
     async fn run<B, C, E>(
         &self,
         id: KeyId,
-        (parts, body, reservation): (request::Parts, Bytes, Reservation),
+        parts: request::Parts,
+        body: Bytes,
+        reservation: Reservation,
         call: Call<B, C, E>,
     ) -> Result<Result<Response<ResponseBody<C>>, Rejection>, E>
     where
@@ -147,23 +153,13 @@ impl Idempotency {
         C::Error: Into<BoxError> + Send,
     {
         let settings = &self.settings;
-        let same = settings.fingerprint.of(&parts, &body);
+        let fingerprints = settings.fingerprint.of(&parts, &body);
         let route = route(&parts);
-        let capture = || {
-            let headers =
-                captured::headers(&parts.headers, id.scope(), &settings.fingerprint, same.current());
-            let own = route.as_deref().unwrap_or(parts.method.as_str());
-            let own = own.split_at(own.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
-            let name = settings.completable.as_deref().unwrap_or(own);
-            let mut headers = captured::with_uncompared(headers, &parts, id.key(), settings);
-            if let Some(request) = capture(name, &parts, &body, &headers)? {
-                return Ok(Some(request));
-            }
-            // The worker can do without it.
-            headers.remove(crate::IDEMPOTENCY_KEY);
-            capture(name, &parts, &body, &headers)
-        };
-        let captured = match settings.stores_requests.then(capture).transpose() {
+        let captured = match settings
+            .stores_requests
+            .then(|| settings.stored_request(&id, &parts, &body, route.as_deref(), &fingerprints))
+            .transpose()
+        {
             Ok(captured) => captured.flatten(),
             Err(invalid) => return Ok(Err(Rejection::of(&invalid.into()))),
         };
@@ -182,7 +178,7 @@ impl Idempotency {
         };
         let prepared = settings
             .first_mark
-            .announce(self.engine.prepare(id, same, &settings.policy))
+            .announce(self.engine.prepare(id, fingerprints, &settings.policy))
             .route(route)
             .replay_tombstones();
         let answer = prepared.store_request(captured).resent(is_resent).wait(settings.wait).run(work).await;
@@ -217,6 +213,31 @@ impl Idempotency {
             *wait = pause.as_secs().into();
         }
         Ok(response)
+    }
+}
+
+impl Settings {
+    /// Returns the request as the worker will get it, or `None` if it is too large to be stored.
+    fn stored_request(
+        &self,
+        id: &KeyId,
+        parts: &request::Parts,
+        body: &Bytes,
+        route: Option<&str>,
+        fingerprints: &Fingerprints,
+    ) -> Result<Option<StoredRequest>, Invalid> {
+        let route = route.unwrap_or(parts.method.as_str());
+        let route = route.split_at(route.floor_char_boundary(StoredRequest::MAX_ROUTE)).0;
+        let name = self.completable.as_deref().unwrap_or(route);
+        let headers =
+            captured::headers(&parts.headers, id.scope(), &self.fingerprint, fingerprints.current());
+        let mut headers = captured::with_uncompared(headers, parts, id.key(), self);
+        if let Some(request) = capture(name, parts, body, &headers)? {
+            return Ok(Some(request));
+        }
+        // The worker can do without it.
+        headers.remove(crate::IDEMPOTENCY_KEY);
+        capture(name, parts, body, &headers)
     }
 }
 

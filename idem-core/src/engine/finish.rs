@@ -1,4 +1,4 @@
-//! Ends a run as the [verdict](crate::verdict) says, and builds the answer for its caller.
+//! Ends a run as the [verdict](crate::verdict) says, and builds what its caller gets.
 
 use std::sync::Arc;
 
@@ -19,8 +19,11 @@ use crate::{
     verdict::{End, Facts, Objection, Said, Stage, Told, decide, meaning},
 };
 
-/// Ends a run whose work has returned, and returns the answer for its caller.
-pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) -> Result<Answer, RunError<E>> {
+/// Ends a run whose work has returned, and returns what its caller gets.
+pub(super) async fn finish<E: 'static>(
+    run: &Arc<Run>,
+    mut returned: Returned<E>,
+) -> Result<Answer, RunError<E>> {
     // Asked first, because another task drops the operation once its calls are refused.
     let was_held = run.is_held();
     if !run.close() {
@@ -33,48 +36,73 @@ pub(super) async fn finish<E: 'static>(run: &Arc<Run>, returned: Returned<E>) ->
     let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
     let mut progress = run.lock().await;
-    let (mut facts, mut said) =
-        (returned.add_to(Facts { is_detached, ..run.facts(&progress) }), returned.said());
-    let mut cause = None;
+    let facts = returned.add_to(Facts { is_detached, ..run.facts(&progress) });
+    let mut end = Conclusion { facts, said: returned.said(), cause: None };
     if matches!(progress.stage, Stage::Running) {
-        progress.is_ending = true;
-        let is_withdrawn;
-        (said, is_withdrawn) = meaning(&facts, said);
-        if is_withdrawn {
-            progress.journal.not_called(HANDLER);
-        }
-        note_misuse(run, &progress, &facts, said);
-        let kept = returned.ending().filter(|_| matches!(said, Said::Success | Said::Refusal));
-        let kept = kept.and_then(|ending| kept_of(run, &mut progress, ending));
-        // If this fails, the marks may still be committed, and the verdict assumes that they are.
-        let _ = run.settle_earlier(&mut progress).await;
-        let failure = explain(run, &progress, said, returned.error());
-        let cause_of = failure.as_ref().map(Failure::kind_of_cause);
-        facts = returned.add_to(Facts { is_detached, cause: cause_of, ..run.facts(&progress) });
-        let verdict = decide(&facts, said);
-        if verdict.end != Some(End::Complete) {
-            cause = failure.as_ref().map(Failure::text);
-            facts.is_note_lost = !write_note(run, &mut progress, &facts, verdict.note, failure).await;
-        } else if let Some(kept) = &kept
-            && (facts.has_dropped_transaction || facts.leaves_key_free)
-            && facts.reached.must_finish()
-        {
-            event::refused_after_effect(&run.claim, kept.stored.status());
-        }
-        facts.stage = progress.stage;
-        if let Some(end) = decide(&facts, said).end {
-            let _ = run.end(&mut progress, end, kept).await;
-        }
-        // The store may have refused the response.
-        (facts.stage, facts.objection) = (progress.stage, facts.objection.or(progress.objection));
+        end = write_end(run, &mut progress, &mut returned, facts).await;
     }
-    match (decide(&facts, said).reply, &progress.kept) {
+    match (decide(&end.facts, end.said).reply, &progress.kept) {
         (Told::Committed, Some(kept)) => Ok(executed(run, kept, &returned)),
-        (reply, _) => uncommitted(reply, returned, cause.as_deref()),
+        (reply, _) => uncommitted(reply, returned, end.cause.as_deref()),
     }
 }
 
-/// Returns the final answer of the work as it is stored and sent, unless HTTP cannot carry it.
+/// What is known once a run can write no more.
+struct Conclusion {
+    facts: Facts,
+    said: Said,
+    /// Why no response is stored.
+    cause: Option<String>,
+}
+
+/// Writes the journal's note and the last write of a run that has not ended itself. Since each write can fail, it
+/// asks for the verdict before each. `returned` is borrowed exclusively, because its error need not be `Sync`.
+async fn write_end<E: 'static>(
+    run: &Run,
+    progress: &mut Progress,
+    returned: &mut Returned<E>,
+    before: Facts,
+) -> Conclusion {
+    progress.is_ending = true;
+    let (said, is_withdrawn) = meaning(&before, returned.said());
+    if is_withdrawn {
+        progress.journal.not_called(HANDLER);
+    }
+    note_misuse(run, progress, &before, said);
+    let response = returned.ending().filter(|_| matches!(said, Said::Success | Said::Refusal));
+    let kept = response.and_then(|ending| kept_of(run, progress, ending));
+    // If this fails, the start records may still be committed, and the verdict assumes that they are.
+    let _ = run.settle_earlier(progress).await;
+
+    let failure = explain(run, progress, said, returned.error());
+    let mut facts = returned.add_to(Facts {
+        is_detached: before.is_detached,
+        cause: failure.as_ref().map(Failure::kind_of_cause),
+        ..run.facts(progress)
+    });
+    let verdict = decide(&facts, said);
+    let mut cause = None;
+    if verdict.end != Some(End::Complete) {
+        cause = failure.as_ref().map(Failure::text);
+        facts.is_note_lost = !write_note(run, progress, &facts, verdict.note, failure).await;
+    } else if let Some(kept) = &kept
+        && (facts.has_dropped_transaction || facts.leaves_key_free)
+        && facts.reached.must_finish()
+    {
+        event::refused_after_effect(&run.claim, kept.stored.status());
+    }
+
+    facts.stage = progress.stage;
+    if let Some(end) = decide(&facts, said).end {
+        let _ = run.end(progress, end, kept).await;
+    }
+    // The store may have refused the response.
+    facts.stage = progress.stage;
+    facts.objection = facts.objection.or(progress.objection);
+    Conclusion { facts, said, cause }
+}
+
+/// Returns the final response of the work as it is stored and sent, unless HTTP cannot carry it.
 fn kept_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<Kept> {
     match ending {
         Ending::Answer(answer) => {
@@ -90,7 +118,7 @@ fn kept_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<Kept> 
     }
 }
 
-/// Returns the answer if no answer is committed. A known `cause` is logged already.
+/// Returns what the caller gets if no response is committed. A known `cause` is logged already.
 fn uncommitted<E>(reply: Told, returned: Returned<E>, cause: Option<&str>) -> Result<Answer, RunError<E>> {
     let is_reported = cause.is_some() || matches!(reply, Told::Unknown | Told::Corrupt);
     let (kind, message) = match (reply, returned) {
@@ -121,7 +149,7 @@ fn uncommitted<E>(reply: Told, returned: Returned<E>, cause: Option<&str>) -> Re
     Err(error.into())
 }
 
-/// Returns the committed answer, even if the work has returned another one.
+/// Returns the committed response, even if the work has returned another one.
 fn executed<E>(run: &Run, kept: &Kept, returned: &Returned<E>) -> Answer {
     let Some(sent) = kept.sent.clone() else { return Answer::NotKept };
     let differs = |answer: &StoredResponse| answer.status() != sent.status() || answer.body() != sent.body();

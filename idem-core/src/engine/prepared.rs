@@ -9,12 +9,13 @@ use std::{
 };
 
 use tokio::time::Instant;
-use tracing::Instrument as _;
+use tracing::{Instrument as _, Span};
 
 use super::{
     Answer, Engine, IN_PROGRESS, RunError,
-    begin::{Begin, Begun, Work, full},
-    waiting::{Next, Outcome},
+    begin::{Begin, Begun, full},
+    start::Work,
+    waiting::{Member, Next, Outcome},
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy, StoredResponse,
@@ -44,23 +45,28 @@ use crate::{
 pub struct Prepared<'e> {
     engine: &'e Engine,
     id: KeyId,
-    same: Fingerprints,
+    fingerprints: Fingerprints,
     policy: Policy,
     request: Option<StoredRequest>,
     route: Option<String>,
     only: Option<Listed>,
-    first: Option<(&'static str, Effect)>,
+    first: Option<FirstEffect>,
     resent: bool,
     replays_tombstones: bool,
     wait: Duration,
 }
 
+struct FirstEffect {
+    name: &'static str,
+    effect: Effect,
+}
+
 impl<'e> Prepared<'e> {
-    pub(super) fn new(engine: &'e Engine, id: KeyId, same: Fingerprints, policy: &Policy) -> Self {
+    pub(super) fn new(engine: &'e Engine, id: KeyId, fingerprints: Fingerprints, policy: &Policy) -> Self {
         Self {
             engine,
             id,
-            same,
+            fingerprints,
             policy: policy.clone(),
             request: None,
             route: None,
@@ -95,7 +101,7 @@ impl<'e> Prepared<'e> {
     /// run reaches it. For work that begins with [`Operation::at_most_once`], pass `"handler"` and
     /// [`Effect::at_most_once`].
     pub fn first_effect(mut self, name: &'static str, effect: Effect) -> Self {
-        self.first = Some((name, effect));
+        self.first = Some(FirstEffect { name, effect });
         self
     }
 
@@ -158,7 +164,8 @@ impl<'e> Prepared<'e> {
     {
         let work: Work<E> =
             Box::new(|operation| Box::pin(async move { work(operation).await.map(Into::into) }));
-        let (id, replays_tombstones) = (self.id.clone(), self.replays_tombstones);
+        let id = self.id.clone();
+        let replays_tombstones = self.replays_tombstones;
         // HTTP handlers share the type of their work, and have a route only if a router gives a pattern.
         let names = (&self.route, self.request.as_ref().map(StoredRequest::route));
         let handler = BuildHasherDefault::<DefaultHasher>::new().hash_one((TypeId::of::<F>(), names));
@@ -182,20 +189,32 @@ impl<'e> Prepared<'e> {
     }
 
     async fn answer<E: Send + 'static>(self, work: Work<E>, handler: u64) -> Result<Answer, RunError<E>> {
-        let Self { engine, id, same, policy, request, route, only, first, resent, wait, .. } = self;
-        policy.check().map_err(Error::from)?;
-        let mut claim =
-            ClaimRequest::new(id.clone(), same.clone(), policy.lease_span(), policy.retention_span())
-                .map_err(Error::from)?;
-        (claim.request, claim.handler) = (request, handler);
-        if let Some(first) = first.filter(|_| !resent && !engine.is_restored && engine.store.takes_marks()) {
-            claim.mark = first_mark(first, route.clone(), &policy)?;
+        let engine = self.engine;
+        let wait = self.wait;
+        let span = event::span(&self.id);
+        let group = (self.id.clone(), self.fingerprints.clone());
+        let begin = self.into_begin(work, handler)?;
+        if wait.is_zero() {
+            return claim_once(begin, &span).await;
         }
-        let share = engine.shares.as_ref().map(|shares| shares.of(id.scope()));
-        let (store, admission) = (Arc::clone(&engine.store), engine.admission.within(share));
-        let mut begin = Begin {
-            store,
-            admission,
+        let Some(member) = engine.waiting.join(group, Instant::now() + wait) else { return Ok(IN_PROGRESS) };
+        claim_with_duplicates(engine, begin, member, &span).await
+    }
+
+    /// Checks the options, and builds the claim. `handler` stands for the code of the work.
+    fn into_begin<E>(self, work: Work<E>, handler: u64) -> Result<Begin<E>, Error> {
+        let Self { engine, id, fingerprints, policy, request, route, only, first, resent, .. } = self;
+        policy.check()?;
+        let mut claim = ClaimRequest::new(id, fingerprints, policy.lease_span(), policy.retention_span())?;
+        claim.request = request;
+        claim.handler = handler;
+        if let Some(first) = first.filter(|_| !resent && !engine.is_restored && engine.store.takes_marks()) {
+            claim.mark = first_mark(first.name, first.effect, route.clone(), &policy)?;
+        }
+        let share = engine.shares.as_ref().map(|shares| shares.of(claim.id.scope()));
+        Ok(Begin {
+            store: Arc::clone(&engine.store),
+            admission: engine.admission.within(share),
             policy,
             request: claim,
             route,
@@ -204,67 +223,78 @@ impl<'e> Prepared<'e> {
             only,
             resent,
             work,
-        };
-        let span = event::span(&id);
-        let in_progress = |answer| {
-            event::still_in_progress(&span);
-            answer
-        };
-        if wait.is_zero() {
-            return match begin.run(None).instrument(span.clone()).await? {
-                Begun::Running(run) => run.answer().await,
-                Begun::NotFree(_, answer @ Answer::InProgress { .. }) => Ok(in_progress(answer)),
-                Begun::NotFree(_, answer) => Ok(answer),
-                Begun::Full => Err(full().into()),
-            };
-        }
-        let until = Instant::now() + wait;
-        let Some(mut member) = engine.waiting.join((id, same), until) else { return Ok(IN_PROGRESS) };
-        let mut last = IN_PROGRESS;
-        loop {
-            let group = Arc::clone(&member.group);
-            let mut query = match group.next(&mut member, &engine.admission).await {
-                Next::Query(query) => query,
-                Next::Outcome(Outcome::Answer(answer)) => return Ok(answer),
-                Next::Outcome(Outcome::TryAgain) => return Err(try_again().into()),
-                Next::GiveUp => return Ok(in_progress(last)),
-            };
-            let is_first = query.pause.is_none();
-            let refusal = match begin.run(Some(&mut member)).instrument(span.clone()).await {
-                Ok(Begun::Running(run)) => {
-                    if !is_first {
-                        // The owner ended without an answer, and this request takes over.
-                        group.publish(Outcome::TryAgain);
-                    }
-                    query.pause();
-                    drop(query);
-                    drop(member); // it no longer waits
-                    return run.answer().await;
-                }
-                Ok(Begun::NotFree(again, answer @ Answer::InProgress { .. })) => {
-                    query.pause();
-                    drop(query);
-                    if !member.may_wait() {
-                        return Ok(in_progress(answer));
-                    }
-                    (begin, last) = (again, answer);
-                    continue;
-                }
-                Ok(Begun::NotFree(_, answer)) => {
-                    group.publish(Outcome::Answer(answer.clone()));
-                    return Ok(answer);
-                }
-                // The next duplicate may still have time to wait for a place.
-                Ok(Begun::Full) => full(),
-                Err(error) => {
-                    group.publish(Outcome::TryAgain);
-                    error
-                }
-            };
-            // The earlier request may have been carried out, so the outcome is unknown.
-            return Err(if is_first { refusal } else { try_again().with_source(refusal) }.into());
-        }
+        })
     }
+}
+
+/// Claims the key for a caller that does not wait.
+async fn claim_once<E: Send + 'static>(begin: Begin<E>, span: &Span) -> Result<Answer, RunError<E>> {
+    match begin.run(None).instrument(span.clone()).await? {
+        Begun::Running(run) => run.answer().await,
+        Begun::NotFree(_, answer @ Answer::InProgress { .. }) => Ok(still_in_progress(answer, span)),
+        Begun::NotFree(_, answer) => Ok(answer),
+        Begun::Full => Err(full().into()),
+    }
+}
+
+/// Claims the key until it has a response or the time is over. The duplicates of a request take turns, so that
+/// only one of them asks the store.
+async fn claim_with_duplicates<E: Send + 'static>(
+    engine: &Engine,
+    mut begin: Begin<E>,
+    mut member: Member,
+    span: &Span,
+) -> Result<Answer, RunError<E>> {
+    let mut last = IN_PROGRESS;
+    loop {
+        let group = Arc::clone(&member.group);
+        let mut query = match group.next(&mut member, &engine.admission).await {
+            Next::Query(query) => query,
+            Next::Outcome(Outcome::Answer(answer)) => return Ok(answer),
+            Next::Outcome(Outcome::TryAgain) => return Err(try_again().into()),
+            Next::GiveUp => return Ok(still_in_progress(last, span)),
+        };
+        let is_first = query.pause.is_none();
+        let refusal = match begin.run(Some(&mut member)).instrument(span.clone()).await {
+            Ok(Begun::Running(run)) => {
+                if !is_first {
+                    // The owner ended without a response, and this request takes over.
+                    group.publish(Outcome::TryAgain);
+                }
+                query.pause();
+                drop(query);
+                drop(member); // it no longer waits
+                return run.answer().await;
+            }
+            Ok(Begun::NotFree(again, answer @ Answer::InProgress { .. })) => {
+                query.pause();
+                drop(query);
+                if !member.may_wait() {
+                    return Ok(still_in_progress(answer, span));
+                }
+                begin = again;
+                last = answer;
+                continue;
+            }
+            Ok(Begun::NotFree(_, answer)) => {
+                group.publish(Outcome::Answer(answer.clone()));
+                return Ok(answer);
+            }
+            // The next duplicate may still have time to wait for a permit.
+            Ok(Begun::Full) => full(),
+            Err(error) => {
+                group.publish(Outcome::TryAgain);
+                error
+            }
+        };
+        // The earlier request may have been carried out, so the outcome is unknown.
+        return Err(if is_first { refusal } else { try_again().with_source(refusal) }.into());
+    }
+}
+
+fn still_in_progress(answer: Answer, span: &Span) -> Answer {
+    event::still_in_progress(span);
+    answer
 }
 
 fn try_again() -> Error {

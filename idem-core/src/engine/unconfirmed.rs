@@ -10,7 +10,7 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Run, early::EarlyMark, settle::settle_claim},
+    run::{Claimed, Run, early::EarlyMark, settle::settle_claim},
     store::{ClaimOutcome, ClaimRequest},
     verdict::{Facts, end_without_work},
 };
@@ -42,7 +42,7 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        let run = Run::new(store, (request, claim, sent), policy, (journal, early), permit, (0, None));
+        let run = Run::new(Claimed { store, policy, request, claim, sent, permit }, journal, early, 0, None);
         let mut progress = run.lock().await;
         let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
         let _ = run.end(&mut progress, end, None).await;

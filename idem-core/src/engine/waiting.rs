@@ -1,4 +1,4 @@
-//! Requests that wait. The duplicates of a request wait together for its answer.
+//! Requests that wait. The duplicates of a request wait together for its response.
 
 use std::{
     collections::HashMap,
@@ -60,14 +60,14 @@ pub(super) struct Query {
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Answer(Answer),
-    /// The owner ended without an answer and one member took over, or the store does not answer.
+    /// The owner ended without a response and one member took over, or the store does not answer.
     TryAgain,
 }
 
 /// One request in a group.
 pub(super) struct Member {
     pub(super) group: Arc<Group>,
-    /// The end of its wait, for a place as well as for an answer.
+    /// The end of its wait, for a permit as well as for a response.
     pub(super) until: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
     /// Its place among the waiting requests.

@@ -26,7 +26,8 @@ pub(crate) struct EarlyMark {
 
 /// Returns the first checkpoint of a run that begins with this effect, if the effect needs a mark.
 pub(crate) fn first_mark(
-    (name, effect): (&str, Effect),
+    name: &str,
+    effect: Effect,
     route: Option<String>,
     policy: &Policy,
 ) -> Result<Option<(RecoveryPoint, Repeat)>, Error> {

@@ -69,10 +69,12 @@ impl Run {
     /// Renews a claim that has spent half of its lease in a queue. If it were given up, its retry would join the
     /// same queue, and a backlog would never shrink. The store refuses if another owner has come in between.
     pub(crate) async fn renew_late_claim(&self) {
-        let (span, waited) = (self.policy.lease_span(), self.started.elapsed());
+        let span = self.policy.lease_span();
+        let waited = self.started.elapsed();
         if waited >= span / 2 {
-            let (_progress, within) = (self.lock().await, self.policy.settle_within);
-            // The renewal and the first mark may each wait as long again.
+            let _progress = self.lock().await;
+            let within = self.policy.settle_within;
+            // The renewal and the first start record may each wait as long again.
             self.renew_for(span + waited.min(within) * 2, Instant::now() + within, true).await;
         }
     }

@@ -20,7 +20,7 @@ use crate::{
 /// The pause after an attempt that has failed.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What a run waits for after its caller has got an answer.
+/// What a run waits for after its caller has got a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
     Write,
@@ -160,7 +160,7 @@ impl Patience {
         }
     }
 
-    /// Leaves an attempt the time that it takes by default, so that a short queue still ends in an answer.
+    /// Leaves an attempt the time that it takes by default, so that a short queue still ends in a response.
     async fn stall_later(&self) -> Infallible {
         sleep_until(self.since + self.run.policy.settle_within * 2).await;
         self.run.stall(Stall::Transaction, None);

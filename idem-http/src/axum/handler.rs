@@ -18,7 +18,7 @@ use crate::{
     run::{Failed, boxed},
 };
 
-/// The answer of a handler that has not started yet.
+/// The response of a handler that has not started yet.
 type Ready = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// An axum handler without an [`Operation`]: a function of extractors.

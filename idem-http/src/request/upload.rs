@@ -18,8 +18,9 @@ const MAX_SILENCE: Duration = Duration::from_mins(1);
 /// grow the buffer of its connection before it is refused.
 const UNANNOUNCED: usize = 1 << 20;
 
-/// The limits for discarding a body: bytes and time.
-const DRAIN: (usize, Duration) = (16 << 20, Duration::from_secs(30));
+/// The limits for discarding a body.
+const DRAIN_BYTES: usize = 16 << 20;
+const DRAIN_WITHIN: Duration = Duration::from_secs(30);
 
 /// A body of up to so many bytes hardly enlarges the read buffer of its connection.
 const SMALL: u64 = 16 << 10;
@@ -37,21 +38,22 @@ fn is_small(body: &impl Body) -> bool {
     body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL)
 }
 
-/// Discards the rest of the body of a refused request. The answer does not wait for a large one.
+/// Discards the rest of the body of a refused request. The response does not wait for a large one.
 ///
-/// Many clients read the answer only after they have sent the whole request. If the server closes the
-/// connection earlier, they see a broken pipe. A client that sent `Expect` waits for the answer first.
+/// Many clients read the response only after they have sent the whole request. If the server closes the
+/// connection earlier, they see a broken pipe. A client that sent `Expect` waits for the response first.
 pub(crate) async fn drain<B>(parts: &Parts, body: B, why: &Rejection)
 where
     B: Body<Data: Send, Error: Into<BoxError>> + Send + 'static,
 {
-    if parts.headers.contains_key(header::EXPECT) || body.size_hint().lower() > DRAIN.0 as u64 {
+    if parts.headers.contains_key(header::EXPECT) || body.size_hint().lower() > DRAIN_BYTES as u64 {
         return;
     }
-    let (is_small, needs_turn) = (is_small(&body), grows_buffer(parts, &body));
+    let is_small = is_small(&body);
+    let needs_turn = grows_buffer(parts, &body);
     let mut rest: Pin<Box<dyn Body<Data = B::Data, Error = BoxError> + Send>> =
-        Box::pin(Limited::new(body, DRAIN.0));
-    let discarding = timeout(DRAIN.1, async move {
+        Box::pin(Limited::new(body, DRAIN_BYTES));
+    let discarding = timeout(DRAIN_WITHIN, async move {
         let _turn = if needs_turn { DRAINS.acquire().await.ok() } else { None };
         while let Some(Ok(_)) = std::future::poll_fn(|cx| rest.as_mut().poll_frame(cx)).await {}
     });
@@ -128,7 +130,7 @@ async fn collect<B: Body<Error: Into<BoxError>>>(
     let expected = expected.min(limit).max(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX));
     reserve(expected)?;
     // Without a real limit, a false length must not cause a huge allocation.
-    let mut whole = Vec::with_capacity(expected.min(DRAIN.0));
+    let mut whole = Vec::with_capacity(expected.min(DRAIN_BYTES));
     while let Some(frame) = timeout(MAX_SILENCE, body.frame()).await.map_err(|_| Rejection::IncompleteBody)? {
         if let Ok(data) = frame.map_err(|error| cause(&*error.into()))?.into_data() {
             reserve(whole.len().saturating_add(data.remaining()))?;

@@ -23,7 +23,7 @@ use crate::{
     },
 };
 
-/// How long the body of an answer is awaited. A slower answer is sent to its caller, and is not stored.
+/// How long the body of a response is awaited. A slower response is sent to its caller, and is not stored.
 const BUFFER_WITHIN: Duration = Duration::from_secs(30);
 
 pub(crate) struct Judge {
@@ -51,7 +51,7 @@ impl Judge {
             matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));
         let ending = match meaning.take_ending() {
             Some(ending @ (Ending::Completed(_) | Ending::NotStarted)) => Some(ending),
-            // If the handler turned an error into a success of its own, the success counts like any other answer.
+            // If the handler turned an error into a success of its own, the success counts like any other response.
             _ if parts.status.is_success() => None,
             Some(Ending::NotDone) => Some(Ending::NotDone),
             _ if meaning.is_final => None,
@@ -116,7 +116,7 @@ impl Judge {
     }
 }
 
-/// Returns the answer with all its headers.
+/// Returns the response with all its headers.
 pub(crate) fn stored(parts: &Parts, body: Bytes) -> Result<StoredResponse, Invalid> {
     let answer = StoredResponse::new(parts.status.as_u16(), body)?;
     Ok(parts

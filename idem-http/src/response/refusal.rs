@@ -1,4 +1,4 @@
-//! Answers that are given in front of the handler, such as the rejection of an extractor.
+//! Responses that are given in front of the handler, such as the rejection of an extractor.
 
 use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
@@ -12,12 +12,12 @@ use {
 
 use crate::Rejection;
 
-/// Returns what replaces such an answer if a client would wrongly conclude from it that nothing was done.
+/// Returns what replaces such a response if a client would wrongly conclude from it that nothing was done.
 pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option<Rejection> {
     if !operation.has_effects() || is_try_again(status.as_u16()) {
         return None;
     }
-    // The text of the answer may quote the request, so only the status is recorded.
+    // The text of the response may quote the request, so only the status is recorded.
     let cause = format!(
         "an extractor or a layer answered {} after an earlier run had begun effects; the route has to accept \
          the requests of open operations",
@@ -28,7 +28,7 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
     Some(Rejection::Misconfigured(cause.into()))
 }
 
-/// Returns the answer to a request that an extractor has refused.
+/// Returns the response to a request that an extractor has refused.
 #[cfg(any(feature = "actix", feature = "axum"))]
 pub(crate) async fn refused<B: From<Bytes> + Send>(
     operation: Option<Operation>,

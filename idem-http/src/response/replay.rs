@@ -1,4 +1,4 @@
-//! Creates responses from stored answers.
+//! Turns a stored response into one of HTTP.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header, response::Parts};
@@ -20,7 +20,7 @@ pub const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-
 /// Returns the stored status, headers and bytes, with the header that marks a replay.
 ///
 /// # Errors
-/// [`Rejection::Corrupt`] if the stored answer is not a valid HTTP message.
+/// [`Rejection::Corrupt`] if the stored response is not a valid HTTP message.
 pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
     let mut response = marked(response_of(stored).ok_or(Rejection::Corrupt)?, "true");
     // With the header, a client that does not know this problem would take it for the operation's refusal.
@@ -30,10 +30,10 @@ pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Respon
     Ok(response)
 }
 
-/// Marks an answer as the one that ended its operation.
+/// Marks a response as the one that ended its operation.
 pub(crate) fn marked<B>(mut response: Response<B>, replayed: &'static str) -> Response<B> {
     response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static(replayed));
-    // Stripe's SDKs would ask again for an answer that cannot change.
+    // Stripe's SDKs would ask again for a response that cannot change.
     if response.status() == StatusCode::CONFLICT || is_try_again(response.status().as_u16()) {
         response.headers_mut().insert("stripe-should-retry", HeaderValue::from_static("false"));
     }
@@ -50,7 +50,7 @@ pub(crate) fn executed<B: From<Bytes>>(
     settings: &Settings,
 ) -> Result<Response<B>, Rejection> {
     let mut response = response_of(stored).ok_or(Rejection::Corrupt)?;
-    // If the handler returned another answer than the committed one, nothing of the returned answer is sent.
+    // If the handler returned another response than the committed one, nothing of the returned response is sent.
     let inner = inner.filter(|inner| inner.status.is_success() || inner.status == response.status());
     if let Some(inner) = inner {
         if inner.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {

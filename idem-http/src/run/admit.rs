@@ -30,12 +30,12 @@ pub(crate) enum Admitted {
 }
 
 impl Settings {
-    /// Returns whether the request is covered. For a handler, and for a layer that stores requests, a worker's request always is, because it was covered
-    /// when its client sent it.
+    /// Returns whether the request is covered. A worker's request was covered when its client sent it. So it always
+    /// is for a handler, and for a layer that stores requests.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
-        ((self.stores_requests || !self.is_layer)
-            && parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some()))
-            || self.covered.as_ref().is_none_or(|covered| covered(parts))
+        let is_from_worker = parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some());
+        let takes_workers = self.stores_requests || !self.is_layer;
+        is_from_worker && takes_workers || self.covered.as_ref().is_none_or(|covered| covered(parts))
     }
 
     pub(crate) fn scope_of(&self, parts: &request::Parts) -> Result<Scope, Rejection> {

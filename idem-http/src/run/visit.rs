@@ -69,9 +69,10 @@ impl Idempotency {
         });
         let objection =
             change.or_else(|| visit.rebuilt.difference(&self.settings, &parts, &visit.scope).map(Into::into));
-        let (judge, doubts) = (Judge::of(self, &parts.method), self.settings.doubt_unseen);
+        let judge = Judge::of(self, &parts.method);
+        let doubts = self.settings.doubt_unseen;
         let (answer, answered) = oneshot::channel();
-        let job = async move |operation: Operation| {
+        let handler_call = async move |operation: Operation| {
             if doubts {
                 operation.doubt_unseen();
             }
@@ -96,7 +97,7 @@ impl Idempotency {
             drop(answer.send(Ok(response)));
             Some(reported)
         };
-        drop(hand_over.send(Box::new(|operation| Box::pin(job(operation)))));
+        drop(hand_over.send(Box::new(|operation| Box::pin(handler_call(operation)))));
         answered.await.unwrap_or_else(|_| Ok(Rejection::OutcomeUnknown.unlogged(style)))
     }
 }

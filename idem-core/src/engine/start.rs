@@ -1,0 +1,181 @@
+//! The task of a run: it decides whether the work may start, runs it beside the heartbeat, and ends the run.
+
+use std::{
+    panic::AssertUnwindSafe,
+    sync::{Arc, atomic::Ordering},
+};
+
+use futures_util::{FutureExt as _, future::BoxFuture};
+
+use super::{Answer, IN_PROGRESS, RunError, failed::write_note, finish::finish, unconfirmed::not_started};
+#[cfg(feature = "__probe")]
+use crate::run::probe;
+use crate::{
+    Error, Operation,
+    admission::{Admission, Permit},
+    error::ErrorKind,
+    event,
+    journal::{Journal, Open, encrypted},
+    run::{
+        Run,
+        ending::{Reported, Returned},
+        shield::shield,
+    },
+    verdict::{Caller, Facts, Note, bound, deaths_after, end_without_work, may_start},
+};
+
+/// Boxed, because the engine would otherwise be compiled again for every handler.
+pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Reported, E>> + Send>;
+
+/// Work that has its key, and has not started.
+pub(super) struct Start<E> {
+    pub(super) run: Arc<Run>,
+    pub(super) admission: Admission,
+    /// The journal as the claim has found it.
+    pub(super) read: Result<Journal, Error>,
+    /// Whether the request was sent before, so that a record must exist.
+    pub(super) resent: bool,
+    pub(super) is_restored: bool,
+    pub(super) work: Work<E>,
+}
+
+impl<E: 'static> Start<E> {
+    /// Returns what the caller gets, once the run has ended.
+    pub(super) async fn run(self) -> Result<Answer, RunError<E>> {
+        let Self { run, admission, read, resent, is_restored, work } = self;
+        run.renew_late_claim().await;
+        if is_restored {
+            run.distrust_keys();
+        }
+        if (resent || is_restored) && run.claim.fence().token > 1 {
+            run.doubt_unseen();
+        }
+        let facts = facts_at_start(&run, read.as_ref().ok(), resent);
+        let may_run = match refusal(&run, read, &facts) {
+            Some(error) => Err(error),
+            None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
+            None => Ok(true),
+        };
+        match may_run {
+            Err(error) => abort(&run, facts, Err(error)).await,
+            Ok(false) => abort(&run, facts, Ok(IN_PROGRESS)).await,
+            Ok(true) if facts.is_unseen => {
+                // The first attempt may have done anything, so the whole operation is in doubt.
+                event::unseen(run.claim.id());
+                abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
+            }
+            #[cfg(feature = "__probe")]
+            Ok(true) => match probe::watch(&run.claim, run_work(&run, &admission, work)).await {
+                Some(returned) => finish(&run, returned).await,
+                None => Ok(IN_PROGRESS),
+            },
+            #[cfg(not(feature = "__probe"))]
+            Ok(true) => finish(&run, run_work(&run, &admission, work).await).await,
+        }
+    }
+}
+
+/// `journal` is `None` if it cannot be read.
+fn facts_at_start(run: &Run, journal: Option<&Journal>, resent: bool) -> Facts {
+    Facts {
+        reached: journal.map_or_else(|| encrypted::reached(run.claim.point()), Journal::reached),
+        was_given_up: journal.is_some_and(|it| it.is_given_up),
+        // The first owner has begun the operation, so no record existed before.
+        is_unseen: resent && run.claim.fence().token == 1,
+        is_unreadable: journal.is_none(),
+        ..run.facts_of_claim()
+    }
+}
+
+/// Returns why the work must not start.
+fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Error> {
+    if !may_start(facts) {
+        return Some(Error::new(
+            ErrorKind::Unavailable,
+            "the operation has ended since it was listed; nothing ran",
+        ));
+    }
+    let error = match read {
+        Err(error) => error,
+        Ok(journal) if journal.open() == Some(Open::Never) => {
+            Error::new(ErrorKind::Corrupt, "the store gave a new owner an effect that must not be repeated")
+        }
+        // Another owner may have taken over the key, or even completed the operation.
+        Ok(_) if run.lease.is_over() => {
+            not_started(&run.request, "the lease was over before the response; nothing ran")
+        }
+        Ok(_) => return None,
+    };
+    if error.kind() == ErrorKind::Corrupt {
+        event::corrupt(run.claim.id(), "claim", &error);
+        return Some(error.reported());
+    }
+    Some(error)
+}
+
+/// Counts a worker's run as a death until it returns, or leaves the operation to a person and returns `false`.
+async fn count_try(run: &Run) -> Result<bool, Error> {
+    let mut progress = run.lock().await;
+    let facts = run.facts(&progress);
+    if let Some(bound) = bound(&facts) {
+        write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
+        return Ok(false);
+    }
+    progress.journal.tries.deaths += 1;
+    let name = progress.journal.last_name();
+    run.settle_journal(&mut progress, &name).await.map(|()| true)
+}
+
+/// Takes that count back, since a call may outlast the drain of a process that stops cleanly.
+async fn uncount_try(run: Arc<Run>) {
+    let Ok(mut progress) = run.lock_running().await else { return };
+    progress.journal.tries.deaths = progress.journal.tries.deaths.min(deaths_after(&run.facts(&progress)));
+    let name = progress.journal.last_name();
+    let _ = run.settle_journal(&mut progress, &name).await;
+}
+
+/// Ends a run whose work has not started, and returns `answer`.
+async fn abort<E>(run: &Run, facts: Facts, answer: Result<Answer, Error>) -> Result<Answer, RunError<E>> {
+    let mut progress = run.lock().await;
+    let reached = if facts.is_unreadable { facts.reached } else { progress.journal.reached() };
+    let end = end_without_work(&Facts { reached, ..facts });
+    // If this write fails too, the lease ends by itself.
+    let _ = run.end(&mut progress, end, None).await;
+    Ok(answer?)
+}
+
+/// Runs the work while the lease is renewed.
+async fn run_work<E>(run: &Arc<Run>, admission: &Admission, work: Work<E>) -> Returned<E> {
+    let operation = Operation::of(Arc::clone(run));
+    let work = AssertUnwindSafe(run.as_current(async move { work(operation).await })).catch_unwind();
+    tokio::select! {
+        biased;
+        returned = work => match returned {
+            Ok(Ok(reported)) => Returned::Ended(reported),
+            Ok(Err(error)) => Returned::Failed(error),
+            Err(_) => {
+                event::panicked(&run.claim);
+                Returned::Panicked
+            }
+        },
+        never = run.keep_lease() => match never {},
+        () = stopped(run, admission) => Returned::Stopped,
+        _ = run.stranded.acquire() => Returned::Stopped,
+    }
+}
+
+/// Waits until the engine drops work and this work does not call a provider.
+async fn stopped(run: &Arc<Run>, admission: &Admission) {
+    admission.stopping().await;
+    run.is_stopping.store(true, Ordering::Relaxed);
+    // Without a call, the end of the run takes the count back.
+    if run.facts_of_claim().caller == Caller::Worker && run.calling().now_or_never().is_none() {
+        shield(uncount_try(Arc::clone(run))).await;
+    }
+    let calling = run.calling().await;
+    // A run that has lost its permit may also be in the middle of its effect.
+    if run.permit(|permit| permit.as_ref().is_none_or(Permit::is_pinned)) {
+        drop(calling);
+        std::future::pending::<()>().await;
+    }
+}
