@@ -201,6 +201,10 @@ impl Journal {
     /// Returns the next checkpoint, with the first mark of an effect. Call [`settled`](Self::settled) after its commit.
     pub(crate) fn mark(&mut self, name: &str, open: Open) -> Result<RecoveryPoint, Error> {
         let entry = self.own(name);
+        debug_assert!(
+            entry.open.is_none(),
+            "an open effect gets no second start record, which would renew its window"
+        );
         (entry.open, entry.unsettled) = (Some(open), true);
         self.point(name)
     }
@@ -296,6 +300,7 @@ impl Journal {
 
     /// Replaces this journal by a committed one. Checkpoint numbers that were used in the meantime stay used.
     pub(crate) fn replace(&mut self, committed: Self) {
+        debug_assert!(committed.results() >= self.results(), "a checkpoint forgets no result");
         let checkpoint = self.checkpoint.max(committed.checkpoint);
         *self = Self { checkpoint, ..committed };
         self.settled();

@@ -272,6 +272,15 @@ impl Run {
         end: End,
         kept: Option<Kept>,
     ) -> Result<(), Error> {
+        debug_assert!(end != End::Complete || kept.is_some(), "an operation completes with a response");
+        debug_assert!(
+            end != End::Complete || progress.check_end().is_ok(),
+            "a blocked run completes nothing"
+        );
+        debug_assert!(
+            !matches!(end, End::Free | End::Fail) || !progress.journal.reached().must_finish(),
+            "an operation with an effect stays in progress until it has a response"
+        );
         if let Err(error) = self.withdraw_early(progress, true).await {
             return Err(self.failed(progress, error));
         }
@@ -312,6 +321,7 @@ impl Run {
 
     /// Notes an end that is committed, with its name in metrics.
     fn note_end(&self, progress: &mut Progress, name: &'static str, stage: Stage) {
+        debug_assert!(!matches!(progress.stage, Stage::Completed | Stage::Released), "a run ends once");
         self.report(name);
         self.has_ended.store(true, Ordering::Relaxed);
         progress.stage = stage;

@@ -16,7 +16,7 @@ use crate::{
         Progress, Run,
         ending::{Kept, Returned},
     },
-    verdict::{End, Facts, Objection, Said, Stage, Told, decide, meaning},
+    verdict::{Caller, End, Facts, Objection, Reached, Said, Stage, Told, decide, meaning},
 };
 
 /// Ends a run whose work has returned, and returns what its caller gets.
@@ -41,7 +41,13 @@ pub(super) async fn finish<E: 'static>(
     if matches!(progress.stage, Stage::Running) {
         end = write_end(run, &mut progress, &mut returned, facts).await;
     }
-    match (decide(&end.facts, end.said).reply, &progress.kept) {
+    let reply = decide(&end.facts, end.said).reply;
+    debug_assert_eq!(
+        reply == Told::Committed,
+        progress.kept.is_some(),
+        "a caller gets the stored response exactly if its commit is definite"
+    );
+    match (reply, &progress.kept) {
         (Told::Committed, Some(kept)) => Ok(executed(run, kept, &returned)),
         (reply, _) => uncommitted(reply, returned, end.cause.as_deref()),
     }
@@ -55,8 +61,8 @@ struct Conclusion {
     cause: Option<String>,
 }
 
-/// Writes the journal's note and the last write of a run that has not ended itself. Since each write can fail, it
-/// asks for the verdict before each. `returned` is borrowed exclusively, because its error need not be `Sync`.
+/// Writes the journal's note and the last write of a run that has not ended itself. Since each write can fail,
+/// it asks for the verdict before each. `returned` is borrowed exclusively, because its error need not be `Sync`.
 async fn write_end<E: 'static>(
     run: &Run,
     progress: &mut Progress,
@@ -94,6 +100,15 @@ async fn write_end<E: 'static>(
 
     facts.stage = progress.stage;
     if let Some(end) = decide(&facts, said).end {
+        debug_assert!(run.is_closed(), "no call begins after the last write");
+        debug_assert!(
+            end != End::Complete || progress.journal.reached() != Reached::OpenEffect,
+            "the engine stores no response over an open effect"
+        );
+        debug_assert!(
+            facts.caller != Caller::Worker || matches!(end, End::Complete | End::ReleaseLease),
+            "a worker neither fails nor frees a key, since the client would never hear of it"
+        );
         let _ = run.end(progress, end, kept).await;
     }
     // The store may have refused the response.

@@ -73,6 +73,7 @@ impl Run {
             progress.journal.set_refused(name, false);
             effect.check(&self.policy)?;
             self.mark(&mut progress, name, effect, open).await?;
+            self.assert_may_call(&progress, name, effect, open);
             progress.unmarked_calls += usize::from(!effect.is_marked());
             (self.provider_key(&progress, name).repeated(open.is_some() || may_hide_call), open)
         };
@@ -96,6 +97,20 @@ impl Run {
             }
         };
         Err(error.reported())
+    }
+
+    /// The rules that hold before each call of a provider. `earlier` is the start record of an earlier call.
+    fn assert_may_call(&self, progress: &Progress, name: &str, effect: Effect, earlier: Option<Open>) {
+        let entry = || progress.journal.entry(name);
+        debug_assert!(
+            !effect.is_marked() || entry().is_some_and(|it| it.open.is_some()),
+            "a keyed or at-most-once call has a start record"
+        );
+        debug_assert!(!progress.journal.is_unsettled(), "all earlier writes are committed before a call");
+        debug_assert!(entry().is_none_or(|it| it.result.is_none()), "a call with a result is not repeated");
+        debug_assert!(earlier != Some(Open::Never), "a call in doubt is not repeated");
+        debug_assert!(!progress.is_blocked, "a blocked run calls nothing");
+        debug_assert!(self.calls.available_permits() == 0, "the lease is not released during a call");
     }
 
     /// Gives up an effect, and then makes the call that voids it.
@@ -221,6 +236,7 @@ impl Run {
                 Some(open) if repeat != Repeat::Again => progress.journal.mark(name, open)?,
                 Some(_) | None => progress.journal.point(name)?,
             };
+            debug_assert!(point.needs_sync(), "a start record waits for the disk");
             let (sent, written) = match progress.take_early(&point, repeat) {
                 Some(sent) => (sent, Ok(())),
                 None => (Instant::now(), self.checkpoint(progress, &point, repeat).await),
@@ -290,6 +306,10 @@ impl Run {
     ) -> Result<(), Error> {
         let mut settled = progress.journal.without_uncalled();
         let point = settled.point(name)?.with_sync(needs_sync);
+        debug_assert!(
+            settled.open().is_none() || settled.repeat() != Repeat::Always,
+            "a checkpoint does not lift the limit of an open effect"
+        );
         progress.journal.skip_to(point.checkpoint());
         self.checkpoint(progress, &point, settled.repeat()).await?;
         progress.journal.replace(settled);

@@ -51,7 +51,7 @@ impl Judge {
             matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));
         let ending = match meaning.take_ending() {
             Some(ending @ (Ending::Completed(_) | Ending::NotStarted)) => Some(ending),
-            // If the handler turned an error into a success of its own, the success counts like any other response.
+            // If the handler turned an error into a success of its own, that counts like any other response.
             _ if parts.status.is_success() => None,
             Some(Ending::NotDone) => Some(Ending::NotDone),
             _ if meaning.is_final => None,

@@ -50,7 +50,7 @@ pub(crate) fn executed<B: From<Bytes>>(
     settings: &Settings,
 ) -> Result<Response<B>, Rejection> {
     let mut response = response_of(stored).ok_or(Rejection::Corrupt)?;
-    // If the handler returned another response than the committed one, nothing of the returned response is sent.
+    // If the handler returned another response than the committed one, nothing of it is sent.
     let inner = inner.filter(|inner| inner.status.is_success() || inner.status == response.status());
     if let Some(inner) = inner {
         if inner.headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {

@@ -30,8 +30,8 @@ pub(crate) enum Admitted {
 }
 
 impl Settings {
-    /// Returns whether the request is covered. A worker's request was covered when its client sent it. So it always
-    /// is for a handler, and for a layer that stores requests.
+    /// Returns whether the request is covered. A worker's request was covered when its client sent it. So it
+    /// always is for a handler, and for a layer that stores requests.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
         let is_from_worker = parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some());
         let takes_workers = self.stores_requests || !self.is_layer;

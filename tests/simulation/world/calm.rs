@@ -11,7 +11,7 @@ use crate::{
 };
 
 /// Longer than a lease with the worker's grace, and than the worker's longest pause.
-const ROUND: Duration = Duration::from_mins(6);
+pub(super) const ROUND: Duration = Duration::from_mins(6);
 const MOST_ROUNDS: usize = 100;
 /// How often the operator and the clients come back. Each time ends at least one doubt of each operation.
 const VISITS: usize = 8;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ROUND, World};
+use super::{World, calm::ROUND};
 use crate::{
     client::Sent,
     database::on_either,
