@@ -116,6 +116,9 @@ jobs:
           key: ${{ matrix.part }}
       - if: contains(fromJSON('["conformance", "versions", "redis", "stacks"]'), matrix.part)
         uses: mamba-org/setup-micromamba@v2
+      - name: Draw new seeds for the simulation
+        if: matrix.part == 'simulation'
+        run: echo "IDEM_FIRST_SEED=$((RANDOM * 100000))" >>"$GITHUB_ENV"
       - run: tests/verification/run ${{ matrix.part }}
   rebalance:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -1,16 +1,20 @@
 //! The databases and the Redis of one thread, which all its stories use in turn.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, UNIX_EPOCH},
+};
 
 use idem::{
-    PostgresStore, SqliteStore, admin::Admin, encryption::Keyring, outbox::Message, redis_cache::Hints,
+    KeyId, PostgresStore, Scope, SqliteStore, admin::Admin, encryption::Keyring, outbox::Message,
+    redis_cache::Hints,
 };
 use idem_test_support::{elapse_all, folder_in_memory, postgres, redis};
 use sqlx::AssertSqlSafe;
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{facts::Row, story::PROCESSES};
+use crate::{facts::Row, judge::Open, story::PROCESSES};
 
 /// Runs the same code on either store, since their transactions have no common trait.
 macro_rules! on_either {
@@ -59,6 +63,30 @@ impl Store {
         let lines: Vec<String> =
             on_either!(self, store => sqlx::query_scalar(select).fetch_all(store.pool()).await.unwrap());
         lines.iter().map(|line| line.parse().unwrap()).collect()
+    }
+
+    /// The operations in progress whose lease is over, by the table and docs/reference/formats.md.
+    pub(crate) async fn open_operations(&self) -> Vec<(KeyId, Open)> {
+        type Columns = (String, String, i64, bool, String);
+        let select = |now: &str| {
+            AssertSqlSafe(format!(
+                "SELECT scope, key, version, coalesce(repeat_until <= {now}, false), coalesce(recovery_point, '')
+                 FROM idempotency_key WHERE ended_at IS NULL AND lease_until <= {now}"
+            ))
+        };
+        let rows: Result<Vec<Columns>, _> = match self {
+            Self::Sqlite(store) => {
+                let now = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_micros()).unwrap();
+                sqlx::query_as(select("$1")).bind(now).fetch_all(store.pool()).await
+            }
+            Self::Postgres(store) => sqlx::query_as(select("now()")).fetch_all(store.pool()).await,
+        };
+        let open = rows.unwrap().into_iter().map(|(scope, key, version, is_in_doubt, point)| {
+            let is_blocked = !is_in_doubt && point.starts_with("idem:blocked ");
+            let id = KeyId::new(Scope::new(scope).unwrap(), key.parse().unwrap());
+            (id, Open { is_in_doubt, is_blocked, version: version.try_into().unwrap() })
+        });
+        open.collect()
     }
 
     /// Commits a row with its message outside an operation.

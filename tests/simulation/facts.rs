@@ -92,6 +92,7 @@ pub(crate) enum Told {
 
 /// All that is known of one key.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct History {
     pub(crate) told: Vec<Told>,
     pub(crate) first_sent: Duration,
@@ -115,6 +116,8 @@ pub(crate) struct History {
     pub(crate) asked: BTreeMap<u8, Duration>,
     /// The number of requests when an operator stopped it, if nothing was running then.
     pub(crate) stopped_at: Option<usize>,
+    /// The last order of an operator was a stop.
+    pub(crate) is_stopped: bool,
     pub(crate) decisions: usize,
     /// An operator has let the worker retry.
     pub(crate) is_given_back: bool,

@@ -81,8 +81,10 @@ features! {
     Rehearsals 15,
     // Reconciliation and operators
     NewKeys 50,
-    // `Story::of` draws it, so that the other stories of the fixed seeds stay
+    // `Story::of` draws these, so that the other stories of the fixed seeds stay
     QueuedJobs 0,
+    NamedRoutes 0,
+    RewrittenHeaders 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

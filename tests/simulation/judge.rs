@@ -1,5 +1,5 @@
-//! The five rules. The judge sees the ledger, the rows, the published messages and what each party was told,
-//! and nothing inside the service. Each exception names the page of the manual that states it.
+//! The five rules. The judge sees the ledger, the tables, the published messages and what each party was told,
+//! and asks the product nothing. Each exception names the page of the manual that states it.
 
 mod progress;
 
@@ -38,6 +38,8 @@ pub(crate) enum Symptom {
     WrongResult,
     // 2. Once faults end, each thing done has its row and message, or is listed for a person and stays listed.
     Unbooked,
+    /// The list of the operator and the worker differs from the table.
+    Mislisted,
     Unpublished,
     AcknowledgedUnbooked,
     /// A row, a message or an answer stands for something that was not done.
@@ -67,13 +69,20 @@ pub(crate) struct Breach {
     pub(crate) lines: usize,
 }
 
-/// The open operations without an owner: whether each is in doubt or blocked, and its version.
+/// The open operations without an owner.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct Backlog(pub(crate) BTreeMap<Key, (bool, u64)>);
+pub(crate) struct Backlog(pub(crate) BTreeMap<Key, Open>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Open {
+    pub(crate) is_in_doubt: bool,
+    pub(crate) is_blocked: bool,
+    pub(crate) version: u64,
+}
 
 impl Backlog {
     pub(crate) fn for_a_person(&self) -> impl Iterator<Item = Key> {
-        self.0.iter().filter(|(_, (is_listed, _))| *is_listed).map(|(key, _)| *key)
+        self.0.iter().filter(|(_, open)| open.is_in_doubt || open.is_blocked).map(|(key, _)| *key)
     }
 }
 
@@ -92,7 +101,7 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    /// Takes the operator's list before and after a round.
+    /// Takes the open operations before and after a round.
     pub(crate) fn watch(&mut self, facts: &Facts, rows: &[Row], lists: [Backlog; 2]) {
         let first_charges: BTreeSet<_> =
             facts.provider.ledger.iter().map(|it| (it.request.key, it.request.call.number)).collect();
@@ -159,9 +168,10 @@ impl<'a> Deeds<'a> {
     }
 
     /// A whole handler notes a decline outside the store, and a reconciliation that asks the provider still
-    /// finds it not done.
+    /// finds it not done. The operator ends a stopped order with a row, also if the service has done nothing.
     fn belie_not_done(&self, entry: Entry) -> bool {
-        let counts = |row: &&Row| entry != Entry::WholeHandler || !row.what.starts_with("declined ");
+        let is_outside = |row: &Row| entry == Entry::WholeHandler && row.what.starts_with("declined ");
+        let counts = |row: &&Row| !is_outside(row) && row.what != "by hand";
         !self.charges.is_empty() || self.rows.iter().any(counts)
     }
 
@@ -287,6 +297,17 @@ impl Judge {
                 .push((Symptom::DoneAfterNotDone, "has done something, and is shown as unused".to_owned()));
         }
         self.record(facts, key, verdicts);
+    }
+
+    /// Rule 2, for what the product lists.
+    pub(crate) fn compare_list(&mut self, facts: &mut Facts, table: &Backlog, listed: &Backlog) {
+        for key in table.0.keys().chain(listed.0.keys()) {
+            let [in_table, in_list] = [table, listed].map(|it| it.0.get(key));
+            if in_table != in_list {
+                let words = format!("is {in_table:?} in the table, and {in_list:?} in the list");
+                self.record(facts, *key, vec![(Symptom::Mislisted, words)]);
+            }
+        }
     }
 
     /// Rules 2 and 4.

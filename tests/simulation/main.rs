@@ -1,7 +1,7 @@
 //! The real engine, HTTP wrapper, worker and relay on a real database, in virtual time and from a seed.
 //!
 //! A seed becomes a [`story`], which the [`world`] plays and the [`judge`] watches. docs/design/verification.md
-//! has the method, and CONTRIBUTING.md the commands.
+//! has the method, and README.md the commands.
 
 #![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(
@@ -14,6 +14,7 @@
     reason = "a test's helpers fail like the test itself, and it owns its tasks"
 )]
 
+mod assertions;
 mod broker;
 mod client;
 mod database;
@@ -129,6 +130,7 @@ fn long_run() {
     }
     let (first, count) = (number("IDEM_FIRST_SEED").unwrap_or(0), number("IDEM_SEEDS").unwrap_or(20_000));
     let threads = available_parallelism().unwrap().get();
+    println!("{count} seeds from {first}");
     // Each thread has about ten connections to Postgres.
     survey(Backend::Postgres, first..first + count.div_ceil(100), threads.min(4));
     let pairs = survey(Backend::Sqlite, first..first + count, threads).pairs();

@@ -11,7 +11,7 @@ use crate::{
     facts::{Facts, Key, Row},
     features::Feature as F,
     handler::response,
-    judge::{Backlog, Symptom},
+    judge::{Backlog, Open, Symptom},
     process::Release,
     story::{DAY, PROCESSES, Story},
     world::World,
@@ -100,10 +100,11 @@ impl World<'_> {
     }
 
     /// What `idem doubts` lists.
-    pub(crate) fn backlog(&self) -> Backlog {
+    pub(crate) fn listed(&self) -> Backlog {
         let stuck = self.lab.runtime.block_on(self.store().admin().stuck(100)).unwrap();
-        let entry = |it: &Stuck| (self.story.key(&it.id), (it.in_doubt || it.is_blocked(), it.version));
-        Backlog(stuck.iter().map(entry).collect())
+        let open =
+            |it: &Stuck| Open { is_in_doubt: it.in_doubt, is_blocked: it.is_blocked(), version: it.version };
+        Backlog(stuck.iter().map(|it| (self.story.key(&it.id), open(it))).collect())
     }
 
     /// Adds to the story why each operation is still open.
@@ -116,7 +117,7 @@ impl World<'_> {
     }
 
     pub(crate) fn decide(&self) {
-        for key in self.backlog().for_a_person() {
+        for key in self.listed().for_a_person() {
             let (desk, case) = (self.desk(), self.show(key).unwrap());
             // The provider's dashboard shows a call that is not over.
             if self.outside.facts().provider.is_working_on(key) {
@@ -144,6 +145,7 @@ impl World<'_> {
         facts.meet(key, F::Stops);
         let history = facts.of(key);
         history.stopped_at = (stops && is_quiet).then_some(history.sent);
+        history.is_stopped = stops;
         history.is_given_back |= !stops;
         drop(facts);
         let ordered = if stops {
@@ -211,7 +213,7 @@ impl World<'_> {
 
     pub(crate) fn erase(&self, account: &str) {
         for key in
-            self.backlog().0.into_keys().filter(|key| self.story.purchases[key.purchase].account == account)
+            self.listed().0.into_keys().filter(|key| self.story.purchases[key.purchase].account == account)
         {
             self.order(key, true);
         }

@@ -6,7 +6,7 @@ use axum::{
     Router,
     body::{Body, Bytes, to_bytes},
     extract::Request,
-    http::StatusCode,
+    http::{HeaderMap, HeaderName, StatusCode},
     middleware::{Next, from_fn},
     response::{IntoResponse as _, Response},
     routing::{get, post},
@@ -38,6 +38,8 @@ use crate::{
 pub(crate) const RETENTION: Duration = Duration::from_hours(30 * 24);
 /// Clients send it, and no request is stored with it.
 pub(crate) const VERSION: &str = "api-version";
+/// A layer adds a `+` to it, as proxies add to `Via`. It is stored with the request.
+const HOPS: &str = "hops";
 pub(crate) const JOB: &str = "job";
 /// Fewer than by default, so that a story reaches a dead letter soon.
 pub(crate) const JOB_TRIES: u32 = 5;
@@ -73,6 +75,11 @@ impl Service {
         let idem = Idempotency::recommended(engine.clone(), |request| {
             Scope::new(request.headers.get("account")?.to_str().ok()?).ok()
         });
+        let idem = if app.story.on.has(F::RewrittenHeaders) {
+            idem.store_header(HeaderName::from_static(HOPS))
+        } else {
+            idem
+        };
         let mut router = Router::new().route("/keys", get(idem.status()).delete(idem.cancel()));
         let (mut worker, process) = (Worker::new(&store), app.host.number - 1);
         for number in (0..app.story.purchases.len()).filter(|it| app.serves(*it)) {
@@ -114,6 +121,30 @@ impl Service {
 }
 
 impl App {
+    /// The name under which the requests of a purchase are stored.
+    fn route_name(&self, purchase: usize) -> String {
+        let is_named = self.story.on.has(F::NamedRoutes);
+        if is_named { format!("orders {purchase}") } else { format!("POST {}", path(purchase)) }
+    }
+
+    /// Reads the order as a wrapped handler does. Each of its runs has to see the headers of the first.
+    fn order(&self, headers: &HeaderMap, body: &[u8]) -> Order {
+        let order = Order::read(body);
+        let mut facts = self.host.outside.facts();
+        if self.story.on.has(F::NamedRoutes) {
+            facts.meet(order.key, F::NamedRoutes);
+        }
+        let hops = headers.get(HOPS);
+        if self.story.on.has(F::RewrittenHeaders) && hops.is_none_or(|hops| hops != "+") {
+            facts.wrong(
+                order.key,
+                Symptom::OtherData,
+                format!("runs with the header {hops:?}, and not with \"+\""),
+            );
+        }
+        order
+    }
+
     fn serves(&self, purchase: usize) -> bool {
         self.story.owner(purchase).is_none_or(|it| it + 1 == self.host.number)
     }
@@ -134,8 +165,10 @@ fn route(
     release: Routes,
 ) -> (Router, Worker) {
     let (purchase, own, other) = (&app.story.purchases[number], Arc::clone(app), Arc::clone(app));
-    let whole = async move |body: Bytes, is_wrapped: bool| {
-        let order = Order::read(&body);
+    let is_named = app.story.on.has(F::NamedRoutes);
+    let idem = if is_named { idem.clone().completable(app.route_name(number)) } else { idem.clone() };
+    let whole = async move |headers: HeaderMap, body: Bytes, is_wrapped: bool| {
+        let order = if is_wrapped { own.order(&headers, &body) } else { Order::read(&body) };
         if !is_wrapped {
             let mut facts = own.host.outside.facts();
             facts.meet(order.key, F::UnwrappedRoutes);
@@ -149,8 +182,9 @@ fn route(
     };
     // Some services have an error type that turns everything into a plain 500.
     let hides_errors = app.story.seed % 7 == 6;
-    let resumable = idem.resumable(async move |op: Operation, body: Bytes| {
-        match other.handle_as(op, Order::read(&body)).await {
+    let resumable = idem.resumable(async move |op: Operation, headers: HeaderMap, body: Bytes| {
+        let order = other.order(&headers, &body);
+        match other.handle_as(op, order).await {
             Ok((_, Some(completed))) => idem::Reply::from(completed).into_response(),
             Ok((what, None)) => (StatusCode::CREATED, what).into_response(),
             Err(_) if hides_errors => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
@@ -161,9 +195,11 @@ fn route(
         .into_iter()
         .fold(resumable, |it, (name, effect)| it.first_effect(name, effect));
     let plain = whole.clone();
-    let once = idem.at_most_once(async move |body: Bytes| whole(body, true).await);
-    // A changed path keeps its old route in the worker: docs/guides/abandoned.md.
-    for route in ["", "/v2"].map(|prefix| format!("POST {prefix}{}", path(number))) {
+    let once =
+        idem.at_most_once(async move |headers: HeaderMap, body: Bytes| whole(headers, body, true).await);
+    // A changed path keeps its old route in the worker, and a name has one path: docs/guides/abandoned.md.
+    let prefixes: &[&str] = if is_named { &[""] } else { &["", "/v2"] };
+    for route in prefixes.iter().map(|prefix| format!("POST {prefix}{}", path(number))) {
         worker = match purchase.entry {
             Entry::Route if app.story.is_direct(app.host.number - 1) => worker.route(&route, &resumable, ()),
             Entry::WholeHandler if app.story.is_direct(app.host.number - 1) => {
@@ -174,7 +210,9 @@ fn route(
     }
     let handler = match purchase.entry {
         Entry::Job | Entry::Prepared | Entry::Consumer => return (router, worker),
-        _ if release == Routes::Unwrapped => post(async move |body: Bytes| plain(body, false).await),
+        _ if release == Routes::Unwrapped => {
+            post(async move |body: Bytes| plain(HeaderMap::new(), body, false).await)
+        }
         Entry::WholeHandler => post(once),
         Entry::Route => post(resumable),
     };
@@ -198,7 +236,7 @@ fn layers(router: Router, app: &Arc<App>) -> Router {
 }
 
 async fn layer(app: &App, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
+    let (mut parts, body) = request.into_parts();
     let mut order = Order::read(&to_bytes(body, usize::MAX).await.unwrap());
     let (on, key, has_version) = (app.story.on, order.key, parts.headers.contains_key(VERSION));
     let tell = |feature, what: &str| {
@@ -239,6 +277,11 @@ async fn layer(app: &App, request: Request, next: Next) -> Response {
         tell(F::RewrittenRequests, "converts the amount from euros, because the request has no version");
         order.cents *= 100;
     }
+    if on.has(F::RewrittenHeaders) {
+        let hops = parts.headers.get(HOPS).map_or("", |hops| hops.to_str().unwrap()).to_owned() + "+";
+        parts.headers.insert(HOPS, hops.parse().unwrap());
+        app.host.outside.facts().meet(key, F::RewrittenHeaders);
+    }
     let limit = if on.has(F::TimeoutLayer) { Duration::from_secs(5) } else { 1000 * DAY };
     let running = next.run(Request::from_parts(parts, Body::from(order.body())));
     let mut response = tokio::time::timeout(limit, running).await.unwrap_or_else(|_| {
@@ -265,7 +308,7 @@ fn reconciling(mut worker: Worker, app: &Arc<App>) -> Worker {
         let Some(call) = call.filter(|_| purchase.entry == Entry::WholeHandler && app.serves(number)) else {
             continue;
         };
-        worker = worker.reconcile_handler(format!("POST {}", path(number)), async move |record| {
+        worker = worker.reconcile_handler(app.route_name(number), async move |record| {
             let key = app.story.key(&record.id);
             let result = match ask(&app, key, "the handler", &key.to_string())? {
                 Finding::Happened(result) => result,

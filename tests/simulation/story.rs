@@ -82,6 +82,8 @@ pub(crate) enum What {
     },
     Decide,
     Stop(usize),
+    /// `idem retry`.
+    GiveBack(usize),
     Erase(&'static str),
     DropContent,
     Copy {
@@ -155,7 +157,34 @@ impl Story {
         }
         let story = Self { seed, on, purchases, events };
         let random = &mut Rng::with_seed(!seed);
-        if random.bool() { story.with_queued_jobs(random) } else { story }
+        let mut story = if random.bool() { story.with_queued_jobs(random) } else { story };
+        for feature in [F::NamedRoutes, F::RewrittenHeaders] {
+            if random.u8(0..4) == 0 {
+                story.on = story.on | feature;
+            }
+        }
+        if on.has(F::Stops) && random.bool() { story.with_orders(random) } else { story }
+    }
+
+    /// Lets the operator stop or retry what a trouble has just left open, which is often a doubt.
+    fn with_orders(mut self, random: &mut Rng) -> Self {
+        for event in std::mem::take(&mut self.events) {
+            let troubled = match event.what {
+                What::Send(purchase) if !event.troubles.is_empty() => Some(purchase),
+                _ => None,
+            };
+            self.events.push(event);
+            let Some(purchase) = troubled else { continue };
+            // The longer pause outlasts the window of a keyed call.
+            let pause = random.choice([PAUSE, PAUSE, What::Wait(DAY / 3)]).unwrap();
+            let [stop, give_back] = [What::Stop(purchase), What::GiveBack(purchase)];
+            let orders = random.choice([&[stop][..], &[give_back], &[stop, give_back]]).unwrap().to_vec();
+            let later = [PAUSE, What::Work].into_iter();
+            for what in [pause].into_iter().chain(orders).chain(later) {
+                self.events.push(Event::calm(what, random.usize(..PROCESSES)));
+            }
+        }
+        self
     }
 
     /// Queues most of its jobs. The troubles of such a request meet the relay, which may also come later.

@@ -11,10 +11,11 @@ use std::{
 };
 
 use crate::{
+    assertions,
     database::{Lab, Store},
     facts::{Key, Outside, Row, words},
     features::{Feature as F, Features},
-    judge::{Breach, Judge},
+    judge::{Backlog, Breach, Judge},
     operator::Keys,
     process::{Process, Release},
     story::{DAY, Entry, Event, PROCESSES, Routes, Story, What},
@@ -60,7 +61,7 @@ pub(crate) fn play(lab: &Lab, story: &Story) -> Played {
     let _runtime = lab.runtime.enter();
     lab.runtime.block_on(world.store().empty());
     lab.age_hints(DAY);
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| world.run())) {
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| assertions::checked(|| world.run()))) {
         println!("The story up to the panic:\n{}", world.outside.facts().lines.join("\n"));
         resume_unwind(panic);
     }
@@ -90,11 +91,11 @@ impl World<'_> {
                 }
             }
             What::Change(purchase) => self.change(purchase, event),
-            What::Stop(purchase) => {
+            What::Stop(purchase) | What::GiveBack(purchase) => {
                 let last = self.outside.facts().last_key(purchase);
                 let is_stored = self.story.purchases[purchase].entry != Entry::Consumer;
-                if let Some(key) = last.filter(|key| is_stored && self.backlog().0.contains_key(key)) {
-                    self.order(key, true);
+                if let Some(key) = last.filter(|key| is_stored && self.listed().0.contains_key(key)) {
+                    self.order(key, matches!(event.what, What::Stop(_)));
                 }
             }
             What::Ask(purchase) | What::Cancel(purchase) => {
@@ -166,6 +167,12 @@ impl World<'_> {
 
     pub(crate) fn store(&self) -> &Store {
         &self.lab.databases[self.current].store
+    }
+
+    /// The judge takes the open operations from the table, since the product might leave one out of its list.
+    pub(crate) fn backlog(&self) -> Backlog {
+        let open = self.lab.runtime.block_on(self.store().open_operations());
+        Backlog(open.into_iter().map(|(id, open)| (self.story.key(&id), open)).collect())
     }
 
     pub(crate) fn rows(&self) -> Vec<Row> {

@@ -1,6 +1,6 @@
-//! Rule 5, which a product that does nothing would break. It does not take the operator's list as an excuse.
+//! Rule 5, which a product that does nothing would break. Being listed is no excuse by itself.
 
-use super::{Backlog, Deeds, Judge, Symptom};
+use super::{Backlog, Deeds, Judge, Open, Symptom};
 use crate::{
     facts::{Facts, Key, Row, Told},
     features::Feature as F,
@@ -13,31 +13,57 @@ use crate::{
 impl Judge {
     /// After the calm time, in which only worker and broker have acted.
     pub(crate) fn without_people(&mut self, facts: &mut Facts, backlog: &Backlog, releases: &[Release]) {
-        for key in backlog.0.keys().copied() {
-            if !self.has_cause_to_wait(facts, key, releases) {
-                let words = "is still open, although nothing in its story keeps it from ending".to_owned();
+        for (&key, &open) in &backlog.0 {
+            if !self.has_cause_to_wait(facts, key, open, releases) {
+                let words = format!("is still {open:?}, although nothing in its story keeps it from ending");
                 self.record(facts, key, vec![(Symptom::WaitsWithoutCause, words)]);
             }
         }
     }
 
-    /// The causes are those of docs/guides/abandoned.md and docs/reference/limits.md.
-    fn has_cause_to_wait(&self, facts: &Facts, key: Key, releases: &[Release]) -> bool {
-        let (purchase, history) = (&self.story.purchases[key.purchase], &facts.keys[&key]);
-        let (met, age) = (history.met, facts.now.saturating_sub(history.first_sent));
-        let is_route = matches!(purchase.entry, Entry::Route | Entry::WholeHandler);
+    /// The causes are those of docs/guides/abandoned.md and docs/reference/limits.md. A cause excuses only the
+    /// state that it leads to, and what no person is shown needs a worker that lacks the route.
+    fn has_cause_to_wait(&self, facts: &Facts, key: Key, open: Open, releases: &[Release]) -> bool {
+        let is_route = matches!(self.story.purchases[key.purchase].entry, Entry::Route | Entry::WholeHandler);
         let has_other_routes =
             |(process, it): (_, &Release)| it.routes != Routes::Wrapped && !self.story.is_direct(process);
+        self.never_ends(facts, key)
+            || is_route && releases.iter().enumerate().any(has_other_routes)
+            || open.is_in_doubt && self.may_stay_in_doubt(facts, key)
+            || open.is_blocked && self.may_be_blocked(facts, key)
+    }
+
+    fn may_stay_in_doubt(&self, facts: &Facts, key: Key) -> bool {
+        let history = &facts.keys[&key];
+        let has_met = |features: &[F]| features.iter().any(|it| history.met.has(*it));
+        let program = &self.story.purchases[key.purchase].program;
         // The start record of an at-most-once call may be committed although the call was never sent.
-        let has_unkeyed = calls(&purchase.program).iter().any(|call| call.kind == Kind::AtMostOnce);
-        let may_be_lost =
-            [F::Kills, F::Freezes, F::StoreErrors, F::LostCalls, F::HangUps, F::TimeoutLayer, F::SlowAnswers];
-        let may_be_in_doubt =
-            has_unkeyed && may_be_lost.iter().any(|it| met.has(*it)) || age + DAY / 24 > WINDOW;
-        let is_reconciled = self.story.on.has(F::Reconciliation) && !met.has(F::UnsureFindings);
-        let lasting = [
+        let has_unkeyed = calls(program).iter().any(|call| call.kind == Kind::AtMostOnce);
+        let may_be_unknown = has_met(&[
+            F::Kills,
+            F::Freezes,
+            F::StoreErrors,
+            F::LostCalls,
+            F::HangUps,
+            F::TimeoutLayer,
+            F::SlowAnswers,
+            F::Replayed500s,
+            F::RefusalsForGood,
+        ]);
+        let is_past_window = facts.now.saturating_sub(history.first_sent) + DAY / 24 > WINDOW;
+        // A handler that is not wrapped may have done anything.
+        let has_missed = has_met(&[F::Flags, F::UnwrappedRoutes]);
+        let is_reconciled = self.story.on.has(F::Reconciliation) && !has_met(&[F::UnsureFindings, F::Voids]);
+        // A broker delivers for ever, so each finding is followed by a call that fails again.
+        let keeps_calling = self.story.purchases[key.purchase].entry == Entry::Consumer
+            && has_met(&[F::Replayed500s, F::RefusalsForGood]);
+        (has_unkeyed && may_be_unknown || is_past_window) && (!is_reconciled || keeps_calling) || has_missed
+    }
+
+    fn may_be_blocked(&self, facts: &Facts, key: Key) -> bool {
+        let history = &facts.keys[&key];
+        let fails_for_good = [
             F::Aborts,
-            F::Stops,
             F::Replayed500s,
             F::RefusedRepeats,
             F::RefusalsForGood,
@@ -45,12 +71,14 @@ impl Judge {
             F::RefusingLayer,
             F::RewrittenRequests,
         ];
-        lasting.iter().any(|it| met.has(*it))
+        // After a keyed or at-most-once call that stands, the worker finishes a request of any age.
+        let has_charge = Deeds::of(facts, &[], key).charges.iter().any(|charge| !charge.is_voided);
+        let is_too_old = facts.now.saturating_sub(history.first_sent) > DAY && !has_charge;
+        fails_for_good.iter().any(|it| history.met.has(*it))
+            || history.is_stopped
             || history.deaths >= super::DEATHS
-            || age > DAY
-            || may_be_in_doubt && (!is_reconciled || met.has(F::Voids))
-            || is_route && releases.iter().enumerate().any(has_other_routes)
-            || may_take_another_path(&purchase.program)
+            || is_too_old
+            || may_take_another_path(&self.story.purchases[key.purchase].program)
     }
 
     /// Only the broker continues a consumer's operation, and only if a run can end: docs/guides/jobs.md.

@@ -88,7 +88,13 @@ impl World<'_> {
         }
         let rows = self.rows();
         self.judge.at_rest(&mut self.outside.facts(), &rows, &rest);
-        self.backlog()
+        let backlog = self.backlog();
+        let listed = self.listed();
+        // The real clock goes on between the reads, and may end a lease.
+        if backlog == self.backlog() {
+            self.judge.compare_list(&mut self.outside.facts(), &backlog, &listed);
+        }
+        backlog
     }
 
     fn has_unpublished(&self) -> bool {
