@@ -25,6 +25,8 @@ mod decide;
 mod demo;
 mod desk;
 mod details;
+#[cfg(test)]
+mod fuzz;
 mod ids;
 mod label;
 mod letters;

@@ -209,4 +209,21 @@ mod tests {
             assert!(table(file).is_err_and(|error| error.contains(cause)), "{cause}: {:?}", table(file));
         }
     }
+
+    #[test]
+    fn fuzz_sheets() {
+        let wide: Vec<_> =
+            "\u{feff}key\tid\r\nk1\tch_1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let valid: [&[u8]; 4] = [
+            b"Report\n\nkey,status,id\n\"a, \"\"b\"\"\nc\",paid,=\"007\"\nTotal,1\n",
+            b"sep=;\r\nkey;\xc9tat\r\nk1;Ex\xe9cut\xe9\r\n",
+            b"key|result\rk1|ch_1",
+            &wide,
+        ];
+        crate::fuzz::run("sheets", &valid, |file| {
+            let Ok(sheet) = Sheet::read(file) else { return false };
+            assert!(sheet.rows.is_sorted_by(|one, next| one.number < next.number));
+            sheet.table(&["key"]).is_ok()
+        });
+    }
 }

@@ -38,6 +38,8 @@ extern crate self as idem_postgres;
 mod citus;
 mod connection;
 pub mod driver;
+#[cfg(test)]
+mod fuzz;
 mod group;
 #[cfg(feature = "__test")]
 mod hooks;

@@ -3,10 +3,11 @@
 mod case;
 mod cases;
 
-use std::{collections::BTreeMap, env, fmt::Write as _, fs, path::Path};
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use case::Case;
 use cases::{Caller, Does, Earlier, Returns};
+use expect_test::expect_file;
 
 const HEAD: &str = "\
 # How each run ends. A heading names the record before the run, and what the work does. An indented line has
@@ -58,16 +59,5 @@ async fn each_run_ends_as_the_table_says() {
     }
     let table =
         sections.iter().fold(HEAD.to_owned(), |table, (headings, lines)| table + "\n" + headings + lines);
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("endings/table.txt");
-    if env::var_os("IDEM_WRITE_ENDINGS").is_some() {
-        fs::write(&file, &table).expect("a writable checkout");
-    }
-    let recorded = fs::read_to_string(file).expect("the table");
-    for (now, recorded) in table.split("\n\n").zip(recorded.split("\n\n")) {
-        assert!(
-            now == recorded,
-            "IDEM_WRITE_ENDINGS=1 writes the table anew.\nnow: {now}\nrecorded: {recorded}"
-        );
-    }
-    assert_eq!(table.len(), recorded.len());
+    expect_file![concat!(env!("CARGO_MANIFEST_DIR"), "/endings/table.txt")].assert_eq(&table);
 }

@@ -1,14 +1,13 @@
-//! Seeded mutation of valid inputs. Crates include this file in their unit tests, to reach private parsers.
+//! Fuzzes a parser. Crates include this file in their unit tests, to reach private parsers.
+//!
+//! An ordinary build makes a short run of seeded mutations. With `--cfg fuzzing`, as in tests/verification/fuzz,
+//! libFuzzer makes the inputs, guided by coverage.
 
-use std::{
-    env,
-    panic::{AssertUnwindSafe, catch_unwind},
-    time::Duration,
-};
+#![cfg_attr(fuzzing, allow(dead_code, unreachable_code, reason = "libFuzzer does not return"))]
 
-use tokio::time::Instant;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
-const QUICK: u64 = 3000;
+const INPUTS: u64 = 3000;
 const MAX_INPUT: usize = 4096;
 const MAX_CORPUS: usize = 256;
 
@@ -18,34 +17,39 @@ const TOKENS: &[u8] =
     \r\n -- \0 \0\0\0\0 \xff\xff\xff\xff \xef\xbb\xbf \xf0\x9f\x92\xb6";
 
 /// Calls `parse` with mutations of `valid`. It returns whether it accepted the input; those are mutated further.
-///
-/// `IDEM_FUZZ_SECONDS` sets the length of the run, and `IDEM_FUZZ_SEED` other inputs.
 pub(crate) fn run(name: &str, valid: &[&[u8]], parse: impl Fn(&[u8]) -> bool) {
-    let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let until = number("IDEM_FUZZ_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
-    let seed = number("IDEM_FUZZ_SEED").unwrap_or(1);
-    let mut random = Random(seed);
-    let tokens: Vec<_> = TOKENS.split(|byte| *byte == b' ').collect();
     assert!(valid.iter().all(|input| parse(input)), "{name}: a valid input is refused");
+    #[cfg(fuzzing)]
+    guided(valid, &parse);
+    let mut random = Random(1);
+    let tokens: Vec<_> = TOKENS.split(|byte| *byte == b' ').collect();
     let mut corpus: Vec<_> = valid.iter().cycle().take(MAX_CORPUS).map(|input| input.to_vec()).collect();
-    let (mut inputs, mut accepted) = (0, 0);
-    while inputs < QUICK || until.is_some_and(|until| Instant::now() < until) {
+    let mut accepted = 0;
+    for number in 0..INPUTS {
         let mut input = corpus[random.below(MAX_CORPUS)].clone();
         for _ in 0..=random.below(3) {
             let (token, other) = (tokens[random.below(tokens.len())], &corpus[random.below(MAX_CORPUS)]);
             random.mutate(&mut input, token, other);
         }
-        inputs += 1;
         let parsed = catch_unwind(AssertUnwindSafe(|| parse(&input)));
-        if parsed.unwrap_or_else(|_| panic!("{name}, seed {seed}, input {inputs}: {}", input.escape_ascii()))
-        {
+        if parsed.unwrap_or_else(|_| panic!("{name}, input {number}: {}", input.escape_ascii())) {
             accepted += 1;
             // The first quarter stays, so that the inputs do not all drift away from the valid ones.
             corpus[MAX_CORPUS - 1 - random.below(MAX_CORPUS / 4 * 3)] = input;
         }
     }
-    println!("fuzz {name}: {inputs} inputs, {accepted} accepted, seed {seed}");
-    assert!(accepted > inputs / 50, "{name}: too few inputs get through the parser");
+    assert!(accepted > INPUTS / 50, "{name}: too few inputs get through the parser");
+}
+
+/// Adds the valid inputs to the corpus in the folder `IDEM_FUZZ_CORPUS`, and hands the process over to libFuzzer.
+#[cfg(fuzzing)]
+fn guided(valid: &[&[u8]], parse: &impl Fn(&[u8]) -> bool) {
+    let corpus = std::env::var("IDEM_FUZZ_CORPUS").expect("a folder");
+    for (number, input) in valid.iter().enumerate() {
+        std::fs::write(format!("{corpus}/valid-{number}"), input).expect("a writable folder");
+    }
+    let parse = AssertUnwindSafe(parse);
+    bolero::check!().with_max_len(MAX_INPUT).for_each(|input: &[u8]| _ = (*parse)(input));
 }
 
 /// A linear congruential generator, so that a seed gives the same inputs after every update of a dependency.

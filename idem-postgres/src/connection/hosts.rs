@@ -232,3 +232,30 @@ impl fmt::Debug for Hosts {
         f.debug_struct("Hosts").field("count", &self.several.len().max(1)).finish_non_exhaustive()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fuzz_urls() {
+        let valid = [
+            "postgres://shop:a%2Fb@db1:5432,[::1]:6432/shop?target_session_attrs=read-write&sslmode=prefer",
+            "postgresql:///shop?host=db1,db2&port=5432&user=shop&options=-c%20role%3Dx&application_name=a",
+            "postgres://%2Fvar%2Frun%2Fpostgresql/shop?connect_timeout=3&options[search_path]=app",
+            "postgres://shop@db?hostaddr=10.0.0.1&dbname=shop&sslmode=verify-full&sslrootcert=system",
+        ];
+        crate::fuzz::run("URLs", &valid.map(str::as_bytes), |bytes| {
+            match String::from_utf8_lossy(bytes).parse::<Hosts>() {
+                Ok(hosts) => {
+                    assert_ne!(hosts.several.len(), 1, "a single host is not searched");
+                    true
+                }
+                Err(error) => {
+                    assert_eq!(error.kind(), StoreErrorKind::Invalid);
+                    false
+                }
+            }
+        });
+    }
+}

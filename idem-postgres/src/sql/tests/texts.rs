@@ -1,6 +1,6 @@
 //! Every text of the catalogue. `statements.sql` has them all, so that a review sees what a change of a rule does.
 
-use std::{env, fs};
+use expect_test::expect_file;
 
 use crate::{
     Settings,
@@ -53,12 +53,5 @@ fn every_statement_is_as_it_was_reviewed() {
     texts.sort();
     let entries: Vec<_> =
         texts.iter().map(|(name, text)| format!("-- {name}\n{}\n;\n", text.trim())).collect();
-    if env::var_os("IDEM_WRITE_STATEMENTS").is_some() {
-        fs::write(GOLDEN, entries.join("\n")).expect("it can be written");
-    }
-    let is_same = fs::read_to_string(GOLDEN).expect("it is committed") == entries.join("\n");
-    assert!(
-        is_same,
-        "a statement has changed: run this test with IDEM_WRITE_STATEMENTS=1, and read the diff"
-    );
+    expect_file![GOLDEN].assert_eq(&entries.join("\n"));
 }
