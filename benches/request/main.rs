@@ -1,13 +1,15 @@
 //! Whole requests through axum, beside the usual recipe on its own table:
 //! `cargo bench -p idem-benches --bench request`.
 //!
-//! The arguments `loopback`, `sqlite`, `link` and `standby` choose tables, and `charge` their first job. `IDEM_BENCH_ROWS` compares a database with so many keys
-//! with an empty one instead. `benches/peer` builds this bench with durare beside idem.
+//! The arguments `loopback`, `sqlite`, `link`, `provider` and `standby` choose tables, and `charge` their first
+//! job. `IDEM_BENCH_ROWS` compares a database with so many keys with an empty one instead. `benches/peer`
+//! builds this bench with durare beside idem.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 #![allow(unexpected_cfgs, reason = "only the package in benches/peer has the feature")]
 
+mod fenced;
 mod limit;
 mod link;
 mod load;
@@ -35,6 +37,9 @@ const ORDER: &str = "INSERT INTO orders (item, charge) VALUES ($1, $2)";
 /// As long as the id that the provider of idem's handler returns.
 const CHARGE: &str = "ch_0123456789abcdef0123456789abcdef";
 const CONNECTIONS: u32 = 32;
+const TABLES: [&str; 5] = ["loopback", "sqlite", "link", "provider", "standby"];
+/// The time of a call in the table `provider`.
+const PROVIDER: Duration = Duration::from_millis(300);
 
 struct Plan {
     fsync: &'static str,
@@ -92,8 +97,7 @@ async fn measure(plan: Plan) {
             return;
         }
     }
-    let is_wanted =
-        |table: &str| is_asked(table) || !["loopback", "sqlite", "link", "standby"].into_iter().any(is_asked);
+    let is_wanted = |table: &str| is_asked(table) || !TABLES.into_iter().any(is_asked);
     let mut ratios = Vec::new();
     if is_wanted("loopback") {
         heading(&plan, "Postgres on loopback");
@@ -109,12 +113,17 @@ async fn measure(plan: Plan) {
         heading(&plan, "Postgres with 1 ms more for each round trip");
         table(&plan, direct.clone().host("127.0.0.1").port(link.port), &pool, Some(&link)).await;
     }
+    if is_wanted("provider") {
+        heading(&plan, "Postgres on loopback, with a provider that takes 300 ms");
+        let recipe = recipe::with_provider(&direct, PROVIDER);
+        let ours = ours::with_provider(ours::store(direct.clone()).await, PROVIDER);
+        let plan = Plan { each: plan.each * 2, ..plan };
+        compare(&plan, Job::Charge, [("recipe", &recipe), ("idem", &ours)], Some(&pool), None).await;
+    }
     if is_wanted("standby") {
         let standby = Standby::of(&direct, &pool).await;
         heading(&plan, "Postgres with a synchronous standby, 1 ms away");
-        let ([recipe, best], [usual, tuned]) = (recipe::on_postgres(&direct), ours::apps(direct).await);
-        let ways = [("recipe", &recipe), ("best", &best), ("idem", &usual), ("tuned", &tuned)];
-        compare(&plan, Job::Charge, ways, Some(&pool), None).await;
+        charges(&plan, direct, &pool, None).await;
         standby.end(&pool).await;
     }
 }
@@ -122,25 +131,37 @@ async fn measure(plan: Plan) {
 async fn shop(server: &Postgres) -> (Database, PgPool) {
     let database = server.database().await;
     let pool = database.pool(1).await;
-    for table in [ORDERS, recipe::TABLE] {
+    for table in [ORDERS, recipe::TABLE, fenced::TABLE] {
         sqlx::raw_sql(table).execute(&pool).await.expect("a table");
     }
     (database, pool)
 }
 
-async fn table(plan: &Plan, server: PgConnectOptions, pool: &PgPool, link: Option<&Link>) -> Vec<Ratio> {
+/// Compares all forms of the charge on Postgres.
+async fn charges(plan: &Plan, server: PgConnectOptions, pool: &PgPool, link: Option<&Link>) -> Vec<Ratio> {
     #[cfg(feature = "durare")]
     let peer = peer::app(&server).await;
-    let ([recipe, best], [usual, tuned]) = (recipe::on_postgres(&server), ours::apps(server).await);
-    let charges = [
+    let [recipe, best] = recipe::on_postgres(&server);
+    let fenced = fenced::on_postgres(&server);
+    let write_set = ours::with_write_set(ours::store(server.clone()).await);
+    let [usual, tuned] = ours::apps(server).await;
+    let ways = [
         ("recipe", &recipe),
         ("best", &best),
+        ("fenced", &fenced),
         ("idem", &usual),
+        ("set", &write_set),
         ("tuned", &tuned),
         #[cfg(feature = "durare")]
         ("durare", &peer),
     ];
-    let mut ratios = compare(plan, Job::Charge, charges, Some(pool), link).await;
+    compare(plan, Job::Charge, ways, Some(pool), link).await
+}
+
+async fn table(plan: &Plan, server: PgConnectOptions, pool: &PgPool, link: Option<&Link>) -> Vec<Ratio> {
+    let mut ratios = charges(plan, server.clone(), pool, link).await;
+    let [recipe, best] = recipe::on_postgres(&server);
+    let [usual, _] = ours::apps(server).await;
     for job in [Job::AtMostOnce, Job::Replay] {
         let ways = [("recipe", &recipe), ("best", &best), ("idem", &usual)];
         ratios.extend(compare(plan, job, ways, Some(pool), link).await);
@@ -154,7 +175,9 @@ async fn sqlite(plan: &Plan) -> Vec<Ratio> {
     let ([recipe, best], ours) =
         (recipe::on_sqlite(folder.path()).await, ours::on_sqlite(folder.path()).await);
     let ways = [("recipe", &recipe), ("best", &best), ("sqlite", &ours)];
-    let mut ratios = compare(plan, Job::Charge, ways, None, None).await;
+    let fenced = fenced::on_sqlite(folder.path()).await;
+    let charges = [("recipe", &recipe), ("best", &best), ("fenced", &fenced), ("sqlite", &ours)];
+    let mut ratios = compare(plan, Job::Charge, charges, None, None).await;
     ratios.retain(|it| it.way == "sqlite");
     for job in [Job::AtMostOnce, Job::Replay] {
         compare(plan, job, ways, None, None).await;

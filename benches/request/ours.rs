@@ -37,7 +37,7 @@ macro_rules! charge {
     };
 }
 
-async fn store(server: PgConnectOptions) -> PostgresStore {
+pub(crate) async fn store(server: PgConnectOptions) -> PostgresStore {
     let pool = PostgresStore::pool_options().max_connections(CONNECTIONS).connect_lazy_with(server);
     let store = PostgresStore::new(pool).await.expect("a store");
     store.migrate().await.expect("tables");
@@ -68,6 +68,16 @@ pub(crate) async fn on_sqlite(folder: &Path) -> Router {
 pub(crate) fn with_provider(store: PostgresStore, takes: Duration) -> Router {
     let charge = layer(store.clone()).resumable(charge!(PostgresStore, takes));
     Router::new().route("/charges", post(charge)).with_state(store)
+}
+
+/// The README's handler with a write set in place of its transaction, and no other change.
+pub(crate) fn with_write_set(store: PostgresStore) -> Router {
+    let charge = async |mut op: Operation, State(store): State<PostgresStore>, Json(item): Json<String>| {
+        let charge: String = op.effect("charge", KEYED, async |key| Ok(format!("ch_{key}"))).await?;
+        let writes = store.write_set(op).execute(sqlx::query(crate::ORDER).bind(&item).bind(&charge));
+        Ok::<Reply, Problem>(writes.complete(StoredResponse::json(201, &charge)?).await?.into())
+    };
+    Router::new().route("/charges", post(layer(store.clone()).resumable(charge))).with_state(store)
 }
 
 fn routers(store: &PostgresStore) -> [Router; 2] {

@@ -2,7 +2,7 @@
 //! and no fencing token. As people write it, its pool has sqlx's defaults. At its best, it sends no ping before
 //! a query, and the order and the answer go in one round trip.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use axum::{
     Json, Router,
@@ -50,29 +50,43 @@ COMMIT";
 pub(crate) fn on_postgres(server: &PgConnectOptions) -> [Router; 2] {
     [None, Some(BOTH)].map(|both| {
         let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(both.is_none());
-        postgres_app(&pool.connect_lazy_with(server.clone()), both)
+        postgres_app(&pool.connect_lazy_with(server.clone()), both, Duration::ZERO)
     })
 }
 
-/// Each has its own file. One connection is the fastest, since SQLite's waiters for the write lock sleep.
+/// The recipe as people write it, with a provider that takes this long.
+pub(crate) fn with_provider(server: &PgConnectOptions, takes: Duration) -> Router {
+    postgres_app(
+        &PgPoolOptions::new().max_connections(CONNECTIONS).connect_lazy_with(server.clone()),
+        None,
+        takes,
+    )
+}
+
+/// Each has its own file.
 pub(crate) async fn on_sqlite(folder: &Path) -> [Router; 2] {
     let app = async |file: &str, both: Option<&'static str>| {
-        let options = SqliteConnectOptions::new().filename(folder.join(file)).create_if_missing(true);
-        let options = options.journal_mode(SqliteJournalMode::Wal).synchronous(SqliteSynchronous::Full);
-        let pool = SqlitePoolOptions::new().max_connections(1).test_before_acquire(both.is_none());
-        let pool = pool.connect_lazy_with(options);
-        for table in [ORDERS, SQLITE_TABLE] {
-            sqlx::raw_sql(table).execute(&pool).await.expect("a table");
-        }
-        sqlite_app(&pool, both)
+        sqlite_app(&sqlite_pool(&folder.join(file), SQLITE_TABLE, both.is_none()).await, both, Duration::ZERO)
     };
     [app("recipe.db", None).await, app("best.db", Some(SQLITE_BOTH)).await]
+}
+
+/// One connection is the fastest, since SQLite's waiters for the write lock sleep.
+pub(crate) async fn sqlite_pool(file: &Path, keys: &'static str, pings: bool) -> SqlitePool {
+    let options = SqliteConnectOptions::new().filename(file).create_if_missing(true);
+    let options = options.journal_mode(SqliteJournalMode::Wal).synchronous(SqliteSynchronous::Full);
+    let pool =
+        SqlitePoolOptions::new().max_connections(1).test_before_acquire(pings).connect_lazy_with(options);
+    for table in [ORDERS, keys] {
+        sqlx::raw_sql(table).execute(&pool).await.expect("a table");
+    }
+    pool
 }
 
 /// The same handlers for each database. `both` writes the order and the answer at once.
 macro_rules! app {
     ($name:ident, $pool:ty) => {
-        fn $name(pool: &$pool, both: Option<&'static str>) -> Router {
+        fn $name(pool: &$pool, both: Option<&'static str>, provider: Duration) -> Router {
             let answer = async move |pool: $pool, headers: HeaderMap, item: String, has_order: bool| {
                 let header = |name: &str| headers.get(name)?.to_str().ok();
                 let (key, account) =
@@ -82,6 +96,9 @@ macro_rules! app {
                 if claim.execute(&pool).await?.rows_affected() == 0 {
                     let replay = sqlx::query_scalar(REPLAY).bind(key).bind(account).bind(hash.as_str());
                     return Ok(replay.fetch_one(&pool).await?);
+                }
+                if !provider.is_zero() {
+                    tokio::time::sleep_until(tokio::time::Instant::now() + provider).await;
                 }
                 let body = format!("\"{CHARGE}\"").into_bytes();
                 let end = |sql: &'static str| sqlx::query(sql).bind(key).bind(account).bind(&body);
