@@ -5,6 +5,9 @@ use serde_json::Value;
 /// Shorter ids are usually counters, whose length grows.
 pub(crate) const RANDOM: usize = 12;
 
+/// How programs write an empty cell.
+const NOTHING: [&str; 8] = ["null", "nil", "none", "nan", "undefined", "n/a", "#n/a", "\\N"];
+
 /// Such as `25.00`, `1,250` or `1.2E+17`.
 pub(crate) fn is_formatted_number(text: &str) -> bool {
     let is_part = |it: char| it.is_ascii_digit() || ".,eE+-".contains(it);
@@ -15,7 +18,8 @@ pub(crate) fn is_formatted_number(text: &str) -> bool {
 
 /// Whether a cell in a column that is called id has one, however it is spelled.
 pub(crate) fn can_be_id(text: &str) -> bool {
-    let is_nothing = text.trim_matches('0').is_empty() || text == "null";
+    let is_blank = text.trim_matches('0').is_empty() || !text.contains(char::is_alphanumeric);
+    let is_nothing = is_blank || NOTHING.iter().any(|it| text.eq_ignore_ascii_case(it));
     !is_nothing && !is_formatted_number(text) && !text.contains(' ')
 }
 

@@ -150,7 +150,9 @@ impl<'a> Comparison<'a> {
                 is_an_id && other.values.contains(cell) && kept.row.cell(at) != cell
             })
         };
-        other.effect != call.effect && self.filtered_out.get(&call).into_iter().flatten().any(has_its_id)
+        let left_out = self.filtered_out.get(&call).into_iter().flatten();
+        let mut other_kinds = left_out.filter(|row| self.columns.is_of_another_kind(row));
+        other.effect != call.effect && other_kinds.any(|row| has_its_id(&row))
     }
 }
 

@@ -77,6 +77,10 @@ async fn an_id_without_a_digit_is_booked_and_compared_like_any_other() {
         ("K1,happened,re_gHwKcRtMyb\nK2,happened,re_gHwKcRtMyb", "one id is given for several calls"),
         ("K1,happened,re_bQwErTyUiO", "its id is a result of another operation"),
         ("K1,happened,null", "--any-shape"),
+        ("K1,happened,None", "--any-shape"),
+        ("K1,happened,NaN", "--any-shape"),
+        ("K1,happened,\\N", "--any-shape"),
+        ("K1,happened,—", "--any-shape"),
     ] {
         assert_eq!(it.preview(format!("key,status,id\n{rows}"), &[], &[cause]).await, NONE);
     }
@@ -145,6 +149,9 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     ] {
         assert_eq!(it.preview(export(rows), flags, &remedy).await, NONE, "{rows:?}");
     }
+    // A filter on the status keeps a failed try of the payment as well as one of the refund.
+    let file = export(&[("Payment", "Failed", "tr_first", 1), payment, refund]);
+    assert_eq!(it.preview(file, &["--not-done=Failed", "--where=Status=Failed"], &remedy).await, NONE);
     // The filter does not tell two refunds apart.
     it.send(103, &reference(1), Some(json!("re_0"))).await;
     let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Denied", "re_2", 1)]);
