@@ -152,7 +152,7 @@ impl<'a> Comparison<'a> {
         };
         let left_out = self.filtered_out.get(&call).into_iter().flatten();
         let mut other_kinds = left_out.filter(|row| self.columns.is_of_another_kind(row));
-        other.effect != call.effect && other_kinds.any(|row| has_its_id(&row))
+        other.effect != call.effect && other_kinds.any(has_its_id)
     }
 }
 
