@@ -60,6 +60,11 @@ impl Semaphore {
         Self(Arc::new(tokio_sync::Semaphore::new(permits)))
     }
 
+    /// Only assertions read it, so it adds no point at which the schedule can switch.
+    pub fn available_permits(&self) -> usize {
+        self.0.available_permits()
+    }
+
     /// # Errors
     /// The semaphore is closed.
     pub async fn acquire(&self) -> Result<tokio_sync::SemaphorePermit<'_>, AcquireError> {
