@@ -1,11 +1,12 @@
 //! The publisher and the consumer for Kafka.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Mutex, time::Duration};
 
-use idem::{JobError, outbox::Message};
+use idem::{
+    JobError,
+    outbox::{Message, Relay},
+    worker::Worker,
+};
 use rdkafka::{
     ClientConfig, Message as _,
     message::{BorrowedMessage, Header, Headers as _, OwnedHeaders},
@@ -16,7 +17,7 @@ use rdkafka::{
 use stacks::brokers::kafka;
 use tokio::time::{sleep, timeout};
 
-use super::{FOREIGN, HANGS_AFTER, Shop};
+use super::{FOREIGN, HANGS_AFTER, PUBLISHED, Shop};
 use crate::world::in_time;
 
 #[tokio::test(flavor = "multi_thread")]

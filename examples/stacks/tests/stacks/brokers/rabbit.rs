@@ -10,8 +10,7 @@ use std::{
 };
 
 use lapin::Connection;
-use stacks::brokers::rabbitmq;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::HANGS_AFTER;
 

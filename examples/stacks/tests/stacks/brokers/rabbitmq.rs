@@ -1,12 +1,8 @@
 //! The publisher and the consumer for RabbitMQ.
 
-use std::{
-    net::TcpListener,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{net::TcpListener, sync::Arc, time::Duration};
 
-use idem::{Job, JobError, Operation, outbox::Message};
+use idem::{Job, outbox::Message};
 use lapin::{
     BasicProperties, Channel, Connection, ExchangeKind,
     options::{BasicGetOptions, ExchangeDeclareOptions, QueueDeclareOptions},
@@ -18,7 +14,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{FOREIGN, HANGS_AFTER, Shop, rabbit::Rabbit};
+use super::{FOREIGN, HANGS_AFTER, MESSAGES, Shop, rabbit::Rabbit};
 use crate::world::in_time;
 
 /// Declares the exchange `shop`, with a queue for each topic. Dead letters go to `aside`.
