@@ -65,6 +65,10 @@ fn fuzz_multipart() {
         let Some(at) = raw.iter().position(|byte| *byte == b'\n') else { return false };
         let (kind, body) = (String::from_utf8_lossy(&raw[..at]), &raw[at + 1..]);
         let Some(form) = multipart_form(&kind, body) else { return false };
+        // No sender may choose a boundary that stands in its content.
+        if String::from_utf8_lossy(body).contains("another boundary") {
+            return true;
+        }
         let (mut rest, mut other) = (&form[..], b"--another boundary".to_vec());
         while !rest.is_empty() {
             let piece = counted(&mut rest);
