@@ -55,21 +55,20 @@ fn table(outcomes: &Outcomes) -> String {
     rows.iter().map(row).collect()
 }
 
-/// Checks that every test on the page, given as `[name](path)`, exists in that file.
+/// Checks that every test on the page, given as its name and "in" its file, exists there.
 #[test]
 fn every_test_that_the_page_names_is_there() {
     let page = fs::read_to_string(Path::new(DOCS).join("twice.md")).unwrap();
-    let links: BTreeSet<(&str, &str)> = page
-        .split("[`")
-        .skip(1)
-        .filter_map(|link| {
-            link.split_once("`](").and_then(|(name, rest)| Some((name, rest.split_once(')')?.0)))
-        })
+    let pieces: Vec<&str> = page.split('`').collect();
+    let links: BTreeSet<(&str, &str)> = pieces
+        .windows(3)
+        .filter(|it| it[1] == " in " && it[2].contains('/'))
+        .map(|it| (it[0], it[2]))
         .collect();
     assert!(links.len() > 20, "{links:?}");
     for (name, path) in links {
-        let text =
-            fs::read_to_string(Path::new(DOCS).join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
+        let text = fs::read_to_string(Path::new(DOCS).join("../..").join(path))
+            .unwrap_or_else(|error| panic!("{path}: {error}"));
         assert!(text.contains(&format!("fn {name}(")), "{path} has no {name}");
     }
 }
