@@ -18,7 +18,7 @@ pub enum Outcome {
     Pending {
         id: String,
     },
-    /// The provider has declined it and given it an id, under which it may still succeed.
+    /// Declined, but with an id. The customer may still pay under that id, which a webhook then reports.
     Failed {
         id: String,
     },
@@ -55,7 +55,8 @@ impl Provider {
                 Ok(created) => Ok(Outcome::Failed { id: created.id }),
                 Err(_) => Ok(Outcome::Declined),
             },
-            // The provider checks a request before its key, so this says nothing about an earlier call.
+            // The provider validates a request before it looks up the key. So these statuses are a decline
+            // only on the first call. On a repeat, the earlier call may have succeeded.
             400 | 404 | 422 if !key.is_repeat() => Ok(Outcome::Declined),
             status @ (401 | 403 | 429) => Err(Fault::not_done(format!("the provider returned {status}"))),
             status => Err(Fault::unknown(format!("the provider returned {status}"))),
