@@ -16,6 +16,7 @@ use idem::{
         copy::{self, Row, StoredMessage},
     },
     conformance::SqliteHarness,
+    postgres::Settings,
     store::{ClaimOutcome, ClaimRequest, Key, OperationId, Record},
 };
 use idem_test_support::Postgres;
@@ -75,7 +76,12 @@ async fn open(url: &str) -> Box<dyn Admin> {
     if url.starts_with("sqlite:") {
         return Box::new(SqliteStore::connect(url).await.expect("a store"));
     }
-    Box::new(PostgresStore::connect(url).await.expect("a store"))
+    // As in the command: the last statement of an erase reads the whole scope and the whole outbox.
+    let settings = Settings::new().call_timeout(Duration::from_mins(2)).expect("a time limit");
+    let options = url.parse().expect("a URL");
+    Box::new(
+        PostgresStore::connect_with(options, PostgresStore::pool_options(), settings).await.expect("a store"),
+    )
 }
 
 /// Prints the seconds, and the peak of the resident memory in MB, which is 0 except on Linux.

@@ -65,10 +65,16 @@ async fn measure(plan: Plan) {
     let store = open(&database).await;
     abandon(&store, plan.put_off, 200_000).await;
     let worker = finishing(&store, |_| Err("the provider is away".into()));
+    // The allocator keeps much of the memory with which this process has stored the requests.
+    let before = resident();
     for _ in 0..20 {
         worker.pass().await.expect("a pass");
     }
-    println!("{} put-off requests of 200 kB: {} MB resident, promised 100", plan.put_off, resident());
+    println!(
+        "{} put-off requests of 200 kB: {before} MB resident before the worker and {} MB after it, promised 100",
+        plan.put_off,
+        resident()
+    );
 
     let mut times = Vec::new();
     for snapshot in ["", ", with an open snapshot"] {
