@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::{
     backend::Backend,
-    client,
+    client, queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
 };
@@ -83,7 +83,7 @@ async fn the_same_requests_write_the_same_bytes() {
         ('request', request_route || ' ' || CASE WHEN key LIKE 'nested%' THEN '' ELSE encode(request_data, 'hex') END),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
         UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox
-        WHERE coalesce(order_key, '') NOT LIKE 'sealed%'"#;
+        WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
         seen.add(name, value);
@@ -105,7 +105,7 @@ async fn the_same_requests_write_the_same_bytes_to_a_file() {
             recovery_offset > 0, request_route, iif(key LIKE 'nested%', '', hex(request_data)), response_code,
             hex(response_headers))
         FROM idempotency_key UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox
-        WHERE coalesce(order_key, '') NOT LIKE 'sealed%'";
+        WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'";
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
         seen.add(name, value);
@@ -133,6 +133,7 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     seen.add("missed-once calls", shop.calls());
     store.elapse(Duration::from_mins(20)).await;
     assert_eq!(shop.worker_behind_a_closed_layer().pass().await.unwrap().unsettled, 1);
+    queued::write(shop, &mut seen).await;
     for (key, trouble) in REQUESTS {
         store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);

@@ -21,6 +21,7 @@ mod history;
 mod legacy;
 mod names;
 mod programs;
+mod queued;
 mod release;
 mod shop;
 mod stored;

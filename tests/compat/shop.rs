@@ -3,6 +3,7 @@
 
 use std::{
     cell::Cell,
+    collections::BTreeMap,
     future::pending,
     io, mem,
     sync::{Arc, Mutex},
@@ -31,6 +32,11 @@ use tower::ServiceExt as _;
 use tracing::Span;
 
 use crate::backend::Backend;
+
+/// The body of each request, and the input of each job.
+pub(crate) const INPUT: &str = r#"{"item": "Bücher", "cents": 1250}"#;
+
+const QUEUED_JOB: &str = "weekly payout";
 
 thread_local! {
     /// A process has one propagator, but only some requests are in a trace. Each test has one thread.
@@ -67,8 +73,13 @@ pub(crate) struct Shop<S> {
 }
 
 pub(crate) fn id(key: &str) -> KeyId {
-    let scope = if key.starts_with("job") { Scope::new("idem:job renewal") } else { Scope::new(42) };
+    let scope = job_name(key).map_or(Scope::new(42), |name| Scope::new(format!("idem:job {name}")));
     KeyId::new(scope.unwrap(), key.parse().unwrap())
+}
+
+/// The job whose key this is. The other keys belong to routes.
+fn job_name(key: &str) -> Option<&'static str> {
+    if key.contains("queued") { Some(QUEUED_JOB) } else { key.starts_with("job").then_some("renewal") }
 }
 
 impl Shop<PostgresStore> {
@@ -95,6 +106,15 @@ impl<S: Backend> Shop<S> {
         if key.starts_with("sealed") { self.sealed() } else { self.clone() }
     }
 
+    pub(crate) fn with(self, trouble: Trouble) -> Self {
+        Self { trouble, ..self }
+    }
+
+    /// Returns when a handler or a job has reached its [`Trouble::Crash`].
+    pub(crate) async fn crashes(&self) {
+        self.crashed.notified().await;
+    }
+
     /// Asks for the status of a key with `GET`, or cancels it with `DELETE`.
     pub(crate) async fn status(&self, method: &str, key: &str) -> String {
         let request = Request::builder().method(method).uri("/keys").header("idempotency-key", key);
@@ -107,12 +127,12 @@ impl<S: Backend> Shop<S> {
 
     /// Sends the request of this key, whose first word is its route, and describes the answer.
     pub(crate) async fn ask(&self, key: &str, trouble: Trouble) -> String {
-        self.send(key, r#"{"item": "Bücher", "cents": 1250}"#, trouble).await
+        self.send(key, INPUT, trouble).await
     }
 
     pub(crate) async fn send(&self, key: &str, body: &'static str, trouble: Trouble) -> String {
-        if key.starts_with("job") {
-            return self.run_job(key, body, trouble).await;
+        if let Some(name) = job_name(key) {
+            return self.run_job(name, key, body, trouble).await;
         }
         let request = Request::post(format!("/{}?b=2&a=1", key.split('-').next().unwrap()))
             .header("idempotency-key", key)
@@ -135,9 +155,9 @@ impl<S: Backend> Shop<S> {
         format!("{status} {headers:?} {}", body.escape_ascii())
     }
 
-    async fn run_job(&self, key: &str, input: &str, trouble: Trouble) -> String {
+    async fn run_job(&self, name: &str, key: &str, input: &str, trouble: Trouble) -> String {
         IS_TRACED.set(false);
-        let job = Self { trouble, ..self.clone() }.job();
+        let job = self.of_key(key).with(trouble).job(name);
         assert_eq!(job.id(key).unwrap(), id(key));
         tokio::select! {
             ended = job.run(key, input.to_owned()) => match ended {
@@ -148,20 +168,20 @@ impl<S: Backend> Shop<S> {
         }
     }
 
-    fn job(&self) -> Job<String, (String, String, usize)> {
+    pub(crate) fn queued_job(&self) -> Job<String, (String, String, usize)> {
+        self.job(QUEUED_JOB)
+    }
+
+    fn job(&self, name: &str) -> Job<String, (String, String, usize)> {
         let shop = self.clone();
-        Job::new(
-            &Engine::new(self.store.clone()),
-            "renewal",
-            async move |mut op: Operation, input: String| {
-                op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop))
-                    .await?;
-                let a_day = Effect::keyed(Duration::from_hours(24));
-                let charge = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
-                let mail = op.effect("mail", Effect::at_most_once(), |key| shop.call("mail", key)).await?;
-                Ok((charge, mail, input.len()))
-            },
-        )
+        Job::new(&Engine::new(self.store.clone()), name, async move |mut op: Operation, input: String| {
+            op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop))
+                .await?;
+            let a_day = Effect::keyed(Duration::from_hours(24));
+            let charge = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
+            let mail = op.effect("mail", Effect::at_most_once(), |key| shop.call("mail", key)).await?;
+            Ok((charge, mail, input.len()))
+        })
     }
 
     /// The calls to the provider since the last time, with their provider keys.
@@ -169,11 +189,21 @@ impl<S: Backend> Shop<S> {
         format!("{:?}", mem::take(&mut *self.calls.lock().unwrap()))
     }
 
+    /// Like [`calls`](Self::calls), for calls that have no order.
+    pub(crate) fn counted_calls(&self) -> BTreeMap<String, usize> {
+        let mut counts = BTreeMap::new();
+        for call in mem::take(&mut *self.calls.lock().unwrap()) {
+            *counts.entry(call).or_default() += 1;
+        }
+        counts
+    }
+
     pub(crate) fn worker(&self) -> Worker {
         let finisher = || self.idem().finisher::<Body, _>(self.router());
         let named = Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher());
         let named = named.finish("missed", finisher());
-        named.job(&self.job()).finish_all(self.recommended().finisher_of(&self.router()))
+        let named = named.job(&self.job("renewal")).job(&self.queued_job());
+        named.finish_all(self.recommended().finisher_of(&self.router()))
     }
 
     /// The same worker with each handler by itself.
@@ -187,7 +217,8 @@ impl<S: Backend> Shop<S> {
             .route("POST /nested", &charge, shop())
             .route("POST /sealed", &self.recommended().resumable(payout::<S>), shop())
             .route("POST /void", &self.recommended().resumable(void::<S>), shop())
-            .job(&self.job())
+            .job(&self.job("renewal"))
+            .job(&self.queued_job())
     }
 
     /// Its tries never reach the handler of the route `missed`, and it counts them in the note `misses`.

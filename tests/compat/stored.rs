@@ -1,6 +1,6 @@
 //! The checkout migrates the dump of each release, and does with it what the release itself did.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use idem::{
     Policy, SqliteStore,
@@ -14,6 +14,7 @@ use sqlx::AssertSqlSafe;
 
 use crate::{
     backend::Backend,
+    queued::queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
 };
@@ -63,7 +64,10 @@ async fn a_migration_of_the_file_ends_with_the_tables_of_a_new_one() {
 /// Runs a function on the data of each release in each store, and compares the snapshot of its name.
 macro_rules! compare {
     ($observe:ident) => {
-        for release in Release::all() {
+        compare!($observe, Release::all())
+    };
+    ($observe:ident, $releases:expr) => {
+        for release in $releases {
             let (name, database) = (concat!(stringify!($observe), ".txt"), release.restore().await);
             release.compare(name, &$observe(&Shop::start(&database).await).await);
             if release.has_file() {
@@ -95,6 +99,17 @@ async fn so_does_a_worker_that_is_given_each_handler() {
 #[tokio::test]
 async fn operators_find_and_settle_records_and_consumers_know_their_events() {
     compare!(operators);
+}
+
+#[tokio::test]
+async fn a_relay_runs_queued_jobs_in_every_state_under_the_same_provider_keys() {
+    let releases: Vec<_> = Release::all().into_iter().filter(has_queued_jobs).collect();
+    assert!(!releases.is_empty());
+    compare!(queued, releases);
+}
+
+fn has_queued_jobs(release: &Release) -> bool {
+    fs::read_to_string(release.folder.join("written.txt")).unwrap().contains("queued-")
 }
 
 async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {
@@ -193,7 +208,8 @@ async fn publish<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
     for store in [shop.store.clone(), shop.sealed().store] {
         store.texts(S::MAKE_MESSAGES_DUE).await;
         let relay = Relay::new(store, publisher.clone());
-        while relay.pass().await.unwrap().claimed > 0 {}
+        // It lacks the queued jobs, so each pass gives those back.
+        while relay.pass().await.map(|report| report.claimed > report.given_back).unwrap() {}
     }
     seen.add("messages", broker.len());
     while let Ok(it) = broker.try_recv() {

@@ -14,3 +14,6 @@ mod release_4d6969b;
 
 #[path = "fd8e569f/api.rs"]
 mod release_fd8e569f;
+
+#[path = "5dfdcb6c/api.rs"]
+mod release_5dfdcb6c;

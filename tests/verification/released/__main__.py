@@ -23,6 +23,7 @@ PROGRAMS: list[str] = [
     "pages",
     "stories",
     "handlers",
+    "queued",
     "encryption",
     "crashes",
     "controls",
