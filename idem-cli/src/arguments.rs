@@ -260,6 +260,10 @@ pub(crate) struct Reconcile {
     /// Read only the rows that have this value in this column, as in `Type=Refund`
     #[arg(long = "where", value_name = "NAME=VALUE")]
     pub(crate) filter: Option<String>,
+    /// Say that the rows which are read are about this effect, and decide no other one. Other effects may then share
+    /// the reference of a row that has an id
+    #[arg(long, value_name = "NAME")]
+    pub(crate) effect: Option<String>,
     /// Read the results as JSON of any type, as `idem settle` does. Also accepts a result that looks like no id, or like a rounded number
     #[arg(long)]
     pub(crate) any_shape: bool,

@@ -20,7 +20,8 @@ use crate::{
 };
 
 pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output {
-    let Reconcile { key_column: key, status_column: status, filter, any_shape, decided, .. } = arguments;
+    let Reconcile { key_column: key, status_column: status, filter, effect, any_shape, decided, .. } =
+        arguments;
     let happened = arguments.happened.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     let happened =
         happened.map(|(status, result)| (status.trim().to_lowercase(), Meaning::Happened(result.to_owned())));
@@ -35,7 +36,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         return Err(Invalid::new("each status", "given one meaning").into());
     }
     let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
-    let reading = Reading { key, status, meanings, filter, needs_each_meaning: true, any_shape };
+    let reading = Reading { key, status, meanings, filter, effect, needs_each_meaning: true, any_shape };
     let mut progress = Progress::start();
     let compared = |records| progress.tell(format_args!("comparing with the newest records: {records}"));
     let mut plan = desk.reconcile(&sheet, &reading, compared).await?;

@@ -1,6 +1,7 @@
 //! Compares the operations in doubt with a provider's export. What a file does not say stays in doubt.
 
 mod calls;
+mod causes;
 mod columns;
 mod decided;
 mod excerpt;
@@ -22,8 +23,9 @@ use crate::{
 pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
-use reused::{Comparison, FilteredOut, SEVERAL};
+use reused::{Comparison, FilteredOut};
 use rows::{Said, damage};
+use template::Filled;
 
 /// The status of every row of a file that has no column for it.
 const EVERY_ROW: &str = "*";
@@ -43,6 +45,8 @@ pub struct Reading {
     pub meanings: Vec<(String, Meaning)>,
     /// Only rows that have this value in this column are read.
     pub filter: Option<(String, String)>,
+    /// The kept rows are about the effect of this name or label, and no other effect is decided.
+    pub effect: Option<String>,
     /// Whether a meaning that no row needs is reported. A page keeps those of the column that it showed before.
     pub needs_each_meaning: bool,
     /// As for [`Desk::settle`].
@@ -70,6 +74,8 @@ pub struct Plan {
     pub header: Vec<String>,
     pub key: Option<String>,
     pub status: Option<String>,
+    /// The labels of the effects in doubt, the most frequent first.
+    pub effects: Vec<String>,
     /// Each status of a row that matches, with its number of rows and its meaning.
     pub statuses: Vec<(String, usize, Meaning)>,
     /// The result that is used unless a person gives one.
@@ -130,13 +136,14 @@ impl Desk {
         mut progress: impl FnMut(usize) + Send,
     ) -> Result<Plan, Refused> {
         let (cases, doubts) = self.waiting(|it| it.in_doubt, usize::MAX).await?;
-        let calls = Calls::of(&cases);
+        let calls = Calls::of(&cases).about(reading.effect.as_deref());
         let columns = Columns::find(sheet, reading, &calls)?;
         let name = |column: Option<usize>| column.map(|at| columns.header.cell(at).to_owned());
         let mut plan = Plan {
             header: columns.header.cells.clone(),
             key: name(columns.key),
             status: name(columns.status),
+            effects: calls.effects(),
             result: columns.default_result(),
             doubts,
             ..Plan::default()
@@ -145,6 +152,11 @@ impl Desk {
             plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
         }
         plan.warnings.extend(results_without_brackets(&columns, reading));
+        let chosen = calls.chosen_effect().map(label);
+        if let Some(absent) = chosen.as_ref().filter(|it| !plan.effects.contains(it)) {
+            plan.problems.push(absent_effect(absent, &plan.effects));
+            return Ok(plan);
+        }
         let Some(key) = columns.key else {
             plan.problems.push(columns.without_key(&calls));
             return Ok(plan);
@@ -168,7 +180,8 @@ impl Desk {
         }
         if !unmatched.is_empty() {
             let numbers: Vec<_> = unmatched.iter().map(|row| row.number).collect();
-            plan.unmatched = Some(format!("No operation in doubt matches {}", spans(&numbers)));
+            let what = chosen.map_or("operation".to_owned(), |it| format!("call of {it}"));
+            plan.unmatched = Some(format!("No {what} in doubt matches {}", spans(&numbers)));
             plan.warnings.splice(..0, self.contradictions(&unmatched, key, &columns, reading).await?);
         }
         plan.warnings.extend(warnings.sentences());
@@ -177,6 +190,30 @@ impl Desk {
         plan.problems.extend(refused);
         Ok(Plan { proposals, ..plan })
     }
+}
+
+fn absent_effect(chosen: &str, effects: &[String]) -> String {
+    match effects {
+        [] => format!("No call of {chosen} is in doubt"),
+        _ => format!("No call of {chosen} is in doubt, only calls of {}", causes::listed(effects.to_vec())),
+    }
+}
+
+/// Says why a row that names several calls in doubt decides none of them.
+fn several(
+    row: &Row,
+    matched: &[Call<'_>],
+    calls: &Calls<'_>,
+    columns: &Columns<'_>,
+    reading: &Reading,
+) -> String {
+    let has_id = columns.read(row, reading, true).result().is_some_and(Filled::has_id);
+    let is_only_one = |call: &Call<'_>| {
+        let is_alone = calls.case(*call).is_some_and(|case| case.open().len() == 1);
+        is_alone && matched.iter().filter(|it| it.effect == call.effect).count() == 1
+    };
+    let way_out = if has_id && matched.iter().any(is_only_one) { causes::CHOOSE_AN_EFFECT } else { "" };
+    causes::several_in_doubt(matched, calls, columns) + way_out
 }
 
 /// Returns a warning for each named status that no row has, since a script cannot know the statuses of its next
@@ -266,8 +303,9 @@ impl Plan {
                     rows.entry(call).or_default().push(outdated.map_or(said, refused));
                 }
                 _ => {
+                    let why = several(row, &matched, calls, columns, reading);
                     for call in matched {
-                        rows.entry(call).or_default().push(refused(SEVERAL));
+                        rows.entry(call).or_default().push(refused(&why));
                     }
                 }
             }
@@ -334,6 +372,13 @@ fn findings(
         let mut problem = |why: &str| problems.push(format!("{}: {why}", named(case, &source)));
         // Each of its rows is named already.
         if rows().all(|it| it.says.is_err()) {
+            continue;
+        }
+        if calls.chosen_effect().is_some() && case.open().len() > 1 {
+            let open = causes::listed(case.open().iter().map(|it| label(it)).collect());
+            problem(&format!(
+                "each of {open} needs a finding, and only the chosen effect is decided; use provider keys and choose no effect, or use the console's list"
+            ));
             continue;
         }
         for (call, rows) in effects {

@@ -2,6 +2,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "a test's helpers fail like the test itself")]
 
+#[path = "incident/effect.rs"]
+mod effect;
 #[path = "incident/files.rs"]
 mod files;
 #[path = "incident/lists.rs"]

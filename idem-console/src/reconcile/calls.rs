@@ -1,6 +1,9 @@
 //! The calls that may have happened, by each text that a file can have for them.
 
-use std::collections::HashMap;
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashMap},
+};
 
 use idem_core::admin::Notes;
 
@@ -27,6 +30,8 @@ pub(super) struct Calls<'a> {
     /// By provider key in both forms, and by operation.
     ids: HashMap<String, Vec<(usize, String)>>,
     references: HashMap<String, Vec<(usize, String)>>,
+    /// The effect that a person has said the rows are about. No cell names a call of another one.
+    chosen_effect: Option<String>,
 }
 
 impl<'a> Calls<'a> {
@@ -41,7 +46,7 @@ impl<'a> Calls<'a> {
     }
 
     fn with(cases: &'a [Case], effects: impl Fn(&Case) -> Vec<String>) -> Self {
-        let mut calls = Self { cases, ids: HashMap::new(), references: HashMap::new() };
+        let mut calls = Self { cases, ids: HashMap::new(), references: HashMap::new(), chosen_effect: None };
         for (at, case) in cases.iter().enumerate() {
             let notes = Notes::of(&case.record);
             for effect in effects(case) {
@@ -59,6 +64,30 @@ impl<'a> Calls<'a> {
             }
         }
         calls
+    }
+
+    /// Takes the effect by its name, or by its label as the command prints it.
+    pub(super) fn about(self, effect: Option<&str>) -> Self {
+        let name = |text: &str| {
+            let is_label = |name: &String| label(name) == text;
+            serde_json::from_str(text).ok().filter(is_label).unwrap_or_else(|| text.to_owned())
+        };
+        Self { chosen_effect: effect.map(name), ..self }
+    }
+
+    pub(super) fn chosen_effect(&self) -> Option<&str> {
+        self.chosen_effect.as_deref()
+    }
+
+    /// The labels of the open effects, the most frequent first.
+    pub(super) fn effects(&self) -> Vec<String> {
+        let mut counts = BTreeMap::<_, usize>::new();
+        for effect in self.cases.iter().flat_map(Case::open) {
+            *counts.entry(label(&effect)).or_default() += 1;
+        }
+        let mut counts = Vec::from_iter(counts);
+        counts.sort_by_key(|(_, count)| Reverse(*count));
+        counts.into_iter().map(|(label, _)| label).collect()
     }
 
     pub(super) fn case(&self, call: Call<'_>) -> Option<&'a Case> {
@@ -79,7 +108,8 @@ impl<'a> Calls<'a> {
     pub(super) fn named_by(&self, cell: &str) -> Vec<Call<'_>> {
         let cell = visible(cell);
         let calls = self.ids.get(&cell.to_ascii_lowercase()).or_else(|| self.references.get(&cell));
-        calls.into_iter().flatten().map(|(case, effect)| Call { case: *case, effect }).collect()
+        let calls = calls.into_iter().flatten().map(|(case, effect)| Call { case: *case, effect });
+        calls.filter(|call| self.chosen_effect().is_none_or(|chosen| chosen == call.effect)).collect()
     }
 }
 

@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     Refused,
+    label::label,
     sheet::{Row, Sheet, is_named},
 };
 
@@ -131,11 +132,11 @@ impl<'a> Columns<'a> {
                  column if each of them names only one call at the provider",
                 self.header.cell(at)
             ),
-            None => {
-                "No cell has the provider key or the reference of a call in doubt. A reference has to fill \
-                     its cell, in the same spelling"
-                    .to_owned()
-            }
+            None => format!(
+                "No cell has the provider key or the reference of a call{} in doubt. A reference has to fill its \
+                 cell, in the same spelling",
+                calls.chosen_effect().map(|it| format!(" of {}", label(it))).unwrap_or_default()
+            ),
         }
     }
 }

@@ -25,7 +25,8 @@ impl Desk {
             }
         }
         let cases = self.cases(records).await?;
-        let (calls, mut said) = (Calls::decided(&cases), BTreeMap::<_, [Vec<usize>; 2]>::new());
+        let calls = Calls::decided(&cases).about(reading.effect.as_deref());
+        let mut said = BTreeMap::<_, [Vec<usize>; 2]>::new();
         for row in rows {
             for call in calls.named_by(row.cell(key)) {
                 let [happened, not_done] = said.entry(call).or_default();

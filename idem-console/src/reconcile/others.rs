@@ -34,8 +34,8 @@ pub(super) struct Other {
 pub(super) struct Others {
     by_reference: HashMap<String, Vec<Arc<Other>>>,
     by_id: HashMap<String, Vec<Arc<Other>>>,
-    /// When each account began operations that did nothing. Such a record has lost its reference.
-    failed: HashMap<Scope, Vec<SystemTime>>,
+    /// When each account began operations that did nothing, and their names. Such a record has lost its reference.
+    failed: HashMap<Scope, Vec<(SystemTime, String)>>,
 }
 
 impl Others {
@@ -46,7 +46,8 @@ impl Others {
 
     fn note(&mut self, record: &Record) {
         if matches!(record.state, State::Failed { .. }) {
-            self.failed.entry(record.id.scope().clone()).or_default().push(record.created_at);
+            let failures = self.failed.entry(record.id.scope().clone()).or_default();
+            failures.push((record.created_at, record.id.name()));
         }
         let notes = Notes::of(record);
         for Recorded { name: effect, result } in Recorded::of(record).unwrap_or_default() {
@@ -75,17 +76,28 @@ impl Others {
         without(self.by_reference.get(reference), record, effect).collect()
     }
 
-    /// Returns another call whose result has all these ids, and prefers an effect of the same name.
-    pub(super) fn owner(&self, ids: &[String], record: &Record, effect: &str) -> Option<&Other> {
-        let owners = without(self.by_id.get(ids.first()?), record, effect);
-        let owners = owners.filter(|other| ids.iter().all(|id| other.values.contains(id)));
-        owners.max_by_key(|other| other.effect == effect)
+    /// The other calls whose result has all these ids.
+    pub(super) fn owners(
+        &self,
+        ids: &[String],
+        record: &Record,
+        effect: &str,
+    ) -> impl Iterator<Item = &Other> {
+        let owners = without(ids.first().and_then(|id| self.by_id.get(id)), record, effect);
+        owners.filter(move |other| ids.iter().all(|id| other.values.contains(id)))
     }
 
-    /// Whether an operation of the same account has failed in the day before this one began, or since.
-    pub(super) fn has_failure_near(&self, record: &Record) -> bool {
-        let is_near = |at: &SystemTime| record.created_at.duration_since(*at).unwrap_or_default() < EARLIER;
-        self.failed.get(record.id.scope()).into_iter().flatten().any(is_near)
+    /// Returns one of the [`owners`](Self::owners). It prefers an effect of the same name, and then another operation.
+    pub(super) fn owner(&self, ids: &[String], record: &Record, effect: &str) -> Option<&Other> {
+        let owners = self.owners(ids, record, effect);
+        owners.max_by_key(|other| (other.effect == effect, other.operation != record.operation))
+    }
+
+    /// Names an operation of the same account that has failed in the day before this one began, or since.
+    pub(super) fn failure_near(&self, record: &Record) -> Option<&str> {
+        let is_near = |at: SystemTime| record.created_at.duration_since(at).unwrap_or_default() < EARLIER;
+        let mut failures = self.failed.get(record.id.scope()).into_iter().flatten();
+        failures.find(|(at, _)| is_near(*at)).map(|(_, name)| name.as_str())
     }
 }
 

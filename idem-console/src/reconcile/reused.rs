@@ -1,34 +1,23 @@
 //! Finds references and ids that stand for more than one call, and so prove nothing about either.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
-use idem_core::store::Record;
+use idem_core::{admin::Recorded, store::Record};
 
 use super::{
     Remarks, Rows,
     calls::{Call, Calls},
+    causes,
     columns::Columns,
     others::{Other, Others},
     rows::{HAS_RUN_AGAIN, Said},
 };
 use crate::{
+    Case,
     ids::{is_id, names_an_id},
-    label::label,
     pasted::visible,
     sheet::Row,
 };
-
-pub(super) const SEVERAL: &str = "the key fits several calls; use a column with provider keys, or the console's list. \
-    If a payment and its refund share a reference, keep the payment's row in the file, and leave it out with a \
-    filter such as Type=Refund";
-const OTHER_TRY: &str = "the row may be about an earlier try or a later one, since an operation of this account has \
-    failed; settle it by hand, or with the console's list";
-const FILLED_DOWN: &str =
-    "one id is given for several calls, as after filling a column down; correct the cells";
-const MIXED: &str = "the file seems to have rows of other calls with these references; keep those of one kind with \
-    a filter, such as Type=Refund, or remove those of the operation that is named here";
-const TWO_IDS: &str = "one reference has several ids; if the file has rows of other calls, such as payments beside \
-    refunds, keep those of one kind with a filter";
 
 /// The rows of each call's reference that the filter leaves out.
 pub(super) type FilteredOut<'a> = BTreeMap<Call<'a>, Vec<&'a Row>>;
@@ -45,12 +34,20 @@ pub(super) struct Comparison<'a> {
     by_id: HashMap<String, Vec<Call<'a>>>,
 }
 
-enum Verdict {
+enum Verdict<'a> {
     Usable,
     Warning(String),
     Refusal(String),
-    /// A refusal which shows that the file has rows of other calls under the same references.
-    RowOfOtherCall(String),
+    /// A refusal which shows that the file has rows of other calls under the same references, such as this one.
+    RowOfOtherCall(String, &'a Other),
+}
+
+/// What a person has said about the kept rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum About {
+    AnyEffect,
+    /// They are about the effect of the call that is judged.
+    OneEffect,
 }
 
 impl<'a> Comparison<'a> {
@@ -77,48 +74,80 @@ impl<'a> Comparison<'a> {
 
     /// Refuses each row whose reference or id also belongs to another call.
     pub(super) fn refuse_reused(&self, calls: &Calls<'_>, rows: &mut Rows<'a>, warnings: &mut Remarks) {
+        let about = if calls.chosen_effect().is_some() { About::OneEffect } else { About::AnyEffect };
         let is_filtered = self.columns.filter.is_some();
-        let mut is_mixed = false;
+        let disproved = self.disproved_effects(calls, rows);
+        let way_out = |said: &Said<'_>, call: Call<'a>, case: &Case| {
+            let helps = about == About::AnyEffect
+                && !disproved.contains(call.effect)
+                && self.decides_with_effect(said, call, case);
+            if helps { causes::choose_the_effect(call.effect) } else { String::new() }
+        };
+        let mut mixed = None;
         for (call, rows) in rows.iter_mut() {
             let Some(case) = calls.case(*call) else { continue };
             for said in rows.iter_mut().filter(|it| it.says.is_ok()) {
-                match self.judge(said, *call, &case.record) {
+                match self.judge(said, *call, &case.record, about) {
                     Verdict::Usable => {}
                     Verdict::Warning(why) => warnings.add(why, said.row),
-                    Verdict::Refusal(why) => said.says = Err(why),
-                    Verdict::RowOfOtherCall(why) => {
-                        said.says = Err(why);
-                        is_mixed = true;
+                    Verdict::Refusal(why) => said.says = Err(why + &way_out(said, *call, case)),
+                    Verdict::RowOfOtherCall(why, owner) => {
+                        mixed.get_or_insert_with(|| causes::mixed_file(said.row.number, owner, self.columns));
+                        said.says = Err(why + &way_out(said, *call, case));
                     }
                 }
             }
         }
-        for rows in rows.values_mut().filter(|_| !is_filtered) {
+        for (call, rows) in rows.iter_mut().filter(|_| !is_filtered) {
+            let Some(case) = calls.case(*call) else { continue };
             // A call with two ids keeps its rows, so that it is named: it may have been done twice.
             let has_two_ids = has_two_ids(rows);
             for said in rows.iter_mut().filter(|it| it.is_by_reference && it.says.is_ok()) {
                 if has_two_ids {
-                    warnings.add(TWO_IDS, said.row);
-                } else if is_mixed {
-                    said.says = Err(MIXED.to_owned());
+                    warnings.add(causes::TWO_IDS, said.row);
+                } else if let Some(why) = &mixed {
+                    said.says = Err(why.clone() + &way_out(said, *call, case));
                 }
             }
         }
     }
 
-    fn judge(&self, said: &Said<'_>, call: Call<'a>, record: &Record) -> Verdict {
+    /// Returns the effects that the kept rows cannot all be about, since one has the id of another kind of call.
+    fn disproved_effects(&self, calls: &Calls<'_>, rows: &Rows<'a>) -> HashSet<&'a str> {
+        let mut effects = HashSet::new();
+        for (call, rows) in rows {
+            let Some(case) = calls.case(*call) else { continue };
+            let verdict = |said| self.judge(said, *call, &case.record, About::OneEffect);
+            let mut verdicts = rows.iter().filter(|it| it.says.is_ok()).map(verdict);
+            if verdicts.any(|it| matches!(it, Verdict::RowOfOtherCall(..))) {
+                effects.insert(call.effect);
+            }
+        }
+        effects
+    }
+
+    fn decides_with_effect(&self, said: &Said<'_>, call: Call<'a>, case: &Case) -> bool {
+        let verdict = self.judge(said, call, &case.record, About::OneEffect);
+        matches!(verdict, Verdict::Usable | Verdict::Warning(_)) && case.open().len() == 1
+    }
+
+    fn judge(&self, said: &Said<'_>, call: Call<'a>, record: &Record, about: About) -> Verdict<'_> {
         let ids = said.ids();
         let owner = self.others.owner(ids, record, call.effect);
         let is_other_call = |it: &Call<'a>| *it != call;
         if said.is_by_reference {
-            let sharing = self.others.sharing(&visible(said.row.cell(self.key)), record, call.effect);
-            if !sharing.into_iter().all(|other| self.is_filtered_out(other, said, call)) {
-                let is_other_kind = owner.is_some_and(|it| it.effect != call.effect);
-                let why = SEVERAL.to_owned();
-                return if is_other_kind { Verdict::RowOfOtherCall(why) } else { Verdict::Refusal(why) };
+            let sharing = self.calls_in_the_way(said, call, record, about);
+            if !sharing.is_empty() {
+                let why = causes::shared_reference(&sharing, self.columns);
+                return match owner.filter(|it| it.effect != call.effect) {
+                    Some(owner) if !self.returns_its_reference(said, call, record, about) => {
+                        Verdict::RowOfOtherCall(why + self.filter_advice(), owner)
+                    }
+                    Some(_) | None => Verdict::Refusal(why + self.advice_to_leave_out(&sharing, said, call)),
+                };
             }
-            if ids.is_empty() && self.others.has_failure_near(record) {
-                return Verdict::Refusal(OTHER_TRY.to_owned());
+            if let Some(failed) = self.others.failure_near(record).filter(|_| ids.is_empty()) {
+                return Verdict::Refusal(causes::other_try(failed));
             }
             // Our own list has the version of the record, which tells its runs apart.
             if ids.is_empty() && record.token > 1 && self.columns.version.is_none() {
@@ -126,10 +155,10 @@ impl<'a> Comparison<'a> {
             }
         }
         if !ids.is_empty() && self.by_ids.get(ids).into_iter().flatten().any(is_other_call) {
-            return Verdict::Refusal(FILLED_DOWN.to_owned());
+            return Verdict::Refusal(causes::FILLED_DOWN.to_owned());
         }
         if let Some(owner) = owner {
-            return judge_owned(owner, said, call, record);
+            return self.judge_owned(owner, said, call, record, about);
         }
         let is_shared = |id: &String| {
             self.by_id.get(id).into_iter().flatten().any(is_other_call)
@@ -139,6 +168,88 @@ impl<'a> Comparison<'a> {
             return Verdict::Warning("one of its ids also belongs to another call".to_owned());
         }
         Verdict::Usable
+    }
+
+    /// Judges a row whose id is the result of another call.
+    fn judge_owned<'o>(
+        &self,
+        owner: &'o Other,
+        said: &Said<'_>,
+        call: Call<'_>,
+        record: &Record,
+        about: About,
+    ) -> Verdict<'o> {
+        let why = causes::other_result(owner, owner.operation == record.operation);
+        if !said.is_by_reference {
+            // A capture rightly returns the id of its payment.
+            return if owner.effect == call.effect {
+                Verdict::Refusal(format!("{why}; correct the cell, or settle it by hand"))
+            } else {
+                Verdict::Warning(why)
+            };
+        }
+        if self.returns_its_reference(said, call, record, about) {
+            // A refund has the id of its payment as its reference too, but so has the call that paid.
+            let sharing = self.others.sharing(&self.reference(said), record, call.effect);
+            return if sharing.is_empty() {
+                Verdict::Warning(why)
+            } else {
+                Verdict::Refusal(causes::other_result_and_reference(&why, &sharing))
+            };
+        }
+        Verdict::RowOfOtherCall(causes::by_key_only(&why), owner)
+    }
+
+    fn reference(&self, said: &Said<'_>) -> String {
+        visible(said.row.cell(self.key))
+    }
+
+    /// Returns the other calls with the row's reference that the row may be about.
+    fn calls_in_the_way(
+        &self,
+        said: &Said<'_>,
+        call: Call<'a>,
+        record: &Record,
+        about: About,
+    ) -> Vec<&Other> {
+        let mut sharing = self.others.sharing(&self.reference(said), record, call.effect);
+        // Only an id can show that the person is wrong, and a wrong "not done" moves money twice.
+        if about == About::OneEffect && !said.ids().is_empty() {
+            sharing.retain(|other| other.effect == call.effect);
+        }
+        sharing.retain(|other| !self.is_filtered_out(other, said, call));
+        sharing
+    }
+
+    /// Whether the call acts on an object that its operation has created, and returns that object's id, as the
+    /// confirmation of a payment does. Only a person can say that the row is about such a call.
+    fn returns_its_reference(&self, said: &Said<'_>, call: Call<'_>, record: &Record, about: About) -> bool {
+        if about != About::OneEffect || said.ids() != [self.reference(said)] {
+            return false;
+        }
+        let effects = Recorded::of(record).unwrap_or_default();
+        let earlier: Vec<_> = effects.iter().map(|it| &it.name).take_while(|it| *it != call.effect).collect();
+        let mut owners = self.others.owners(said.ids(), record, call.effect);
+        owners.all(|owner| owner.operation == record.operation && earlier.contains(&&owner.effect))
+    }
+
+    fn filter_advice(&self) -> &'static str {
+        if self.columns.filter.is_none() { causes::FILTER } else { "" }
+    }
+
+    /// Says how the filter can show that the row is not about these calls, unless the person has tried that.
+    fn advice_to_leave_out(&self, sharing: &[&Other], said: &Said<'_>, call: Call<'a>) -> &'static str {
+        let can_have_a_row = |other: &&Other| other.effect != call.effect && !other.values.is_empty();
+        if !sharing.iter().all(can_have_a_row) {
+            return "";
+        }
+        let has_no_other_row = self.columns.filter.is_some() && !self.filtered_out.contains_key(&call);
+        // For a row with an id, it is easier to name the effect.
+        if has_no_other_row && said.ids().is_empty() {
+            causes::EXPORT_THE_OTHER
+        } else {
+            self.filter_advice()
+        }
     }
 
     /// Whether the filter leaves out the row of another kind of call with the same reference. That row has the
@@ -153,25 +264,6 @@ impl<'a> Comparison<'a> {
         let left_out = self.filtered_out.get(&call).into_iter().flatten();
         let mut other_kinds = left_out.filter(|row| self.columns.is_of_another_kind(row));
         other.effect != call.effect && other_kinds.any(has_its_id)
-    }
-}
-
-/// Judges a row whose id is the result of another call.
-fn judge_owned(owner: &Other, said: &Said<'_>, call: Call<'_>, record: &Record) -> Verdict {
-    let why = if owner.operation == record.operation {
-        format!("its id is a result of {} in the same operation", label(&owner.effect))
-    } else {
-        format!("its id is a result of another operation, {}", owner.name)
-    };
-    if said.is_by_reference {
-        Verdict::RowOfOtherCall(format!(
-            "{why}; if this call returns that id too, match it by its provider key"
-        ))
-    } else if owner.effect == call.effect {
-        Verdict::Refusal(format!("{why}; correct the cell, or settle it by hand"))
-    } else {
-        // A capture rightly returns the id of its payment.
-        Verdict::Warning(why)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Decisions from a file. The file travels with the form, so that no process of the console has to remember it.
 
+use std::collections::BTreeSet;
+
 use askama::Template;
 use axum::{
     Extension,
@@ -19,6 +21,9 @@ use crate::{
     sheet::Sheet,
 };
 
+/// How many effects the page offers. Their names may come from requests.
+const EFFECTS: usize = 100;
+
 #[derive(Template)]
 #[template(path = "file.html")]
 struct FilePage {
@@ -33,6 +38,11 @@ struct FilePage {
 }
 
 impl FilePage {
+    /// The labels of the effects to choose from. The chosen one stays, even if it is no longer in doubt.
+    fn effects(&self) -> BTreeSet<&String> {
+        self.plan.effects.iter().take(EFFECTS).chain(&self.reading.effect).collect()
+    }
+
     fn result_of<'a>(&'a self, meaning: &'a Meaning) -> &'a str {
         match meaning {
             Meaning::Happened(result) if !result.is_empty() => result,
@@ -91,6 +101,7 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         status: get("status column"),
         meanings: (0..).map_while(meaning).collect(),
         filter: get("filter column").filter(|name| !name.is_empty()).zip(get("filter value")),
+        effect: get("effect").filter(|label| !label.is_empty()),
         needs_each_meaning: false,
         any_shape: get("any shape").is_some(),
     };

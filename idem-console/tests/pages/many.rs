@@ -170,6 +170,24 @@ async fn the_preview_has_a_column_for_each_cell_that_decides_and_repeats_come_fi
 }
 
 #[tokio::test]
+async fn a_person_chooses_among_the_effects_in_doubt_and_no_other_is_decided() {
+    let (app, _) = console().await;
+    let (file, mut fields) = export(&app).await;
+    fields.push(("filter value", "Refund"));
+    for (effect, part) in [
+        ("", r#"<option value="refund">"#),
+        ("refund", "decides 3 of 12"),
+        ("refund", r#"<option value="refund" selected>"#),
+        ("handler", "decides 0 of 12"),
+        ("<b>", "No call of &#60;b&#62; is in doubt, only calls of refund"),
+    ] {
+        let fields = [&fields[..], &[("effect", effect), ("file", &file)]].concat();
+        let page = upload_with(&app, "anna", &fields).await.text;
+        assert!(page.contains(part) && !page.contains("<b>"), "{part}: {page}");
+    }
+}
+
+#[tokio::test]
 async fn the_comparison_with_the_records_tells_its_progress() {
     let (app, desk) = console().await;
     let (file, _) = export(&app).await;

@@ -2,16 +2,19 @@
 
 use super::{slips::NONE, *};
 
-const COMPLETED: &str = "--happened=Completed=<Transaction ID>";
+pub(super) const COMPLETED: &str = "--happened=Completed=<Transaction ID>";
 const WITH_CENTS: &str = r#"--happened=Completed={"id":"<Transaction ID>","cents":<Cents>}"#;
-const REFUNDS: &str = "--where=Type=Refund";
+pub(super) const REFUNDS: &str = "--where=Type=Refund";
+/// The refunds of these tests are the effect `charge`.
+pub(super) const ABOUT_REFUNDS: &str = "--effect=charge";
+pub(super) const ABOUT_PAYMENTS: &str = "--effect=payment";
 
-fn reference(order: u32) -> String {
+pub(super) fn reference(order: u32) -> String {
     format!("invoice {order}, 25 EUR")
 }
 
 /// An export in which each row has its type, status, id and order.
-fn export(rows: &[(&str, &str, &str, u32)]) -> String {
+pub(super) fn export(rows: &[(&str, &str, &str, u32)]) -> String {
     let rows = rows.iter().map(|(kind, status, id, order)| {
         format!("{kind},{status},{id},\"{}\",USD,2500,cus_77\n", reference(*order))
     });
@@ -20,7 +23,7 @@ fn export(rows: &[(&str, &str, &str, u32)]) -> String {
 
 /// How a provider replies.
 #[derive(Clone)]
-enum Reply {
+pub(super) enum Reply {
     Value(Value),
     Refusal,
     Silence,
@@ -28,12 +31,21 @@ enum Reply {
 
 impl Incident {
     /// Runs an operation with these effects. Each has its name, and the order that is its reference.
-    async fn operate(&self, number: u32, effects: Vec<(&'static str, Option<u32>, Reply)>) {
+    pub(super) async fn operate(&self, number: u32, effects: Vec<(&'static str, Option<u32>, Reply)>) {
+        let effects = effects.into_iter().map(|(name, order, reply)| (name, order.map(reference), reply));
+        self.operate_with_references(number, effects.collect()).await;
+    }
+
+    pub(super) async fn operate_with_references(
+        &self,
+        number: u32,
+        effects: Vec<(&'static str, Option<String>, Reply)>,
+    ) {
         let calls = Arc::clone(&self.calls);
         let work = async move |mut op: Operation| {
-            for (name, order, reply) in effects {
+            for (name, reference, reply) in effects {
                 let name = EffectName::from(name);
-                let name = if let Some(order) = order { name.reference(reference(order)) } else { name };
+                let name = if let Some(reference) = reference { name.reference(reference) } else { name };
                 let calls = Arc::clone(&calls);
                 let call = async move |key: idem::engine::ProviderKey| match reply {
                     Reply::Value(value) => Ok(value),
@@ -52,7 +64,7 @@ impl Incident {
     }
 
     /// Pays in an operation of its own.
-    async fn payment(&self, number: u32, order: Option<u32>, result: Value) {
+    pub(super) async fn payment(&self, number: u32, order: Option<u32>, result: Value) {
         self.operate(number, vec![("payment", order, Reply::Value(result))]).await;
     }
 
@@ -139,7 +151,8 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     let flags = [COMPLETED, REFUNDS];
     let first = "    Type: Refund; Status: Completed; Transaction ID: re_1; Currency";
     assert_eq!(it.preview(export(&[payment, refund]), &flags, &[first]).await, ["re_1 invoice 1"]);
-    let remedy = ["the key fits several calls", "keep the payment's row in the file"];
+    let remedy =
+        ["the key fits several calls, since it is also the reference of payment of", "provider keys"];
     let other_payment = ("Payment", "Completed", "tr_other", 1);
     for (rows, flags) in [
         (&[payment, refund][..], &flags[..1]),
@@ -155,7 +168,10 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     // The filter does not tell two refunds apart.
     it.send(103, &reference(1), Some(json!("re_0"))).await;
     let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Denied", "re_2", 1)]);
-    assert_eq!(it.preview(file, &["--not-done=Denied", REFUNDS], &remedy[..1]).await, NONE);
+    assert_eq!(
+        it.preview(file, &["--not-done=Denied", REFUNDS], &["also the reference of charge of"]).await,
+        NONE
+    );
 }
 
 #[tokio::test]
@@ -199,12 +215,23 @@ async fn two_columns_and_a_result_without_brackets_get_a_warning() {
     it.preview(file, &["--happened=paid=Charge ID"], &["Warning: the result", "write <Charge ID>"]).await;
 }
 
-/// Each order was paid, and those with an even number were refunded. A file may leave any refund in doubt, but
-/// must not decide one wrongly.
+/// Each order was paid, and those with an even number were refunded. Some payments failed at first, and some are
+/// in doubt beside their refunds. A file may leave any call in doubt, but must not decide one wrongly.
 #[tokio::test]
 async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_shape() {
-    const ORDERS: u32 = 12;
+    const ORDERS: u32 = 16;
     const LETTERS: &str = "abcdefghjkmnpqrstvwxyzABCDEFGHJKMNPQRSTVWXYZ";
+    const CHOICES: [&[&str]; 7] = [
+        &[REFUNDS],
+        &[REFUNDS, ABOUT_REFUNDS],
+        &["--where=Type=Payment", ABOUT_PAYMENTS],
+        &["--where=Currency=USD"],
+        &["--where=Currency=USD", ABOUT_REFUNDS],
+        &[ABOUT_REFUNDS],
+        &[],
+    ];
+    let is_payment_in_doubt = |order: u32| order > 12;
+    let has_failed_payment = |order: u32| order % 4 == 2;
     let shapes = [
         ("re_", LETTERS, 10),
         ("re_", "abcdefghjkmnpqrstvwxyzABCDEFGH0123456789", 10),
@@ -213,7 +240,7 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
         ("88", "123456789", 14),
         ("", "123456789", 6),
     ];
-    let seeds = env::var("IDEM_SEEDS").map_or(12, |it| it.parse().expect("a number"));
+    let seeds = env::var("IDEM_SEEDS").map_or(21, |it| it.parse().expect("a number"));
     for (number, (prefix, alphabet, length)) in (0..).zip(shapes) {
         let it = Incident::on_sqlite().await;
         let mut random = fastrand::Rng::with_seed(number);
@@ -223,41 +250,59 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
             prefix.to_owned() + &characters.flatten().collect::<String>()
         };
         let ledger: Vec<_> = (1..=ORDERS).map(|order| (order, id(), id())).collect();
+        let failed_payments: Vec<_> = (0..=ORDERS).map(|_| id()).collect();
         for (order, payment, _) in &ledger {
-            if order % 3 == 0 {
+            if has_failed_payment(*order) {
+                it.operate(200 + order, vec![("payment", Some(*order), Reply::Refusal)]).await;
+            }
+            if is_payment_in_doubt(*order) {
+                it.operate(100 + order, vec![("payment", Some(*order), Reply::Silence)]).await;
+                it.lose([*order]).await;
+            } else if order % 3 == 0 {
                 it.payment_and_refund(*order, payment).await;
             } else {
                 it.payment(100 + order, (order % 3 == 1).then_some(*order), json!(payment)).await;
                 it.lose([*order]).await;
             }
         }
-        let mut decided = 0;
+        let mut decided = [0; CHOICES.len()];
         for seed in 0..seeds {
             let mut random = fastrand::Rng::with_seed(seed);
+            let choice = usize::try_from(seed).expect("small") % CHOICES.len();
+            // Only the id that idem has stored for a payment can show that the person is wrong.
+            let is_wrong = CHOICES[choice].contains(&ABOUT_REFUNDS) && !CHOICES[choice].contains(&REFUNDS);
             let mut rows = Vec::new();
-            for (order, payment, refund) in &ledger {
+            for ((order, payment, refund), failed) in ledger.iter().zip(&failed_payments) {
                 let status = if order % 2 == 0 { "Completed" } else { "Denied" };
-                rows.extend((random.u8(..4) > 0).then_some(("Payment", "Completed", &**payment, *order)));
+                let has_payment = random.u8(..4) > 0 && !(is_wrong && is_payment_in_doubt(*order));
+                let has_failure = random.u8(..4) > 0 && has_failed_payment(*order);
+                rows.extend(has_failure.then_some(("Payment", "Denied", &**failed, *order)));
+                rows.extend(has_payment.then_some(("Payment", "Completed", &**payment, *order)));
                 rows.extend((random.u8(..4) > 0).then_some(("Refund", status, &**refund, *order)));
             }
             random.shuffle(&mut rows);
             let mut flags = vec![[COMPLETED, WITH_CENTS][random.usize(..2)], "--not-done=Denied"];
-            flags.extend(
-                [Some(REFUNDS), Some("--where=Currency=USD"), None]
-                    [usize::try_from(seed % 3).expect("small")],
-            );
+            flags.extend(CHOICES[choice]);
             let file = export(&rows);
             let said = it.reconcile(&file, &[&flags[..], &["--dry-run", "--json"]].concat()).await;
             let said: Value = serde_json::from_str(&said.text).expect(&said.error);
             for decision in said["decisions"].as_array().expect("a list") {
                 let finding = decision["finding"].as_str().expect("text");
                 let about = ledger.iter().find(|(order, ..)| finding.contains(&reference(*order)));
-                let (order, _, refund) = about.expect("an order");
-                let truth = if order % 2 == 0 { refund } else { "did not happen" };
+                let (order, payment, refund) = about.expect("an order");
+                let truth = match order % 2 {
+                    _ if finding.starts_with("payment") => payment,
+                    0 => refund,
+                    _ => "did not happen",
+                };
                 assert!(finding.contains(truth), "seed {seed}, {flags:?}: {finding}\n{file}");
-                decided += 1;
+                assert_eq!(finding.starts_with("payment"), flags.contains(&ABOUT_PAYMENTS), "{finding}");
+                decided[choice] += 1;
             }
         }
-        assert!(decided >= 2 * seeds, "only {decided} decisions with ids such as {}", ledger[0].1);
+        let [filtered, about_refunds, about_payments, ..] = decided;
+        let rounds = seeds / CHOICES.len() as u64;
+        let is_useful = filtered >= 3 * rounds && about_refunds >= 5 * rounds && about_payments >= rounds;
+        assert!(is_useful, "only {decided:?} decisions with ids such as {}", ledger[0].1);
     }
 }
