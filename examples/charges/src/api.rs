@@ -13,7 +13,7 @@ use axum::{
     response::{IntoResponse as _, Response},
     routing::post,
 };
-use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse};
+use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse, worker::Worker};
 
 use super::gateway::{Charge, Gateway, GatewayError, Order};
 
@@ -23,16 +23,31 @@ struct Caller {
     account: u64,
 }
 
-/// All routes. Authentication runs before the wrapped handlers, so it also applies to a replay.
-pub(crate) fn routes(engine: Engine, gateway: Gateway, lease: Duration) -> Router {
-    let idem = Idempotency::new(engine, |parts| Scope::new(parts.extensions.get::<Caller>()?.account).ok())
-        .policy(Policy::default().lease(lease))
-        .required();
-    Router::new()
-        .route("/charges", post(idem.at_most_once(charge)))
-        .route("/keyed-charges", post(idem.resumable(keyed_charge)))
+/// All routes, for the worker and for the router. Authentication runs before the wrapped handlers, so it also
+/// applies to a replay.
+pub(crate) fn routes(worker: Worker, engine: Engine, gateway: Gateway, lease: Duration) -> (Worker, Router) {
+    let idem =
+        Idempotency::recommended(engine, |parts| Scope::new(parts.extensions.get::<Caller>()?.account).ok())
+            .policy(Policy::default().lease(lease))
+            // The worker's request has no credentials, and passes no layer.
+            .restore(|scope, extensions| {
+                if let Ok(account) = scope.as_str().parse() {
+                    extensions.insert(Caller { account });
+                }
+            });
+    let charge = idem.at_most_once(charge);
+    let keyed_charge = idem.resumable(keyed_charge);
+    let worker = worker.route("POST /charges", &charge, gateway.clone()).route(
+        "POST /keyed-charges",
+        &keyed_charge,
+        gateway.clone(),
+    );
+    let router = Router::new()
+        .route("/charges", post(charge))
+        .route("/keyed-charges", post(keyed_charge))
         .layer(middleware::from_fn(authenticate))
-        .with_state(gateway)
+        .with_state(gateway);
+    (worker, router)
 }
 
 /// Charges through a gateway that takes no keys. This is an ordinary handler without any code for idempotency.
@@ -48,7 +63,8 @@ async fn charge(State(gateway): State<Gateway>, Json(order): Json<Order>) -> Res
 ///
 /// The handler is *resumable*: after a crash or a 5xx, the next request with the key runs it again from the start. The gateway
 /// prevents a second charge: it charges once for each of its keys, for as long as it remembers the key. So the gateway's key is
-/// derived from the caller's account and the client's key, and is the same in every run.
+/// derived from the caller's account and the client's key, and is the same in every run. If no request comes after a crash, the
+/// worker runs the handler.
 async fn keyed_charge(
     op: Operation,
     State(gateway): State<Gateway>,

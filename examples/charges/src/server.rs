@@ -59,10 +59,11 @@ pub(crate) async fn serve(
 ) -> Result<(), BoxError> {
     let store = open(setup.store.as_deref()).await?;
     let engine = Engine::new(Arc::clone(&store) as Arc<dyn KeyStore>);
-    let routes = api::routes(engine.clone(), Gateway { address: setup.gateway }, setup.lease);
+    let gateway = Gateway { address: setup.gateway };
+    let (worker, routes) = api::routes(Worker::new(&store), engine.clone(), gateway, setup.lease);
     let listener = TcpListener::bind(setup.listen).await?;
     ready(listener.local_addr()?);
-    let worker = Worker::new(&store).spawn();
+    let worker = worker.spawn();
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
     worker.stop(Duration::ZERO).await;
     let left = engine.drain(Duration::from_secs(10)).await;

@@ -3,7 +3,7 @@
 use std::{env, net::SocketAddr, time::Duration};
 
 use idem::{
-    BoxError, KeyId, Policy,
+    BoxError, KeyId,
     admin::{Decided, Decision},
     store::Record,
 };
@@ -16,6 +16,9 @@ use super::{
     super::{api, client::Got, intent::Intent, process::ServerProcess, provider::Mode, server, world::World},
     Outcome, must,
 };
+
+/// A decided answer is kept for as long as the recommended settings keep any other.
+const RETENTION: Duration = Duration::from_hours(30 * 24);
 
 /// The gateway has charged, and then the calling server dies. No process of the API knows the outcome, so an operator looks it up
 /// and decides.
@@ -95,7 +98,7 @@ async fn decide(
     let stuck = stuck.iter().find(|stuck| stuck.in_doubt && of_intent(&stuck.id)).ok_or("not in doubt")?;
     let seen = stuck.find(&store).await?.ok_or("the record has changed")?;
     let decided = Decided::new("the demo", "compared with the gateway's ledger")?;
-    Ok(store.resolve(&seen, &decision(&seen)?, &decided, Policy::RETENTION).await?)
+    Ok(store.resolve(&seen, &decision(&seen)?, &decided, RETENTION).await?)
 }
 
 impl World {
