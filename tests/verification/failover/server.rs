@@ -10,7 +10,7 @@ use std::{sync::LazyLock, time::Duration};
 use axum::{
     Json, Router,
     extract::{FromRequest, Request, State, rejection::JsonRejection},
-    http::StatusCode,
+    http::{StatusCode, request::Parts},
     routing::post,
 };
 use idem::{
@@ -127,6 +127,10 @@ impl Publisher for Broker {
     }
 }
 
+fn account(request: &Parts) -> Option<Scope> {
+    Scope::new(request.headers.get("account").map_or(Ok("42"), |it| it.to_str()).ok()?).ok()
+}
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
@@ -139,21 +143,31 @@ async fn main() -> Result<(), BoxError> {
     store.check().await?;
     let lease = Duration::from_millis(lease.parse()?);
     let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(300)).lease(lease);
-    Worker::new(&store).with(relay).spawn();
 
-    let mut idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok())
-        .policy(Policy::default().lease(lease));
+    let mut idem =
+        Idempotency::recommended(Engine::new(store.clone()), account).policy(Policy::default().lease(lease));
     if doubt_unseen.parse()? {
         idem = idem.doubt_unseen();
     }
+    let charge = idem.resumable(charge);
+    let fast_charge = idem.resumable(fast_charge).first_effect("charge", KEYED);
+    // Its extractor is never held, so its mark may go with the claim.
+    let fast_once = idem.at_most_once(once);
+    let once = idem.at_most_once(once);
+    Worker::new(&store)
+        .route("POST /charges", &charge, store.clone())
+        .route("POST /once", &once, store.clone())
+        .route("POST /charges/fast", &fast_charge, store.clone())
+        .route("POST /once/fast", &fast_once, store.clone())
+        .with(relay)
+        .spawn();
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{} {}", listener.local_addr()?.port(), PostgresStore::pool_options().get_max_connections());
     let app = Router::new()
-        .route("/charges", post(idem.resumable(charge)))
-        .route("/once", post(idem.at_most_once(once)))
-        .route("/charges/fast", post(idem.resumable(fast_charge).first_effect("charge", KEYED)))
-        // Its extractor is never held, so its mark may go with the claim.
-        .route("/once/fast", post(idem.at_most_once(once)))
+        .route("/charges", post(charge))
+        .route("/once", post(once))
+        .route("/charges/fast", post(fast_charge))
+        .route("/once/fast", post(fast_once))
         .route("/consume", post(consume))
         .route("/hold", post(hold))
         // Once the driver has read this line, it has read all earlier ones.

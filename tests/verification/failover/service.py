@@ -16,6 +16,8 @@ from system import PATIENCE, Process, end, now, spawn, until
 ROUTES = ("charges", "once", "consume")
 SERVERS = (0, 1)
 LEASE_MS = 3000
+# A server runs 64 requests of one account at a time, and the faults have to meet more than that.
+ACCOUNTS = 7
 TABLES = """CREATE ROLE shop LOGIN; GRANT ALL ON SCHEMA public TO shop;
     GRANT pg_read_all_stats TO shop; SET ROLE shop;
     CREATE TABLE orders (id uuid DEFAULT gen_random_uuid(), item text, charge text);
@@ -106,6 +108,7 @@ class Service:
         port, operation.server = self.ports[operation.server], 1 - operation.server
         operation.counted += 1
         headers = f"Idempotency-Key: {operation.item}\r\nIdempotency-Attempt: {operation.counted}\r\n"
+        headers += f"Account: {crc32(operation.item.encode()) % ACCOUNTS}\r\n"
         answer = await request(port, f"POST {operation.path()}", operation.item, headers)
         operation.counted -= answer.text == "store-unavailable"
         if answer.status == 201 and not operation.acknowledged:
