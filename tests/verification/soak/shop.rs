@@ -125,10 +125,13 @@ fn worker(store: &Store, provider: Provider, retention: Duration) -> Worker {
         .keep_answers(retention)
         .keep_decisions(retention)
         .with(relay)
-        .look_up(CHARGE, move |case| async move {
-            Ok(provider.find(case.id.key().as_str()).await?.map_or(Finding::DidNotHappen, Finding::Happened))
+        .reconcile(CHARGE, async move |open| {
+            Ok(provider
+                .find(open.case.id.key().as_str())
+                .await?
+                .map_or(Finding::DidNotHappen, Finding::Happened))
         })
-        .look_up_answer("payouts", move |record| async move {
+        .reconcile_handler("payouts", async move |record| {
             Ok(match provider.find(record.id.key().as_str()).await? {
                 Some(charge) => Finding::Happened(StoredResponse::json(201, &charge)?),
                 None => Finding::DidNotHappen,
@@ -155,12 +158,21 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     let account = |request: &Parts| {
         Scope::new(request.headers.get("account").map_or(Ok("42"), |it| it.to_str()).ok()?).ok()
     };
-    let idem = Idempotency::new(engine.clone(), account).policy(policy).store_requests();
-    // The plain handler charges on each call, so the ledger shows if a worker has reached it.
-    let is_rolled_back = std::env::var_os("SOAK_ROLLED_BACK").is_some();
+    let idem = Idempotency::recommended(engine.clone(), account).policy(policy);
+    let shop = Shop { store, provider, retention };
+    let payouts = idem.clone().completable("payouts").at_most_once(pay_out);
+    worker = worker.route("POST /payouts", &payouts, shop.clone());
+    let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
+        // The plain handler charges on each call, so the ledger shows if a worker has reached it.
+        post(pay_out)
+    } else {
+        let charge = idem.resumable(charge);
+        worker = worker.route("POST /charges", &charge, shop.clone());
+        post(charge)
+    };
     let app = Router::new()
-        .route("/charges", if is_rolled_back { post(pay_out) } else { post(idem.resumable(charge)) })
-        .route("/payouts", post(idem.clone().completable("payouts").at_most_once(pay_out)))
+        .route("/charges", charges)
+        .route("/payouts", post(payouts))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
         .layer(RequestBodyLimitLayer::new(4096))
         .layer(RequestDecompressionLayer::new())
@@ -170,8 +182,8 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         .layer(TraceLayer::new_for_http().on_failure(()))
         .route("/consume", post(consume))
         .route("/sql", post(sql))
-        .with_state(Shop { store: store.clone(), provider, retention });
+        .with_state(shop);
     let listener = crate::listen().await?;
-    let worker = worker.finish_all(idem.finisher_of(&app)).spawn();
+    let worker = worker.spawn();
     Ok(stop::run(axum::serve(listener, app).with_graceful_shutdown(terminated), engine, worker).await?)
 }

@@ -20,6 +20,8 @@ CLIENTS, KEPT, CONSUMERS, SAMPLES = 16, 4, 2, 40
 KINDS = ["plain", "busy", "priced", "payout", "lost", "regretted"]
 RETENTION = 30  # seconds
 BURST, LOCK = 1000, 30  # requests at once, and seconds for which the account's row is locked
+# The accounts of a burst. Only the noisy one exceeds its 64 runs on each server.
+ACCOUNTS = ["noisy", "noisy", *(f"branch{number}" for number in range(8))]
 STRANDED = 20  # requests that are abandoned just before the rollback
 # What a resource may gain, beside a quarter, and still count as level: pools fill, and buffers have steps.
 SLACK = {"MB of memory": 8, "open files": 24, "connections": 16, "MB of log": 64}
@@ -94,26 +96,47 @@ class Soak:
         await self.roll_back(steady.command)
 
     async def roll_back(self, command: list[object]) -> None:
-        """A release that does not wrap `/charges` gets no clients. It runs alone, or other workers would win."""
+        """A release that does not wrap `/charges` gets no charges. It runs alone, or other workers would win."""
         old = Server(self.store.folder / "rolled-back.log", command, self.published)
         old.environment = {"SOAK_ROLLED_BACK": "1"}
-
-        async def has_met_all() -> bool:
-            report = await self.store.report()
-            self.counts["met by the rolled-back release"] = report["blocked"]
-            return 0 < report["blocked"] == report["abandoned"]
-
         self.extra += STRANDED
         await asyncio.gather(*(self.abandon(f"stranded{number}-lost", number) for number in range(STRANDED)))
         self.note("kill -9 of both servers, and the rollback")
         await asyncio.gather(*(server.stop(signal.SIGKILL) for server in self.servers))
         try:
             await old.start()
-            await until("the rolled-back release to list the requests as blocked", has_met_all, every=0.5)
+            await self.check_left_alone(old)
             await asyncio.gather(*(server.start() for server in self.servers))
             await old.stop(signal.SIGTERM)
         finally:
             await old.stop(signal.SIGKILL)
+
+    async def check_left_alone(self, old: Server) -> None:
+        """The worker of that release warns once, and neither runs nor blocks the stranded requests."""
+        query = "SELECT key FROM idempotency_key WHERE key LIKE 'stranded%' AND status = 'in_progress'"
+        stranded = set(await old.sql(query))
+        item = "rolledback-lostpayout"
+        self.extra += 1
+
+        async def is_reconciled() -> bool:
+            answer = await request(old.port, "POST /payouts", item, f"Idempotency-Key: {item}\r\n")
+            if answer.status == 201:
+                self.answers[item].add(json.loads(answer.text))
+            return answer.status == 201
+
+        # This payout is in doubt after all of them, so the pass that settles it has met them too.
+        await until("the rolled-back release to settle a payout", is_reconciled, every=0.5)
+        left = set(await old.sql(query))
+        if not stranded or left != stranded:
+            raise RuntimeError(f"the rolled-back release has left {len(left)} of {len(stranded)} requests")
+        report = await self.store.report()
+        # A charge is in doubt once the provider's window is over.
+        if report["blocked"] or report["abandoned"] + report["in_doubt"] < len(stranded):
+            raise RuntimeError(f"{len(stranded)} requests are stranded, and `idem` reports {report}")
+        warnings = [line for line in old.log.read_text().splitlines() if "this worker cannot finish" in line]
+        if len(warnings) != 1 or "POST /charges" not in warnings[0]:
+            raise RuntimeError(f"the rolled-back release has these warnings about its routes: {warnings}")
+        self.counts["met by the rolled-back release"] = len(stranded)
 
     async def deploy(self, server: Server) -> None:
         """Restarts a server that has a slow order, beside clients that stay on it for as long as it answers."""
@@ -157,7 +180,10 @@ class Soak:
             self.note(f"the burst {name} begins")
             self.extra += BURST
             items = [f"{name}{number}-busy" for number in range(BURST)]
-            await asyncio.gather(*(self.abandon(item, number // 100) for number, item in enumerate(items)))
+            accounts = itertools.cycle(ACCOUNTS)
+            await asyncio.gather(
+                *(self.abandon(item, number // 100, next(accounts)) for number, item in enumerate(items))
+            )
 
         async def has(rows: str) -> bool:
             return bool(await steady.sql(f"SELECT 1 FROM {rows} LIMIT 1"))
@@ -185,10 +211,11 @@ class Soak:
         await until("the orders of the second burst", is_booked, every=0.5)
         self.is_rushed = False
 
-    async def abandon(self, item: str, turn: int) -> None:
+    async def abandon(self, item: str, turn: int, account: str = "42") -> None:
         server = self.servers[turn % 2]
         self.abandoned.add(item)
-        answer = await request(server.port, "POST /charges", item, f"Idempotency-Key: {item}\r\n")
+        headers = f"Idempotency-Key: {item}\r\nAccount: {account}\r\n"
+        answer = await request(server.port, "POST /charges", item, headers)
         if answer.status == 201:
             self.answers[item].add(json.loads(answer.text))
         elif answer.text in ("store-unavailable", "effect-not-done"):
