@@ -8,6 +8,7 @@ from contextlib import closing
 from pathlib import Path
 
 from client import request
+from fees import BILLED, FEE
 from servers import Server
 from soak import CLIENTS, RETENTION, Soak
 from stores import TABLES, Postgres
@@ -15,7 +16,8 @@ from system import now, run
 
 # The operations that are open at the move, of each kind, and the answers that are asked for on both sides.
 OPEN, REPLAYED = 5, 100
-COUNT = "SELECT count(*), sum(repeat_until IS -1) FROM idempotency_key WHERE ended_at IS NULL"
+COUNT = f"""SELECT count(*), sum(repeat_until IS -1) FROM idempotency_key
+    WHERE ended_at IS NULL AND key NOT LIKE '{FEE}%'"""
 
 
 class Move(Soak):
@@ -33,12 +35,13 @@ class Move(Soak):
 
     async def move(self) -> None:
         await self.reach(self.operations // 2)
+        await self.hold_fees()
         began, server = now(), self.servers[0]
         recent = [item for item in self.answers if item.endswith("plain")][-REPLAYED:]
         before = [await self.status(server, item) for item in recent]
         # The provider's answers get lost: a charge stays open, and a payout is in doubt.
         charges, payouts = (
-            [f"moved{number}-{kind}" for number in range(OPEN)] for kind in ("lost", "lostpayout")
+            [f"moved{number}{BILLED}-{kind}" for number in range(OPEN)] for kind in ("lost", "lostpayout")
         )
         self.extra += 2 * OPEN
         doubts = [request(server.port, "POST /payouts", it, f"Idempotency-Key: {it}\r\n") for it in payouts]
@@ -85,7 +88,7 @@ class Move(Soak):
                 raise RuntimeError(f"the move met {left} open operations, of which {doubts} were in doubt")
             # The items and charges have only letters, digits, `-` and `_`.
             lines = [f"{TABLES}; DELETE FROM account;"]
-            for table in "orders", "parcels", "account":
+            for table in "orders", "parcels", "fees", "account":
                 rows = ("\t".join(map(str, row)) for row in source.execute(f"SELECT * FROM {table}"))
                 lines += [f"COPY {table} FROM STDIN;", *rows, "\\."]
         await to.script("\n".join(lines))

@@ -40,9 +40,10 @@ class Rotation(Soak):
         return True
 
     async def roll(self, keyring: str) -> None:
-        """One server is killed, so that the other keyring has to resume its operations."""
+        """One server is killed, so that the other keyring has to resume its operations and jobs."""
         if not await self.is_accepted(keyring):
             raise RuntimeError(f"`idem check` refuses the deploy {self.counts['deploys'] + 1}")
+        await self.hold_fees()
         for server in self.servers:
             self.note(f"{server.log.stem} gets the next keyring")
             server.environment = {"IDEM_KEYRING": keyring}

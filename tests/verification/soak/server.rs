@@ -15,12 +15,14 @@ mod stop;
 #[path = "."]
 mod postgres {
     type Store = idem::PostgresStore;
+    mod fee;
     pub(crate) mod shop;
 }
 
 #[path = "."]
 mod sqlite {
     type Store = idem::SqliteStore;
+    mod fee;
     pub(crate) mod shop;
 }
 

@@ -1,4 +1,4 @@
-//! The service: the README's handler with a message, an at-most-once route, a worker and a consumer.
+//! The service: the README's handler with a message and a job, an at-most-once route, a worker and a consumer.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use idem::{
     encryption::Keyring,
     engine::EffectName,
     outbox::{Message, Outgoing, Publisher, Relay},
-    worker::{Finding, Worker},
+    worker::{Finding, OpenEffect, Worker},
 };
 use sqlx::{AssertSqlSafe, Row as _};
 use tower_http::{
@@ -21,7 +21,10 @@ use tower_http::{
     limit::RequestBodyLimitLayer, timeout::TimeoutLayer, trace::TraceLayer,
 };
 
-use super::Store;
+use super::{
+    Store,
+    fee::{self, FEE, Fee},
+};
 use crate::{
     provider::{NO_KEY, Provider},
     stop,
@@ -38,6 +41,7 @@ struct Shop {
     store: Store,
     provider: Provider,
     retention: Duration,
+    fee: Fee,
 }
 
 async fn charge(
@@ -45,13 +49,18 @@ async fn charge(
     State(shop): State<Shop>,
     Json(item): Json<String>,
 ) -> Result<Reply, Problem> {
-    let Shop { store, provider, retention } = shop;
+    let Shop { store, provider, retention, fee } = shop;
     let call = async |key: idem::engine::ProviderKey| Ok(provider.charge(&item, &key.hex()).await?);
     let charge = op.effect(CHARGE, Effect::keyed(retention), call).await?;
     if item.ends_with("slow") {
         tokio::time::sleep_until(tokio::time::Instant::now() + GRACE).await;
     } else if item == "fatal" {
         std::process::abort();
+    }
+    if item.contains("-unbilled") {
+        let mut tx = store.begin(op).await?;
+        tx.emit(fee::message(&fee, &item)?).await?;
+        op = tx.rollback().await;
     }
     let mut tx = store.begin(op).await?;
     sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)")
@@ -65,6 +74,9 @@ async fn charge(
         sqlx::query("SELECT orders FROM account").fetch_all(store.pool()).await?;
     }
     tx.emit(Message::json("order.placed", &item)?).await?;
+    if item.contains("-billed") {
+        tx.emit(fee::message(&fee, &item)?).await?;
+    }
     // Only the stored answer has this word, so the driver can look for it after the sweep.
     Ok(tx.complete(StoredResponse::json(201, &format!("confidential {charge}"))?).await?.into())
 }
@@ -119,18 +131,19 @@ impl Publisher for Broker {
 }
 
 /// Each key is the name of its item.
-fn worker(store: &Store, provider: Provider, retention: Duration) -> Worker {
+fn worker(shop: &Shop) -> Worker {
+    let Shop { ref store, provider, retention, ref fee } = *shop;
     let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(200)).lease(LEASE).keep(GRACE);
+    let find = async move |open: OpenEffect| {
+        Ok(provider.find(open.case.id.key().as_str()).await?.map_or(Finding::DidNotHappen, Finding::Happened))
+    };
     Worker::new(store)
         .keep_answers(retention)
         .keep_decisions(retention)
-        .with(relay)
-        .reconcile(CHARGE, async move |open| {
-            Ok(provider
-                .find(open.case.id.key().as_str())
-                .await?
-                .map_or(Finding::DidNotHappen, Finding::Happened))
-        })
+        .with(relay.job(fee))
+        .job(fee)
+        .reconcile(CHARGE, find)
+        .reconcile(FEE, find)
         .reconcile_handler("payouts", async move |record| {
             Ok(match provider.find(record.id.key().as_str()).await? {
                 Some(charge) => Finding::Happened(StoredResponse::json(201, &charge)?),
@@ -147,19 +160,26 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     }
     store.migrate().await?;
     store.check().await?;
-    let (mut policy, mut worker) = (Policy::default(), worker(&store, provider, retention));
-    if std::env::var_os("SOAK_DEFAULT_TIMES").is_none() {
+    let has_short_times = std::env::var_os("SOAK_DEFAULT_TIMES").is_none();
+    let mut policy = Policy::default();
+    if has_short_times {
         policy =
             policy.lease(LEASE).retention(retention + GRACE).call_within(LEASE).provider_max_delay(GRACE);
-        worker = worker.every(Duration::from_secs(1)).grace(GRACE);
     }
     policy.check()?;
     let engine = Engine::new(store.clone());
     let account = |request: &Parts| {
         Scope::new(request.headers.get("account").map_or(Ok("42"), |it| it.to_str()).ok()?).ok()
     };
+    // A job runs again if its key ends before its message, which a burst can hold up for any time.
+    let fee_policy = policy.clone().retention(Duration::from_hours(30 * 24));
+    let fee = fee::job(&engine, store.clone(), provider, retention).policy(fee_policy);
     let idem = Idempotency::recommended(engine.clone(), account).policy(policy);
-    let shop = Shop { store, provider, retention };
+    let shop = Shop { store, provider, retention, fee };
+    let mut worker = worker(&shop);
+    if has_short_times {
+        worker = worker.every(Duration::from_secs(1)).grace(GRACE);
+    }
     let payouts = idem.clone().completable("payouts").at_most_once(pay_out);
     worker = worker.route("POST /payouts", &payouts, shop.clone());
     let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
@@ -181,6 +201,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         .layer(CompressionLayer::new())
         .layer(TraceLayer::new_for_http().on_failure(()))
         .route("/consume", post(consume))
+        .route("/hold", post(fee::hold))
         .route("/sql", post(sql))
         .with_state(shop);
     let listener = crate::listen().await?;

@@ -12,6 +12,7 @@ from pathlib import Path
 from random import Random
 
 from client import Answer, request
+from fees import BILLED, FEE, audit_fees, billing
 from servers import Server
 from stores import PAGE, TABLES, TOUCH, Chore, Postgres, Sqlite
 from system import HOST, PATIENCE, now, until
@@ -22,6 +23,7 @@ RETENTION = 30  # seconds
 BURST, LOCK = 1000, 30  # requests at once, and seconds for which the account's row is locked
 # The accounts of a burst. Only the noisy one exceeds its 64 runs on each server.
 ACCOUNTS = ["noisy", "noisy", *(f"branch{number}" for number in range(8))]
+HELD = 5  # jobs that are half done at a move, and at each change of the keyring
 STRANDED = 20  # requests that are abandoned just before the rollback
 # What a resource may gain, beside a quarter, and still count as level: pools fill, and buffers have steps.
 SLACK = {"MB of memory": 8, "open files": 24, "connections": 16, "MB of log": 64}
@@ -34,6 +36,7 @@ class Soak:
         self.extra: int = 0  # keys beside those of the clients
         self.began_at: float = now()
         self.servers: list[Server] = []
+        self.provider_port: int = 0
         self.events: deque[str] = deque(maxlen=25)
         self.counts: Counter[str] = Counter()
         self.answers: dict[str, set[str]] = defaultdict(set)
@@ -61,6 +64,7 @@ class Soak:
         provider = Server(self.store.folder / "provider.log", [self.program], self.published)
         try:
             await provider.start()
+            self.provider_port = provider.port
             command = [self.program, self.store.url, provider.port, RETENTION]
             for name in "steady", "restarted":
                 self.servers.append(Server(self.store.folder / f"{name}.log", command, self.published))
@@ -100,7 +104,8 @@ class Soak:
         old = Server(self.store.folder / "rolled-back.log", command, self.published)
         old.environment = {"SOAK_ROLLED_BACK": "1"}
         self.extra += STRANDED
-        await asyncio.gather(*(self.abandon(f"stranded{number}-lost", number) for number in range(STRANDED)))
+        items = [f"stranded{number}{billing(number)}-lost" for number in range(STRANDED)]
+        await asyncio.gather(*(self.abandon(item, number) for number, item in enumerate(items)))
         self.note("kill -9 of both servers, and the rollback")
         await asyncio.gather(*(server.stop(signal.SIGKILL) for server in self.servers))
         try:
@@ -143,7 +148,7 @@ class Soak:
         port, numbers, left = server.port, itertools.count(), list[str]()
 
         async def order(kind: str) -> Answer:
-            item = f"kept{self.begun}x{port}x{next(numbers)}-{kind}"
+            item = f"kept{self.begun}x{port}x{next(numbers)}{BILLED}-{kind}"
             self.extra += 1
             answer = await request(port, "POST /charges", item, f"Idempotency-Key: {item}\r\n")
             if answer.status == 201:
@@ -172,6 +177,25 @@ class Soak:
             answer = await self.ask("/charges", item, f"Idempotency-Key: {item}\r\n", 0)
             self.answers[item].add(json.loads(answer.text))
 
+    async def hold_fees(self) -> None:
+        """Queues jobs that charge their fee, and that only the successors of these servers can book."""
+        prefix = f"held{self.extra}x"
+        self.extra += HELD
+        for server in self.servers:
+            if (answer := await request(server.port, "POST /hold", prefix)).status != 200:
+                raise RuntimeError(f"{server.log.stem} does not hold the fees: {answer}")
+        for number in range(HELD):
+            item = f"{prefix}{number}{BILLED}"
+            answer = await self.ask("/charges", item, f"Idempotency-Key: {item}\r\n", number)
+            self.answers[item].add(json.loads(answer.text))
+
+        async def are_charged() -> bool:
+            ledger = await self.ledger(self.provider_port)
+            return sum(name.startswith(FEE + prefix) for name in ledger) == HELD
+
+        await until("the charges of the held jobs", are_charged, every=0.2)
+        self.counts["jobs held for the next process"] += HELD
+
     async def rush(self) -> None:
         """Two bursts of clients that never retry. The second meets a locked row, and one server is killed."""
         steady, restarted = self.servers
@@ -179,7 +203,7 @@ class Soak:
         async def burst(name: str) -> None:
             self.note(f"the burst {name} begins")
             self.extra += BURST
-            items = [f"{name}{number}-busy" for number in range(BURST)]
+            items = [f"{name}{number}{billing(number)}-busy" for number in range(BURST)]
             accounts = itertools.cycle(ACCOUNTS)
             await asyncio.gather(
                 *(self.abandon(item, number // 100, next(accounts)) for number, item in enumerate(items))
@@ -189,7 +213,8 @@ class Soak:
             return bool(await steady.sql(f"SELECT 1 FROM {rows} LIMIT 1"))
 
         async def is_booked() -> bool:
-            return not await has("idempotency_key WHERE status = 'in_progress'")
+            # The jobs of the first burst may still run when the row is locked.
+            return not await has(f"idempotency_key WHERE status = 'in_progress' AND key NOT LIKE '{FEE}%'")
 
         async def lock() -> None:
             await until("an order of the second burst", lambda: has("orders WHERE item LIKE 'locked%'"))
@@ -264,7 +289,8 @@ class Soak:
         while self.begun < self.operations:
             random = Random(f"{self.seed} {self.begun}")
             [kind] = random.choices(KINDS, [62, 10, 5, 15, 3, 5])
-            item, self.begun = f"{self.begun}-{kind}", self.begun + 1
+            item = f"{self.begun}{billing(self.begun)}-{kind}"
+            self.begun += 1
             operation = group.create_task(self.operate(item, random))
             # A key that a killed process holds does not stop the client's next order.
             while not operation.done() and item not in self.interrupted:
@@ -367,12 +393,19 @@ class Soak:
         server = self.servers[0]
 
         async def is_empty(table: str) -> bool:
+            if dead := await server.sql("SELECT error FROM idempotency_key_outbox WHERE dead_at IS NOT NULL"):
+                raise RuntimeError(f"{len(dead)} messages are dead letters, such as: {dead[0]}")
             return not await server.sql(f"SELECT 1 FROM {table} LIMIT 1")
 
-        for table in "idempotency_key_outbox", "idempotency_key":
+        # The keys of jobs outlast the run.
+        for table in "idempotency_key_outbox", f"idempotency_key WHERE key NOT LIKE '{FEE}%'":
             await until(f"the sweep of {table}", lambda table=table: is_empty(table), every=0.5)
         await self.messages.join()
+        # An operation that has ended meanwhile may have left a message.
+        await until("the last messages", lambda: is_empty("idempotency_key_outbox"), every=0.5)
         ledger = await self.ledger(provider)
+        self.counts["jobs"] = await audit_fees(server, ledger)
+        ledger = {item: keys for item, keys in ledger.items() if not item.startswith(FEE)}
         orders = Counter(await server.sql("SELECT item || ' ' || charge FROM orders"))
         parcels = Counter(await server.sql("SELECT item FROM parcels"))
         for item in self.answers.keys() - self.outlived:

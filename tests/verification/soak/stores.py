@@ -21,6 +21,7 @@ from system import run, until
 
 Chore = Callable[[], Awaitable[object]]
 TABLES = """CREATE TABLE orders (item text, charge text); CREATE TABLE parcels (item text);
+    CREATE TABLE fees (item text, charge text);
     CREATE TABLE account (orders integer); INSERT INTO account VALUES (0); CREATE TABLE notes (note text)"""
 PAGE = "SELECT orders FROM account"
 TOUCH = "UPDATE account SET orders = orders"
