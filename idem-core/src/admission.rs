@@ -66,6 +66,11 @@ impl Admission {
         self.admit(Acquired::try_acquire(&self.permits, self.share.as_ref()))
     }
 
+    pub(crate) fn free_permits(&self) -> usize {
+        let of_scope = self.share.as_ref().map_or(usize::MAX, |share| share.free_permits());
+        self.permits.available_permits().min(of_scope)
+    }
+
     /// Waits for a permit, first come, first served. Returns `None` if there is none until this time.
     ///
     /// # Errors

@@ -46,7 +46,7 @@ use std::{
 };
 
 use crate::{
-    Error, KeyId, KeyStore, Operation, Policy, StoredResponse,
+    Error, KeyId, KeyStore, Operation, Policy, Scope, StoredResponse,
     admission::{Admission, share::Shares},
     fingerprint::Fingerprints,
 };
@@ -223,6 +223,11 @@ impl Engine {
     #[doc(hidden)]
     pub fn is_draining(&self) -> bool {
         !self.admission.is_open()
+    }
+
+    /// Returns the permits of the engine, and those of this scope if scopes are limited.
+    pub(crate) fn admission_of(&self, scope: Option<&Scope>) -> Admission {
+        self.admission.within(self.shares.as_ref().zip(scope).map(|(shares, scope)| shares.of(scope)))
     }
 }
 

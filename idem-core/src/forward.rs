@@ -39,8 +39,8 @@ macro_rules! __forward {
                 impl Search for $store { $crate::__forward!(self, calls(self) => search latest_decisions place
                     list_records count_begun count_states messages_of); }
                 impl OutboxStore for $store { $crate::__forward!(self, calls(self) => claim_messages mark_published
-                    mark_failed release_messages wait_for_messages outbox_depth dead_letters emit_again
-                    retry_dead_letters discard_dead_letters); }
+                    mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth
+                    dead_letters emit_again retry_dead_letters discard_dead_letters); }
             };
         };
     };
@@ -102,6 +102,8 @@ macro_rules! __forward {
     (@release_messages $to:tt) => { $crate::__forward!($to
         release_messages<'a>(token: Uuid, ids: &'a [MessageId]) -> u64); };
     (@wait_for_messages $to:tt) => { $crate::__forward!($to wait_for_messages<'a>(cursor: &'a mut Cursor)); };
+    (@wait_for_jobs $to:tt) => { $crate::__forward!($to wait_for_jobs<'a>(cursor: &'a mut Cursor)); };
+    (@is_in_progress $to:tt) => { $crate::__forward!($to is_in_progress<'a>(id: &'a KeyId) -> bool); };
     (@outbox_depth $to:tt) => { $crate::__forward!($to outbox_depth<>() -> Depth); };
     (@dead_letters $to:tt) => { $crate::__forward!($to dead_letters<>(limit: u32) -> Vec<DeadLetter>); };
     (@emit_again $to:tt) => { $crate::__forward!($to emit_again<'a>(ids: &'a [MessageId]) -> u64); };

@@ -5,6 +5,7 @@
 //! Authors of stores start at [`OutboxStore`].
 
 mod delivery;
+mod job_commits;
 pub(crate) mod message;
 mod publisher;
 pub(crate) mod queued;
@@ -12,6 +13,8 @@ mod relay;
 mod store;
 
 pub use delivery::{INBOX_RETENTION, check_delivery};
+#[doc(hidden)]
+pub use job_commits::JobCommits;
 pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};
 pub use publisher::{MemoryPublisher, Outgoing, Publisher};
 pub use relay::{Relay, RelayReport, event::measure};

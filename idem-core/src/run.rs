@@ -1,6 +1,7 @@
 //! One run of an operation, which controls which task may write the record.
 
 mod batch;
+mod deaths;
 pub(crate) mod early;
 mod effects;
 pub(crate) mod ending;
@@ -53,6 +54,8 @@ pub(crate) struct Run {
     pub(crate) lease: Lease,
     /// `None` for a client.
     listed: Option<Listed>,
+    /// As in [`Facts`](crate::verdict::Facts).
+    is_queued: bool,
     /// The random number of the engine.
     engine: u32,
     /// The deaths that the claim has found.
@@ -97,6 +100,7 @@ pub(crate) struct Claimed {
     /// When the claim was sent. The lease counts from then.
     pub(crate) sent: Instant,
     pub(crate) permit: Permit,
+    pub(crate) is_queued: bool,
 }
 
 /// The operation that a worker has listed and wants to finish.
@@ -165,7 +169,7 @@ impl Run {
         engine: u32,
         listed: Option<Listed>,
     ) -> Arc<Self> {
-        let Claimed { store, policy, request, claim, sent, permit } = claimed;
+        let Claimed { store, policy, request, claim, sent, permit, is_queued } = claimed;
         let has_effects = journal.recorded().next().is_some();
         Arc::new(Self {
             store,
@@ -174,6 +178,7 @@ impl Run {
             lease: Lease::granted(policy.lease_span(), sent),
             policy,
             listed,
+            is_queued,
             engine,
             deaths: journal.tries.deaths,
             has_effects,

@@ -151,6 +151,8 @@ pub(crate) struct Facts {
     pub(crate) reached: Reached,
     pub(crate) stage: Stage,
     pub(crate) caller: Caller,
+    /// The client is a relay, which runs a queued job. It obeys a stop and the limit of deaths, like a worker.
+    pub(crate) is_queued: bool,
     pub(crate) found: Found,
     /// The owners and the operators' decisions that the operation has had before this run.
     pub(crate) earlier_owners: u64,
@@ -172,7 +174,7 @@ pub(crate) struct Facts {
 
     /// An operator has stopped the operation.
     pub(crate) is_stopped: bool,
-    /// The runs of workers before this one that have neither returned nor added a result.
+    /// The runs of workers and relays before this one that have neither returned nor added a result.
     pub(crate) deaths: u32,
     /// How often a reconciliation has found "did not happen" since the last result.
     pub(crate) rounds: u32,
@@ -279,9 +281,11 @@ pub(crate) const MAX_DEATHS: u32 = 3;
 pub(crate) const BLOCKED_FROM_ROUND: u32 = 3;
 pub(crate) const MAX_ROUNDS: u32 = 5;
 
-/// Returns why a worker that [may start](may_start) must not run the work.
+/// Returns why a worker or a relay that [may start](may_start) must not run the work.
 pub(crate) fn bound(facts: &Facts) -> Option<Bound> {
     match facts.caller {
+        _ if facts.is_queued && facts.is_stopped => Some(Bound::Stopped),
+        _ if facts.is_queued && facts.deaths >= MAX_DEATHS => Some(Bound::Deaths),
         Caller::Client | Caller::ClientWithStoredRequest => None,
         Caller::Worker if facts.is_stopped => Some(Bound::Stopped),
         Caller::Worker if facts.deaths >= MAX_DEATHS => Some(Bound::Deaths),
@@ -312,6 +316,16 @@ pub(crate) fn deaths_after(facts: &Facts) -> u32 {
     if facts.has_asked { 0 } else { facts.deaths }
 }
 
+/// Returns whether the run resumes an operation in progress.
+pub(crate) fn is_takeover(facts: &Facts) -> bool {
+    facts.earlier_owners > 0 && facts.found != Found::FailedRecord
+}
+
+/// Returns whether the journal says that this run has died, until the run notes that it has returned.
+pub(crate) fn is_noted_in_advance(facts: &Facts) -> bool {
+    facts.caller == Caller::Worker || (facts.is_queued && is_takeover(facts))
+}
+
 /// Decides how a run ends whose work has returned. `said` is what [`meaning`] has made of its result.
 ///
 /// Only `stage`, `objection` and `is_note_lost` change between the engine's three questions.
@@ -327,8 +341,7 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
     }
     let objection = objection(facts, said);
     // An owner that died may have made a repeatable call too. One that failed has left its own note.
-    let is_takeover = facts.earlier_owners > 0 && facts.found != Found::FailedRecord;
-    let called = (facts.has_unmarked_call || is_takeover) && facts.reached < Reached::PerhapsCalled;
+    let called = (facts.has_unmarked_call || is_takeover(facts)) && facts.reached < Reached::PerhapsCalled;
     let end = match said {
         Said::Success | Said::Refusal if objection.is_none() => End::Complete,
         // The client may never retry, and a worker only finishes what is in progress.
@@ -345,9 +358,8 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
     };
     let note = match end {
         End::ReleaseLease if facts.was_denied_call => Some(Note::Left(Bound::Age)),
-        // A worker has counted its run as a death in advance.
         End::ReleaseLease => {
-            note_of_cause(facts, said).or((facts.caller == Caller::Worker).then_some(Note::Returned))
+            note_of_cause(facts, said).or(is_noted_in_advance(facts).then_some(Note::Returned))
         }
         End::Fail if called || facts.may_be_listed => {
             Some(Note::Failed { called, given_up: facts.may_be_listed })

@@ -76,6 +76,7 @@ impl Outbox {
         message: Message,
     ) -> Result<MessageId, Error> {
         let (id, message) = message.for_outbox(self.keyring.as_ref())?;
+        self.sessions.job_commits().note_added(&message);
         insert(&self.sessions, tx, None, &[(id, message)]).await?;
         Ok(id)
     }
@@ -94,6 +95,9 @@ impl Outbox {
     ) -> Result<Vec<MessageId>, Error> {
         let messages: Vec<_> =
             messages.into_iter().map(|it| it.for_outbox(self.keyring.as_ref())).collect::<Result<_, _>>()?;
+        if let Some((_, job)) = messages.iter().find(|(_, message)| message.is_job()) {
+            self.sessions.job_commits().note_added(job);
+        }
         insert(&self.sessions, tx, None, &messages).await?;
         Ok(messages.iter().map(|(id, _)| *id).collect())
     }

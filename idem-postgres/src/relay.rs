@@ -9,8 +9,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use idem_core::{
+    KeyId,
+    admin::Admin as _,
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, OutboxStore},
+    store::State,
 };
 use uuid::Uuid;
 
@@ -65,6 +68,14 @@ impl OutboxStore for Unencrypted {
 
     async fn wait_for_messages(&self, cursor: &mut Cursor) {
         wake::notified(self, cursor.state()).await;
+    }
+
+    async fn wait_for_jobs(&self, cursor: &mut Cursor) {
+        self.sessions.job_commits().wait(cursor).await;
+    }
+
+    async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError> {
+        Ok(self.find(id).await?.is_some_and(|record| record.state == State::InProgress))
     }
 
     idem_core::__forward!(self, self.0 => outbox_depth dead_letters emit_again retry_dead_letters

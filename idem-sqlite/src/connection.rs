@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use idem_core::outbox::JobCommits;
 use sqlx::{
     ConnectOptions as _, Sqlite, SqliteConnection, SqlitePool, Transaction,
     query::Query,
@@ -44,6 +45,7 @@ pub(crate) struct Database {
     pub(crate) settings: Settings,
     pub(crate) files: Arc<Files>,
     pub(crate) pools: Arc<Pools>,
+    pub(crate) job_commits: JobCommits,
     readers: SqlitePool,
     options: SqliteConnectOptions,
     writer: Arc<Mutex<Writer>>,
@@ -91,6 +93,7 @@ impl Database {
         };
         Ok(Self {
             checkpoints: checkpointer.start()?,
+            job_commits: JobCommits::default(),
             readers: pools::lazy(&options, 4),
             has_told_of_wait: AtomicBool::new(false),
             files,

@@ -42,6 +42,7 @@ impl Outbox {
         self.store.database.files.verify().map_err(|failure| failure.of(ADD))?;
         insert(tx, id, None, &message, clock::now()).await?;
         self.store.database.pools.locked();
+        self.store.database.job_commits.note_added(&message);
         Ok(id)
     }
 

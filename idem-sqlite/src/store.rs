@@ -100,7 +100,7 @@ impl SqliteStore {
     }
 
     /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
-    /// was deleted meanwhile.
+    /// was deleted meanwhile. If this task has added a job, it wakes the store's relays.
     ///
     /// # Errors
     /// `Unknown` if the transaction may be committed: do not acknowledge its event. `Unavailable` if the disk
@@ -118,7 +118,9 @@ impl SqliteStore {
                 return Err(Failure::invalid("the transaction has ended, or a savepoint is still open"));
             }
             let committed = tx.commit().await.map_err(Failure::from);
-            committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)
+            committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)?;
+            self.database.job_commits.wake_if_added();
+            Ok(())
         })
         .await
     }

@@ -72,12 +72,15 @@ async fn the_same_requests_write_the_same_bytes() {
     let shop = Shop::start(&database).await;
     let mut seen = write(&shop).await;
     // Every release passes over an entry of the journal that has only a name, so notes may be added as one.
+    // The sealed journal of a queued job has such a note, so only its plain first line is compared.
     // The header that 0.1.3 stores for a nested route differs in each build.
     let columns = r#"SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
         ('status', status),
         ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
-        ('journal', CASE WHEN key LIKE '%-long' THEN NULL WHEN key LIKE 'sealed%' THEN encode(recovery_data, 'hex')
+        ('journal', CASE WHEN key LIKE '%-long' THEN NULL
+            WHEN key LIKE 'sealed-queued%' THEN split_part(encode(recovery_data, 'hex'), '7d0a', 1)
+            WHEN key LIKE 'sealed%' THEN encode(recovery_data, 'hex')
             ELSE regexp_replace(convert_from(recovery_data, 'UTF8'),
             ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('request', request_route || ' ' || CASE WHEN key LIKE 'nested%' THEN '' ELSE encode(request_data, 'hex') END),

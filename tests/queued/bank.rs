@@ -1,4 +1,4 @@
-//! The provider of payouts, and the receiver of events.
+//! The provider of payouts, a slow one, and the receiver of events.
 
 use std::{
     collections::BTreeSet,
@@ -7,9 +7,10 @@ use std::{
 
 use async_trait::async_trait;
 use idem::{
-    BoxError, Fault,
+    BoxError, Engine, Fault, Job,
     outbox::{Outgoing, Publisher},
 };
+use tokio::sync::watch;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Mood {
@@ -44,6 +45,33 @@ impl Bank {
         }
         books.paid.insert(key);
         if books.mood == Mood::HidesPayment { Err(Fault::unknown("500")) } else { Ok(()) }
+    }
+}
+
+/// A provider whose calls hang until it is opened.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gate {
+    is_open: watch::Sender<bool>,
+    begun: Arc<Mutex<Vec<u32>>>,
+}
+
+impl Gate {
+    pub(crate) fn job(&self, engine: &Engine, name: &str) -> Job<u32, ()> {
+        let gate = self.clone();
+        Job::new(engine, name, async move |_, input: u32| {
+            gate.begun.lock().unwrap().push(input);
+            gate.is_open.subscribe().wait_for(|is_open| *is_open).await?;
+            Ok(())
+        })
+    }
+
+    /// The inputs of the runs so far.
+    pub(crate) fn begun(&self) -> Vec<u32> {
+        self.begun.lock().unwrap().clone()
+    }
+
+    pub(crate) fn open(&self) {
+        self.is_open.send_replace(true);
     }
 }
 

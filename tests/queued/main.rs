@@ -1,4 +1,4 @@
-//! Jobs that a transaction queues and a relay runs, on both stores.
+//! Jobs that a transaction queues and a relay runs, on Postgres.
 
 #![expect(
     clippy::unwrap_used,
@@ -18,7 +18,9 @@ mod postgres {
     use idem_test_support::{Database, elapse_all, postgres};
 
     mod rules;
+    mod schedule;
     pub(crate) mod shop;
+    mod tries;
 
     type Store = idem::PostgresStore;
     type Place = Database;
@@ -33,22 +35,12 @@ mod postgres {
     }
 }
 
+/// `tests/engine/queued.rs` runs the rules on it.
 #[path = "."]
+#[expect(dead_code, reason = "only the stored form and the copy are tested here")]
 mod sqlite {
-    use std::time::Duration;
-
-    mod rules;
+    mod file;
     pub(crate) mod shop;
 
-    type Store = idem::SqliteStore;
-    type Place = tempfile::TempDir;
-
-    async fn open() -> (Store, Place) {
-        let folder = tempfile::tempdir().unwrap();
-        (Store::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await.unwrap(), folder)
-    }
-
-    async fn elapse(store: &Store, by: Duration) {
-        store.__elapse(by).await.unwrap();
-    }
+    use file::{Place, Store, elapse, open};
 }

@@ -229,15 +229,13 @@ async fn dropped_content_ends_the_message_only_of_a_job_that_has_ended() {
 }
 
 #[tokio::test]
-async fn another_input_or_one_that_does_not_decode_is_a_dead_letter_at_once() {
-    for why in ["another input", "does not decode as `i64`", "another payload"] {
+async fn another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once() {
+    for why in ["another input", "another payload"] {
         let shop = Shop::open().await;
         shop.payout.run("a", 500).await.unwrap();
-        let newer = Job::new(&Engine::new(shop.store.clone()), "pay out", async |_, _: String| Ok(()));
         let message = match why {
             "another input" => shop.payout.message("a", 700),
-            "another payload" => Message::new("t", "application/vnd.idem.job.v1+json", "\"secret\""),
-            _ => newer.message("b", "secret".to_owned()),
+            _ => Message::new("t", "application/vnd.idem.job.v1+json", "\"secret\""),
         };
         shop.emit(message.unwrap()).await;
         assert_eq!(shop.relay().pass().await.unwrap().dead, 1);

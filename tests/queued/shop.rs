@@ -6,6 +6,7 @@ use idem::{
     Effect, Engine, Job, Operation,
     outbox::{Message, Relay, RelayReport},
 };
+use tokio::time::{sleep, timeout};
 
 use super::{Place, Store};
 use crate::bank::Bank;
@@ -97,4 +98,19 @@ pub(crate) fn payout(store: &Store, bank: &Bank, effect: Effect) -> Job<i64, ()>
         sqlx::query("INSERT INTO payouts VALUES ($1)").bind(cents).execute(&mut *tx).await?;
         Ok(tx.finish(()).await?)
     })
+}
+
+/// However slow a test is, this relay waits for its jobs.
+pub(crate) fn patient(relay: Relay) -> Relay {
+    relay.lease(Duration::from_hours(1)).within(Duration::from_mins(10))
+}
+
+/// Waits until the condition holds. The limit only ends a test that hangs.
+pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let waiting = async {
+        while !holds().await {
+            sleep(Duration::from_millis(5)).await;
+        }
+    };
+    timeout(Duration::from_mins(2), waiting).await.unwrap();
 }

@@ -1,12 +1,17 @@
 //! The stored form of a queued job, and the ways of queueing one that only Postgres has.
 
+use std::time::Duration;
+
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse, admin::copy,
-    engine::Answer, outbox::Message, postgres::driver::TokioPostgres,
+    engine::Answer, outbox::Message, postgres::driver::TokioPostgres, worker::Worker,
 };
 use sqlx::ConnectOptions as _;
 
-use crate::{postgres::shop as on_postgres, sqlite::shop as on_sqlite};
+use crate::{
+    postgres::shop::{self as on_postgres, State::Ended},
+    sqlite::shop as on_sqlite,
+};
 
 #[tokio::test]
 async fn version_1_keeps_its_bytes() {
@@ -22,6 +27,10 @@ async fn version_1_keeps_its_bytes() {
 #[tokio::test]
 async fn a_write_set_and_another_driver_queue_jobs() {
     let shop = on_postgres::Shop::open().await;
+    // Each commit has to wake it.
+    let relay = on_postgres::patient(shop.relay()).every(Duration::from_hours(24));
+    let _worker = Worker::new(&shop.store).with(relay).spawn();
+    let ended = async || on_postgres::until(async || shop.states().await.iter().all(|it| *it == Ended)).await;
     let (store, message) = (shop.store.clone(), shop.payout.message("write set", 1).unwrap());
     let accept = async move |op: Operation| -> Result<_, BoxError> {
         Ok(store.write_set(op).emit(message).complete(StoredResponse::new(202, "")?).await?)
@@ -30,6 +39,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     let engine = Engine::new(shop.store.clone());
     let answer = engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await;
     assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
+    ended().await;
 
     let url = shop.store.pool().connect_options().to_url_lossy().to_string();
     let connect = async {
@@ -42,7 +52,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     tx.emit(shop.payout.message("driver", 2).unwrap()).await.unwrap();
     tx.commit().await.unwrap();
 
-    shop.relay().pass().await.unwrap();
+    ended().await;
     assert_eq!(shop.booked().await, [1, 2]);
 }
 

@@ -51,6 +51,12 @@ impl Shares {
     }
 }
 
+impl Share {
+    pub(crate) fn free_permits(&self) -> usize {
+        self.permits.available_permits()
+    }
+}
+
 impl Drop for Share {
     fn drop(&mut self) {
         let mut scopes = self.shares.scopes();

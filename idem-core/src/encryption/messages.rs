@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::Encrypted;
 use crate::{
+    KeyId,
     error::StoreError,
     outbox::{
         BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, MessageId, OutboxStore,
@@ -26,5 +27,5 @@ impl<S: OutboxStore> OutboxStore for Encrypted<S> {
     }
 
     crate::__forward!(self, self.store => mark_published mark_failed release_messages wait_for_messages
-        outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters);
+        wait_for_jobs is_in_progress outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters);
 }

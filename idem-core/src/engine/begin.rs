@@ -37,11 +37,15 @@ use crate::{
 pub(super) struct Begin<E> {
     pub(super) store: Arc<dyn KeyStore>,
     pub(super) admission: Admission,
+    /// A permit that the caller has taken already.
+    pub(super) permit: Option<Permit>,
     pub(super) policy: Policy,
     pub(super) request: ClaimRequest,
     pub(super) route: Option<String>,
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) only: Option<Listed>,
+    /// The caller is a relay.
+    pub(super) is_queued: bool,
     /// The random number of the engine.
     pub(super) engine: u32,
     /// Whether the request was sent before, so that a record must exist.
@@ -105,9 +109,10 @@ impl<E: Send + 'static> Started<E> {
 impl<E: Send + 'static> Begin<E> {
     /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a
     /// member waits for one.
-    pub(super) async fn run(self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
+    pub(super) async fn run(mut self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
-        if let Some(permit) = self.admission.enter()? {
+        let permit = if self.permit.is_some() { self.permit.take() } else { self.admission.enter()? };
+        if let Some(permit) = permit {
             return shield(self.claim(permit, group)).await;
         }
         let (begin, seen) = shield(self.look()).await;
@@ -150,8 +155,20 @@ impl<E: Send + 'static> Begin<E> {
             }
             Err(error) => return Err(Error::from(error).reported()),
         };
-        let Self { store, admission, policy, mut request, route, engine, only, resent, is_restored, work } =
-            self;
+        let Self {
+            store,
+            admission,
+            policy,
+            mut request,
+            route,
+            engine,
+            only,
+            is_queued,
+            resent,
+            is_restored,
+            work,
+            ..
+        } = self;
         let (early, blank) = EarlyMark::of(&claim, request.mark.take(), asked).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
@@ -159,7 +176,7 @@ impl<E: Send + 'static> Begin<E> {
         if let Some(deaths) = only.as_ref().and_then(|listed| listed.deaths) {
             journal.tries.deaths = journal.tries.deaths.min(deaths);
         }
-        let claimed = Claimed { store, policy, request, claim, sent, permit };
+        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued };
         let run = Run::new(claimed, journal, early, engine, only);
         Ok(Begun::Running(Started::spawn(Start { run, admission, read, resent, is_restored, work }, group)))
     }

@@ -8,7 +8,7 @@ use crate::{
     event::{self, Failure},
     journal::{Entry, Open},
     run::{Progress, Run},
-    verdict::{Facts, Note, Said, deaths_after},
+    verdict::{Caller, Facts, Note, Said, deaths_after},
 };
 
 pub(super) const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a \
@@ -83,6 +83,10 @@ pub(super) async fn write_note(
         }
     }
     journal.tries.deaths = journal.tries.deaths.min(deaths_after(facts));
+    let is_job_without_client = facts.frees_unused_key && (facts.is_queued || facts.caller == Caller::Worker);
+    if is_job_without_client {
+        journal.tries.has_returned = !matches!(note, Some(Note::Failed { .. }));
+    }
     match note {
         None => return true,
         Some(Note::Returned) => {}

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy, StoredResponse,
+    admission::Permit,
     engine::Reported,
     error::ErrorKind,
     event::{self, Failure},
@@ -50,6 +51,8 @@ pub struct Prepared<'e> {
     request: Option<StoredRequest>,
     route: Option<String>,
     only: Option<Listed>,
+    is_queued: bool,
+    permit: Option<Permit>,
     first: Option<FirstEffect>,
     resent: bool,
     replays_tombstones: bool,
@@ -71,6 +74,8 @@ impl<'e> Prepared<'e> {
             request: None,
             route: None,
             only: None,
+            is_queued: false,
+            permit: None,
             first: None,
             resent: false,
             replays_tombstones: false,
@@ -148,6 +153,11 @@ impl<'e> Prepared<'e> {
         self
     }
 
+    /// Runs a job for a relay, which obeys a stop and the limit of deaths, and may have taken its permit already.
+    pub(crate) fn queued(self, permit: Option<Permit>) -> Self {
+        Self { is_queued: true, permit, ..self }
+    }
+
     /// Runs the work, like [`Engine::run`].
     ///
     /// # Errors
@@ -203,7 +213,20 @@ impl<'e> Prepared<'e> {
 
     /// Checks the options, and builds the claim. `handler` stands for the code of the work.
     fn into_begin<E>(self, work: Work<E>, handler: u64) -> Result<Begin<E>, Error> {
-        let Self { engine, id, fingerprints, policy, request, route, only, first, resent, .. } = self;
+        let Self {
+            engine,
+            id,
+            fingerprints,
+            policy,
+            request,
+            route,
+            only,
+            is_queued,
+            permit,
+            first,
+            resent,
+            ..
+        } = self;
         policy.check()?;
         let mut claim = ClaimRequest::new(id, fingerprints, policy.lease_span(), policy.retention_span())?;
         claim.request = request;
@@ -211,16 +234,17 @@ impl<'e> Prepared<'e> {
         if let Some(first) = first.filter(|_| !resent && !engine.is_restored && engine.store.takes_marks()) {
             claim.mark = first_mark(first.name, first.effect, route.clone(), &policy)?;
         }
-        let share = engine.shares.as_ref().map(|shares| shares.of(claim.id.scope()));
         Ok(Begin {
             store: Arc::clone(&engine.store),
-            admission: engine.admission.within(share),
+            admission: engine.admission_of(Some(claim.id.scope())),
+            permit,
             policy,
             request: claim,
             route,
             engine: engine.number,
             is_restored: engine.is_restored,
             only,
+            is_queued,
             resent,
             work,
         })

@@ -21,7 +21,7 @@ use crate::{
         ending::{Reported, Returned},
         shield::shield,
     },
-    verdict::{Caller, Facts, Note, bound, deaths_after, end_without_work, may_start},
+    verdict::{Caller, Facts, Note, bound, deaths_after, end_without_work, is_noted_in_advance, may_start},
 };
 
 /// Boxed, because the engine would otherwise be compiled again for every handler.
@@ -51,9 +51,11 @@ impl<E: 'static> Start<E> {
             run.doubt_unseen();
         }
         let facts = facts_at_start(&run, read.as_ref().ok(), resent);
+        let was_left = read.as_ref().is_ok_and(|journal| journal.tries.left);
         let may_run = match refusal(&run, read, &facts) {
             Some(error) => Err(error),
             None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
+            None if facts.is_queued => Ok(Box::pin(is_within_bounds(&run, was_left)).await),
             None => Ok(true),
         };
         match may_run {
@@ -122,11 +124,23 @@ async fn count_try(run: &Run) -> Result<bool, Error> {
         return Ok(false);
     }
     progress.journal.tries.deaths += 1;
+    progress.journal.tries.has_returned = false;
     let name = progress.journal.last_name();
     run.settle_journal(&mut progress, &name).await.map(|()| true)
 }
 
-/// Takes that count back, since a call may outlast the drain of a process that stops cleanly.
+/// Returns whether a relay may run the job. Otherwise it leaves the operation to a person, unless that is noted.
+async fn is_within_bounds(run: &Run, was_left: bool) -> bool {
+    let mut progress = run.lock().await;
+    let facts = run.facts(&progress);
+    let Some(bound) = bound(&facts) else { return true };
+    if !was_left {
+        write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
+    }
+    false
+}
+
+/// Takes the count of a death back, since a call may outlast the drain of a process that stops cleanly.
 async fn uncount_try(run: Arc<Run>) {
     let Ok(mut progress) = run.lock_running().await else { return };
     progress.journal.tries.deaths = progress.journal.tries.deaths.min(deaths_after(&run.facts(&progress)));
@@ -169,7 +183,7 @@ async fn stopped(run: &Arc<Run>, admission: &Admission) {
     admission.stopping().await;
     run.is_stopping.store(true, Ordering::Relaxed);
     // Without a call, the end of the run takes the count back.
-    if run.facts_of_claim().caller == Caller::Worker && run.calling().now_or_never().is_none() {
+    if is_noted_in_advance(&run.facts_of_claim()) && run.calling().now_or_never().is_none() {
         shield(uncount_try(Arc::clone(run))).await;
     }
     let calling = run.calling().await;

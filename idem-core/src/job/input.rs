@@ -29,7 +29,7 @@ fn unreadable<I>(scope: &str, error: &serde_json::Error) -> String {
     // Other errors of serde may quote the input.
     let text = Some(error.to_string()).filter(|text| text.starts_with("missing field"));
     format!(
-        "the stored input of the job `{}` does not decode as `{}`: {}; deploy a type that also reads the old form",
+        "the stored input of the job `{}` does not decode as `{}`: {}; deploy a type that also reads this form",
         scope.trim_start_matches(JOB),
         type_name::<I>(),
         text.unwrap_or_else(|| format!("at column {}", error.column()))

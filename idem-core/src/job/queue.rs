@@ -7,19 +7,26 @@ use std::sync::{
 
 use async_trait::async_trait;
 use serde::{Serialize, de::DeserializeOwned};
+use tokio::{
+    sync::{Mutex, Semaphore},
+    time::timeout,
+};
 
 use super::{Job, JobError};
 use crate::{
-    KeyId, Operation, Scope,
+    Error, KeyId, KeyStatus, Operation, Scope,
+    admission::{Admission, Permit},
+    engine::Answer,
     error::Invalid,
     outbox::{
         Message, Relay,
-        queued::{JobRunner, Miss, QueuedJob},
+        queued::{JobRunner, Miss, Permits, QueuedJob},
     },
     store::{JOB, Key, StoredRequest},
 };
 
-const OTHER_INPUT: &str = "the key was used with another input, or its content was dropped before the job had ended, so nothing ran";
+const OTHER_INPUT: &str = "the key was used with another input, or its content was dropped or erased before the job had ended, so nothing ran";
+const STOPPED: &str = "the job is stopped, by an operator or because its runs have died; see `idem show`";
 const ENCRYPTED: &str = "the job is not done, and its cause is left out because of encryption; `idem show` or the \
     log has it";
 
@@ -45,7 +52,9 @@ where
         let input = serde_json::from_slice(request.data()).map_err(|_| Invalid::new("input", "JSON"))?;
         QueuedJob { name: self.own_name().to_owned(), key: id.key().as_str().to_owned(), input }.encode()
     }
+}
 
+impl<I, O> Job<I, O> {
     /// The name as the user has given it.
     fn own_name(&self) -> &str {
         self.name.strip_prefix(JOB).unwrap_or(&self.name)
@@ -54,7 +63,7 @@ where
 
 impl Relay {
     /// Runs the [messages of this job](Job::message) in place of publishing them. Give the job to the
-    /// [worker](crate::worker::Worker::job) too, which finishes it after a decision or beside a dead letter.
+    /// [worker](crate::worker::Worker::job) too, which finishes it after a decision, or after the relay's last try.
     ///
     /// A message ends only when its job has ended or is cancelled. [Jobs](Self#jobs) has the other rules. If the
     /// relay gets two different jobs of one name, it logs an error and lets their messages wait.
@@ -79,28 +88,73 @@ impl Relay {
         self.jobs.insert(job.own_name().to_owned(), has_own_name.then_some(runner));
         self
     }
+
+    /// Limits how many runs of this job the relay and its clones have at once; at least 1. A run counts until it has
+    /// really ended, also after [`within`](Self::within). Its other messages wait without a try.
+    ///
+    /// By default one job may take all [places](Self::concurrency). Other processes and the worker do not count.
+    ///
+    /// ```no_run
+    /// # use idem_core::{Job, outbox::Relay};
+    /// # fn relay(store: impl idem_core::outbox::OutboxStore, mail: Job<u64, ()>) -> Relay {
+    /// Relay::without_publisher(store).job(&mail).job_concurrency(&mail, 2)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn job_concurrency<I, O>(mut self, job: &Job<I, O>, runs: usize) -> Self {
+        let permits = Semaphore::new(runs.clamp(1, Semaphore::MAX_PERMITS));
+        self.job_limits.insert(job.own_name().to_owned(), Arc::new(permits));
+        self
+    }
+}
+
+impl<I> Job<I, ()> {
+    fn admission(&self) -> Admission {
+        self.engine.admission_of(Scope::new(&*self.name).ok().as_ref())
+    }
 }
 
 #[async_trait]
 impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> {
-    async fn run_queued(&self, queued: QueuedJob) -> Result<(), Miss> {
+    async fn run_queued(
+        &self,
+        queued: &QueuedJob,
+        permits: Permits,
+        suspects: Arc<Mutex<()>>,
+    ) -> Result<(), Miss> {
         let dead = |invalid: Invalid| Miss::Dead(invalid.to_string());
-        let id = KeyId::new(Scope::new(&*self.name).map_err(dead)?, Key::new(&queued.key).map_err(dead)?);
+        let id = self.id_of(queued).map_err(dead)?;
         let request = StoredRequest::new(&*self.name, queued.input.get().to_owned()).map_err(dead)?;
-        // Operators find the job's record by this name.
-        let name = id.name();
-        let named = |cause: &str| format!("{name}: {cause}");
-        let input = self.read_input(request.data()).map_err(|cause| Miss::Dead(named(&cause)))?;
+        let named = |cause: &str| self.named(queued, cause);
+        // In a rolling deploy, a newer process may read it.
+        let input = self.read_input(request.data()).map_err(|cause| Miss::Failed(named(&cause)))?;
 
         let work = Arc::clone(&self.work);
         let encrypts = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&encrypts);
-        let work = move |op: Operation| {
+        let Permits { of_engine, of_job } = permits;
+        let work = async move |op: Operation| {
+            let _of_job = of_job;
             told.store(op.run.claim.sealer.is_some(), Ordering::Relaxed);
-            work(op, input)
+            let limit = op.run.policy.max_execution;
+            let Some(alone) = op.run.note_queued_run(suspects).await? else { return work(op, input).await };
+            let mut working = work(op, input);
+            let ended = timeout(limit, &mut working).await;
+            // A job that hangs for longer does not keep the others waiting.
+            drop(alone);
+            match ended {
+                Ok(ended) => ended,
+                Err(_) => working.await,
+            }
         };
+        let answer = self.prepare(id, request).queued(of_engine).run(work).await;
+        if matches!(answer, Ok(Answer::InProgress { .. }))
+            && matches!(self.status(queued).await, Ok(KeyStatus::NeedsRetry))
+        {
+            return Err(Miss::Failed(named(STOPPED)));
+        }
         // Without `replay_tombstones`, a job that was dropped half done does not pass for one that has ended.
-        match self.outcome(self.prepare(id, request).run(work).await) {
+        match self.outcome(answer) {
             Ok(()) | Err(JobError::Cancelled | JobError::Expired) => Ok(()),
             Err(JobError::OtherInput) => Err(Miss::Dead(named(OTHER_INPUT))),
             // The work's error may quote the input.
@@ -110,6 +164,26 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
                 Err(Miss::Failed(named(&error.to_string())))
             }
         }
+    }
+
+    fn id_of(&self, queued: &QueuedJob) -> Result<KeyId, Invalid> {
+        Ok(KeyId::new(Scope::new(&*self.name)?, Key::new(&queued.key)?))
+    }
+
+    async fn status(&self, queued: &QueuedJob) -> Result<KeyStatus, Error> {
+        self.engine.status(&self.id_of(queued)?).await
+    }
+
+    fn named(&self, queued: &QueuedJob, cause: &str) -> String {
+        self.id_of(queued).map_or_else(|_| cause.to_owned(), |id| format!("{}: {cause}", id.name()))
+    }
+
+    fn permit(&self) -> Option<Permit> {
+        self.admission().enter().ok()?
+    }
+
+    fn free_permits(&self) -> usize {
+        self.admission().free_permits()
     }
 
     fn is_draining(&self) -> bool {

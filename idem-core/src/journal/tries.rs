@@ -17,6 +17,9 @@ pub(crate) struct Tries {
     /// them, since another process may still lead to a plain handler.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) misses: u32,
+    /// The last run of a job by a relay or a worker has returned. Each takes this back before it resumes the job.
+    #[serde(rename = "returned", skip_serializing_if = "is_default")]
+    pub(crate) has_returned: bool,
     /// A worker has met a bound. Any later run or decision takes this back, and the next worker judges anew.
     #[serde(skip_serializing_if = "is_default")]
     pub(crate) left: bool,

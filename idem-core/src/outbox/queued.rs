@@ -1,13 +1,14 @@
 //! A job as a message: its stored form, and what a relay needs to run it.
 
-use std::fmt::Debug;
+use std::{fmt::Debug, sync::Arc};
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
 use super::{Message, Outgoing};
-use crate::error::Invalid;
+use crate::{Error, KeyId, KeyStatus, admission::Permit, error::Invalid};
 
 /// How the content type of every version begins. It is never sealed, so each relay knows a job from an event.
 const ANY_VERSION: &str = "application/vnd.idem.job.";
@@ -30,15 +31,59 @@ pub(crate) struct QueuedJob {
 pub(crate) enum Miss {
     /// It is tried again after a pause.
     Failed(String),
+    /// Its job has had the last try and is still open, so it is no dead letter.
+    Open(String),
     /// No try can succeed, so it becomes a dead letter.
     Dead(String),
+}
+
+impl Miss {
+    /// For a message that has had all its tries, and whose last claim ended without a result.
+    pub(super) fn abandoned(message: &Outgoing) -> Self {
+        let count = message.tries();
+        Self::Dead(format!("claimed {count} times, and the last relay stopped without recording a result"))
+    }
+
+    pub(super) fn cause(&self) -> &str {
+        let (Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause)) = self;
+        cause
+    }
+
+    pub(super) const fn is_final(&self) -> bool {
+        matches!(self, Self::Dead(_))
+    }
+}
+
+/// What a relay takes before it starts a job, so that a full engine costs no try. The run holds both to its end.
+#[derive(Default)]
+pub(crate) struct Permits {
+    pub(crate) of_engine: Option<Permit>,
+    pub(crate) of_job: Option<OwnedSemaphorePermit>,
 }
 
 /// A job of any input and result.
 #[async_trait]
 pub(crate) trait JobRunner: Debug + Send + Sync {
     /// Returns `Ok` only if the job has ended or is cancelled. The text of a miss is stored without encryption.
-    async fn run_queued(&self, queued: QueuedJob) -> Result<(), Miss>;
+    /// A run whose last one never returned holds the lock `suspects`.
+    async fn run_queued(
+        &self,
+        queued: &QueuedJob,
+        permits: Permits,
+        suspects: Arc<Mutex<()>>,
+    ) -> Result<(), Miss>;
+
+    fn id_of(&self, queued: &QueuedJob) -> Result<KeyId, Invalid>;
+
+    async fn status(&self, queued: &QueuedJob) -> Result<KeyStatus, Error>;
+
+    /// Puts the name of the job's operation before a cause, since operators find its record by that.
+    fn named(&self, queued: &QueuedJob, cause: &str) -> String;
+
+    /// Returns `None` if the engine is full or drains.
+    fn permit(&self) -> Option<Permit>;
+
+    fn free_permits(&self) -> usize;
 
     fn is_draining(&self) -> bool;
 }
@@ -47,12 +92,23 @@ pub(super) fn is_job(message: &Outgoing) -> bool {
     message.content_type().starts_with(ANY_VERSION)
 }
 
+/// The topic only groups messages, for claims, for pauses and for operators. The payload has the exact name.
+pub(super) fn topic_of(name: &str) -> String {
+    format!("{TOPIC}{}", name.replace(|it: char| it.is_whitespace() || it.is_control(), "_"))
+}
+
+impl Message {
+    /// Returns whether this message queues a job. Not a stable interface.
+    #[doc(hidden)]
+    pub fn is_job(&self) -> bool {
+        self.content_type().starts_with(ANY_VERSION)
+    }
+}
+
 impl QueuedJob {
     pub(crate) fn encode(&self) -> Result<Message, Invalid> {
-        // The topic only groups messages, for pauses and for operators. The payload has the exact name.
-        let name = self.name.replace(|it: char| it.is_whitespace() || it.is_control(), "_");
         let payload = serde_json::to_vec(self).map_err(|_| Invalid::new("input", "JSON"))?;
-        Message::new(format!("{TOPIC}{name}"), VERSION_1, payload)
+        Message::new(topic_of(&self.name), VERSION_1, payload)
     }
 
     /// Returns `None` for a version that this code does not know.

@@ -4,6 +4,11 @@ mod attempt;
 mod batch;
 pub(crate) mod event;
 mod health;
+mod job;
+mod jobs;
+mod outcomes;
+mod pause;
+mod wakes;
 
 use std::{
     collections::HashMap,
@@ -12,16 +17,23 @@ use std::{
 };
 
 use async_trait::async_trait;
-use tokio::time::{Instant, timeout};
-use tracing::warn;
+use tokio::{
+    sync::Semaphore,
+    time::{Instant, sleep_until, timeout},
+};
 
-use super::{Cursor, OutboxStore, Publisher, queued::JobRunner};
+use super::{
+    Cursor, OutboxStore, Publisher,
+    queued::{JobRunner, topic_of},
+};
 use crate::{
     error::StoreError,
     worker::{Stop, Task, job_names::JobNames},
 };
 use batch::{Batch, Stops};
 use health::Health;
+use jobs::Scheduler;
+use wakes::{Wakes, next_search};
 
 /// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
 const FAILED_BATCHES: u32 = 10;
@@ -81,12 +93,20 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a publisher.
 /// The message counts as published when the job has ended or is cancelled.
 ///
-/// * Every failure of a job counts as a try, with the pauses above. So does a job that is in doubt, or that takes
-///   longer than [`within`](Self::within). The latter goes on, and a later try finds that it has ended.
-/// * The message becomes a dead letter at once if its key was used with another input, or if the input does not decode.
+/// * Jobs have [places](Self::concurrency) of their own, so they hold up no event. When a job ends, the next one takes
+///   its place. The name with the fewest running jobs comes first, and among its jobs the one that is due longest.
+/// * A job that this process commits through its store starts at once. Others wait for [the next poll](Self::every).
+/// * Every failure of a job counts as a try, with the pauses above and some jitter. So does a job that is in doubt or
+///   stopped, whose input does not decode, or that takes longer than [`within`](Self::within). The last one goes on,
+///   and a later try finds that it has ended. A job for which its engine has no permit waits without a try.
+/// * After the last try, the message is no dead letter while its operation is open or in doubt. The relay then reads
+///   its status at the longest pause, and only the [worker](crate::worker::Worker::job) runs it. A relay that
+///   [skips dead letters](Self::skip_dead_letters) makes one all the same.
+/// * The message becomes a dead letter at once if its key was used with another input.
+/// * The relay obeys a [stop](crate::admin::stop). It resumes one job at a time whose last run never returned, and
+///   leaves it to an operator after three such runs.
 /// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to other
 ///   relays for five seconds.
-/// * Jobs say nothing about the broker, but they share the batches with events. So slow jobs delay events.
 ///
 /// # Metrics
 ///
@@ -105,6 +125,10 @@ pub struct Relay {
     /// By name. `None` if the name stands for two jobs.
     pub(crate) jobs: HashMap<String, Option<Arc<dyn JobRunner>>>,
     pub(crate) job_names: JobNames,
+    /// The permits of the jobs that have a limit of their own, by name.
+    pub(crate) job_limits: HashMap<String, Arc<Semaphore>>,
+    /// Held by the run of a job whose last run never returned.
+    suspects: Arc<tokio::sync::Mutex<()>>,
     batch: u32,
     concurrency: usize,
     lease: Duration,
@@ -150,6 +174,8 @@ impl Relay {
             publisher: None,
             jobs: HashMap::new(),
             job_names: JobNames::default(),
+            job_limits: HashMap::new(),
+            suspects: Arc::default(),
             batch: 100,
             concurrency: 16,
             lease: Duration::from_mins(1),
@@ -163,15 +189,16 @@ impl Relay {
         }
     }
 
-    /// Sets how many messages are claimed at once. Default: 100; 1 to 10 000.
+    /// Sets the most messages that are claimed at once. Default: 100; 1 to 10 000.
     #[must_use]
     pub fn batch(mut self, messages: u32) -> Self {
         self.batch = messages.clamp(1, 10_000);
         self
     }
 
-    /// Sets how many messages of a batch are published or run at the same time. Default: 16; at least 1. A job that
-    /// outlasts [`within`](Self::within) no longer counts, so only the engine limits those.
+    /// Sets how many events are published at the same time, and how many jobs run beside them. Default: 16; at least
+    /// 1. A job that outlasts [`within`](Self::within) no longer counts, so only the engine and
+    /// [`job_concurrency`](Self::job_concurrency) limit those.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
         self.concurrency = messages.max(1);
@@ -232,8 +259,8 @@ impl Relay {
         self
     }
 
-    /// Publishes batches until no message is due, or until it has published a thousand batches. It also tries
-    /// the paused topics.
+    /// Publishes events and runs jobs until no message is due, or until it has claimed a thousand batches. It also
+    /// tries the paused topics, and leaves the jobs for which no permit is free. It returns when all results are recorded.
     ///
     /// # Errors
     /// The errors of the store. Messages that were published but could not be marked are published again after the lease.
@@ -242,10 +269,34 @@ impl Relay {
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
         self.health().resume();
-        self.pass_until(&|| false).await
+        let wakes = Wakes::default();
+        if self.own_jobs().next().is_none() {
+            return self.publish_events(&|| false, &wakes).await;
+        }
+        let mut jobs = Scheduler::new(self, &wakes);
+        let mut report = RelayReport::default();
+        for _ in 0..BATCHES {
+            let events = self.publish_events(&|| false, &wakes);
+            let (of_events, of_jobs) = if self.publisher.is_some() {
+                tokio::join!(biased; events, jobs.pass())
+            } else {
+                // It only gives messages back, and another relay may wait for them.
+                (events.await, jobs.pass().await)
+            };
+            let (of_events, of_jobs) = (of_events?, of_jobs?);
+            report.add(of_events);
+            report.add(of_jobs);
+            // A job may have emitted an event, and each may have waited for the other in an order key.
+            let has_moved =
+                of_jobs.claimed > of_jobs.failed - of_jobs.dead || of_events.published + of_events.dead > 0;
+            if !has_moved || report.claimed >= BATCHES as u64 * u64::from(self.batch) {
+                break;
+            }
+        }
+        Ok(report)
     }
 
-    async fn pass_until(&self, stops: &Stops<'_>) -> Result<RelayReport, StoreError> {
+    async fn publish_events(&self, stops: &Stops<'_>, wakes: &Wakes) -> Result<RelayReport, StoreError> {
         let (mut report, mut cursor, mut failed) = (RelayReport::default(), Cursor::default(), 0);
         // While nothing else is due, paused topics get turns for their new messages.
         let mut turn_until: Option<Instant> = None;
@@ -254,7 +305,7 @@ impl Relay {
                 break;
             }
             let published = batch::publish(self, &mut cursor, turn_until.is_some(), stops).await?;
-            let Some(Batch { report: batch, has_left_some }) = published else {
+            let Some(Batch { report: batch, has_left_some, has_order_keys }) = published else {
                 if turn_until.is_some() || self.health().first_tries().is_empty() {
                     break;
                 }
@@ -262,6 +313,9 @@ impl Relay {
                 continue;
             };
             report.add(batch);
+            if has_order_keys {
+                wakes.jobs.notify_one();
+            }
             let has_misses = batch.failed > batch.dead || has_left_some;
             let has_failed = has_misses && turn_until.is_none() && self.health().has_pauses();
             failed = if batch.published > 0 { 0 } else { failed + u32::from(has_failed) };
@@ -275,6 +329,56 @@ impl Relay {
         Ok(report)
     }
 
+    async fn run_events(&self, mut stop: Stop, wakes: &Wakes) {
+        let mut listener = Cursor::default();
+        let mut looked_at: Option<Instant> = None;
+        while !stop.is_asked() {
+            let began = Instant::now();
+            if let Err(error) = self.publish_events(&|| stop.is_asked(), wakes).await {
+                event::pass_failed(&error);
+            }
+            let may_search_at = next_search(began);
+            if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {
+                looked_at = Some(Instant::now());
+                event::measure(&*self.store).await;
+            }
+            let woken = async {
+                sleep_until(may_search_at).await;
+                wakes.events.notified().await;
+            };
+            tokio::select! {
+                () = self.store.wait_for_messages(&mut listener), if self.listening => wakes.jobs.notify_one(),
+                () = woken, if !self.jobs.is_empty() => {}
+                _ = timeout(self.every, stop.asked()) => {}
+            }
+        }
+    }
+
+    async fn run_jobs(&self, stop: Stop, wakes: &Wakes) {
+        let pass_on_commits = async {
+            let mut cursor = Cursor::default();
+            loop {
+                self.store.wait_for_jobs(&mut cursor).await;
+                wakes.jobs.notify_one();
+            }
+        };
+        tokio::select! {
+            biased;
+            () = Scheduler::new(self, wakes).run(stop) => {}
+            () = pass_on_commits => {}
+        }
+    }
+
+    /// The jobs that this relay can run, each with its topic and its name.
+    fn own_jobs(&self) -> impl Iterator<Item = (String, &str, &Arc<dyn JobRunner>)> {
+        self.jobs.iter().filter_map(|(name, job)| Some((topic_of(name), name.as_str(), job.as_ref()?)))
+    }
+
+    /// How long the relay waits for one message.
+    fn wait(&self) -> Duration {
+        self.within.min(self.lease / 2)
+    }
+
     fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -284,22 +388,13 @@ impl Relay {
 impl Task for Relay {
     /// Publishes messages until it has to stop, and then finishes the batch that has begun, but begins no further job.
     /// A failed pass is logged, and the next one starts after the pause.
-    async fn run(self: Box<Self>, mut stop: Stop) {
-        let mut listener = Cursor::default();
-        let mut looked_at: Option<Instant> = None;
-        while !stop.is_asked() {
-            if let Err(error) = self.pass_until(&|| stop.is_asked()).await {
-                warn!(%error, "relaying failed; trying again after the pause");
-            }
-            if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {
-                looked_at = Some(Instant::now());
-                event::measure(&*self.store).await;
-            }
-            tokio::select! {
-                () = self.store.wait_for_messages(&mut listener), if self.listening => {}
-                _ = timeout(self.every, stop.asked()) => {}
-            }
+    async fn run(self: Box<Self>, stop: Stop) {
+        let wakes = Wakes::default();
+        let events = self.run_events(stop.clone(), &wakes);
+        if self.own_jobs().next().is_none() {
+            return events.await;
         }
+        tokio::join!(events, self.run_jobs(stop, &wakes));
     }
 }
 

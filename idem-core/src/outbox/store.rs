@@ -11,7 +11,7 @@ use super::{
     message::{FIELD, context},
 };
 use crate::{
-    StoredResponse,
+    KeyId, StoredResponse,
     error::StoreError,
     store::OperationId,
     values::keyring::{Keyring, SealedValue, Unopened},
@@ -61,6 +61,18 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
         pending::<()>().await;
     }
 
+    /// Returns when this process may have committed a [job](crate::Job::message); by default never. A relay that has
+    /// jobs calls it again and again with one `cursor`, and then looks for them before its next poll.
+    async fn wait_for_jobs(&self, _cursor: &mut Cursor) {
+        pending::<()>().await;
+    }
+
+    /// Returns whether the key has a record in progress; by default `false`. A relay asks this after the last try of
+    /// a job whose status is `NeedsRetry`. If that job is stopped and has not failed, its message is no dead letter.
+    async fn is_in_progress(&self, _id: &KeyId) -> Result<bool, StoreError> {
+        Ok(false)
+    }
+
     /// Counts the waiting messages and the dead letters.
     async fn outbox_depth(&self) -> Result<Depth, StoreError>;
 
@@ -97,6 +109,9 @@ pub struct BatchRequest {
     /// Those of the paused topics whose messages may be claimed as long as they have no recorded error. A store
     /// that ignores this makes new messages wait behind those for a dead receiver.
     pub first_tries: Vec<String>,
+    /// If it is set, all other topics are left out, like paused ones. A relay claims its jobs with it. From a store
+    /// that ignores this, the relay gives the other messages back, and then pauses their topics.
+    pub only_topics: Option<Vec<String>>,
 }
 
 impl BatchRequest {
@@ -109,6 +124,7 @@ impl BatchRequest {
             skip_dead_letters: false,
             paused_topics: Vec::new(),
             first_tries: Vec::new(),
+            only_topics: None,
         }
     }
 }

@@ -15,6 +15,7 @@ impl Run {
                 None if is_stored => Caller::ClientWithStoredRequest,
                 None => Caller::Client,
             },
+            is_queued: self.is_queued,
             found: self.claim.found(),
             earlier_owners: fence.token.saturating_sub(1),
             may_be_listed: is_stored

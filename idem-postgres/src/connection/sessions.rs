@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::Scope;
+use idem_core::{Scope, outbox::JobCommits};
 use sqlx::postgres::{PgConnection, PgPool};
 use tokio::{
     runtime::Handle,
@@ -50,6 +50,7 @@ struct Shared {
     /// The size of the pool.
     most: usize,
     gate: Gate,
+    job_commits: JobCommits,
     /// The permits for transactions that all scopes share, where calls have groups and where they have none.
     permits: [Arc<Semaphore>; 2],
     #[cfg(feature = "__test")]
@@ -81,6 +82,7 @@ impl Sessions {
         let late_after = opener.server.moment().min(Duration::from_secs(1));
         let most = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
         let shared = Arc::new(Shared {
+            job_commits: JobCommits::default(),
             gate: Gate::new(late_after, settings.call_timeout),
             // A quarter of the places for transactions stays for scopes that have none.
             permits: [true, false].map(|has_groups| {
@@ -184,6 +186,10 @@ impl Sessions {
     /// The runtime for a task that other callers wait for.
     pub(crate) fn runtime(&self) -> Handle {
         self.server().home.runtime()
+    }
+
+    pub(crate) fn job_commits(&self) -> &JobCommits {
+        &self.0.job_commits
     }
 
     pub(crate) fn gate(&self) -> &Gate {

@@ -236,7 +236,7 @@ async fn commit<T: Transaction>(
 ) -> Result<(), StoreError> {
     tx.foreign.check_open().await?;
     (&mut tx, claim).write_first(writes).await?;
-    tx.foreign.commit(Failure::of_handler).await
+    tx.commit_open(Failure::of_handler).await
 }
 
 impl<T: Transaction> Writer for (&mut Tx<T>, &Claim) {

@@ -16,7 +16,7 @@ use serde::{Deserialize, de::IgnoredAny};
 use super::Transaction;
 use crate::{
     PostgresStore,
-    connection::{Foreign, Texts},
+    connection::{Failure, Foreign, Texts},
     inbox, outbox,
     sql::Statement,
 };
@@ -30,6 +30,7 @@ pub struct Tx<T: Transaction> {
     pub(super) store: PostgresStore,
     /// `None` without an operation.
     pub(super) messages: Option<MessageCounter>,
+    pub(super) has_job: bool,
 }
 
 #[derive(Deserialize)]
@@ -58,7 +59,7 @@ impl PostgresStore {
 
     pub(super) async fn adopt<T: Transaction>(&self, transaction: T) -> Result<Tx<T>, StoreError> {
         let foreign = Box::pin(Foreign::begin(&self.sessions, transaction)).await?;
-        Ok(Tx { foreign, store: self.clone(), messages: None })
+        Ok(Tx { foreign, store: self.clone(), messages: None, has_job: false })
     }
 }
 
@@ -95,6 +96,7 @@ impl<T: Transaction> Tx<T> {
     }
 
     async fn insert(&mut self, messages: &[(MessageId, Message)]) -> Result<(), StoreError> {
+        self.has_job |= messages.iter().any(|(_, message)| message.is_job());
         let operation = self.messages.as_ref().map(MessageCounter::operation);
         let values = outbox::added(Texts::default(), operation, messages);
         let added = self.foreign.send_batch::<IgnoredAny>(Statement::OutboxAdd, values).await;
@@ -136,7 +138,16 @@ impl<T: Transaction> Tx<T> {
     /// A dropped call may have committed.
     pub async fn commit(mut self) -> Result<(), StoreError> {
         self.foreign.check_open().await?;
-        self.foreign.commit(|failure| failure).await
+        self.commit_open(|failure| failure).await
+    }
+
+    /// Commits, and wakes the store's relays for a job.
+    pub(super) async fn commit_open(self, judge: fn(Failure) -> Failure) -> Result<(), StoreError> {
+        self.foreign.commit(judge).await?;
+        if self.has_job {
+            self.store.sessions.job_commits().wake();
+        }
+        Ok(())
     }
 }
 

@@ -103,12 +103,18 @@ impl PostgresStore {
         let bind = |query: Bound<'static>| query.bind(micros(older_than)).bind(i64::from(limit));
         let rows = self.call(kind).answer(Statement::OldAnswers, bind).await?;
         let has_parts = !rows.is_empty() && self.has_parts(kind).await?;
-        self.take_content(kind, has_parts, rows.iter().collect()).await
+        self.take_content(kind, has_parts, rows.iter().collect(), StoredResponse::expired_unfinished()).await
     }
 
     /// Applies `state::tombstone` to listed records, or `state::dropped` if they are listed for their age. Only a
-    /// failed one is read, and a damaged one may have done something.
-    async fn take_content(&self, kind: Kind, has_parts: bool, rows: Vec<&PgRow>) -> Result<u64, StoreError> {
+    /// failed one is read, and a damaged one may have done something. Such a record gets the response `of_failure`.
+    async fn take_content(
+        &self,
+        kind: Kind,
+        has_parts: bool,
+        rows: Vec<&PgRow>,
+        of_failure: StoredResponse,
+    ) -> Result<u64, StoreError> {
         let [mut done, mut unfinished, mut not_done] = <[Seen; 3]>::default();
         let mut frees_at = None;
         for row in rows.into_iter().map(|row| Columns::of(row, kind.label())) {
@@ -122,14 +128,13 @@ impl PostgresStore {
                     not_done.add(&row)?;
                 }
                 Err(error) if error.kind() != StoreErrorKind::Corrupt => return Err(error),
-                Ok(_) | Err(_) if kind == Kind::DropAnswers => unfinished.add(&row)?,
-                Ok(_) | Err(_) => done.add(&row)?,
+                Ok(_) | Err(_) => unfinished.add(&row)?,
             }
         }
         let mut replaced = 0;
         for (seen, answer, expires_at) in [
             (done, StoredResponse::expired(), None),
-            (unfinished, StoredResponse::expired_unfinished(), None),
+            (unfinished, of_failure, None),
             (not_done, StoredResponse::cancelled(), frees_at),
         ] {
             replaced += self.entomb(kind, has_parts, &seen, &answer, [None, expires_at]).await?;
@@ -204,7 +209,9 @@ impl PostgresStore {
                 }
             }
             let found = ended.len() as u64;
-            let replaced = if dry_run { found } else { self.take_content(kind, has_parts, ended).await? };
+            let of_failure = state::erased_failure(scope);
+            let replaced =
+                if dry_run { found } else { self.take_content(kind, has_parts, ended, of_failure).await? };
             erased.records += replaced;
             if replaced == found {
                 for id in &open {

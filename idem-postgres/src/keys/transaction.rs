@@ -34,6 +34,7 @@ pub(crate) struct Open {
     pub(super) store: PostgresStore,
     claim: Arc<Claim>,
     messages: MessageCounter,
+    has_job: bool,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -83,6 +84,7 @@ impl Open {
             store: store.clone(),
             claim: Arc::clone(claim),
             messages: MessageCounter::new(claim, step),
+            has_job: false,
             _permit: permit,
         })
     }
@@ -99,6 +101,7 @@ impl Open {
 
     /// Adds a message, with an id that is derived from the operation.
     pub(crate) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        self.has_job |= message.is_job();
         let (id, message) = self.messages.for_outbox(message);
         let operation = Some(self.messages.operation());
         outbox::insert(&self.store.sessions, &mut self.tx, operation, &[(id, message)]).await?;
@@ -106,6 +109,7 @@ impl Open {
     }
 
     pub(crate) async fn emit_all(&mut self, messages: Vec<Message>) -> Result<Vec<MessageId>, Error> {
+        self.has_job |= messages.iter().any(Message::is_job);
         let messages: Vec<_> =
             messages.into_iter().map(|message| self.messages.for_outbox(message)).collect();
         let operation = Some(self.messages.operation());
@@ -163,7 +167,11 @@ impl Open {
             );
         }
         let until = Instant::now() + self.store.settings.call_timeout;
-        self.tx.commit(until).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))
+        self.tx.commit(until).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))?;
+        if self.has_job {
+            self.store.sessions.job_commits().wake();
+        }
+        Ok(())
     }
 }
 

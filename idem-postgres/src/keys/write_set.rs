@@ -102,6 +102,7 @@ impl WriteSet {
         };
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let mut counter = MessageCounter::new(&claim, "");
+        let queues_in = messages.iter().any(Message::is_job).then(|| store.sessions.clone());
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
         let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
         let (mut repeats, again) = (0..REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
@@ -114,7 +115,11 @@ impl WriteSet {
             let writes = Writes { claim, deferred, statements, messages, response, retention };
             sent.get_or_init(|| Arc::new(writes)).commit(&store, patience).await
         };
-        operation.complete_or_repeat(response, commit, again).await
+        let completed = operation.complete_or_repeat(response, commit, again).await?;
+        if let Some(sessions) = queues_in {
+            sessions.job_commits().wake();
+        }
+        Ok(completed)
     }
 
     fn push<'q>(mut self, mut query: impl Execute<'q, Postgres>, needs_one_row: bool) -> Self {

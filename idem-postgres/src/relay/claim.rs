@@ -89,6 +89,7 @@ impl Place {
                 .bind(&keys)
                 .bind(&floors)
                 .bind(&request.first_tries)
+                .bind(&request.only_topics)
         };
         let mut batch = Batch::default();
         for row in store.call(Kind::Relay).answer(Statement::OutboxClaim, bind).await? {

@@ -31,8 +31,8 @@ ON CONFLICT (id) DO NOTHING")
 sql! {
     /// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
     /// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out, except for the
-    /// messages of the topics `$10` that have not failed yet. The order keys `$8` are searched only from the numbers `$9` on;
-    /// `backlog.rs` says when that is right.
+    /// messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are all topics but those. The order
+    /// keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
     ///
     /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
     /// A committed message is due until it is marked, no matter how late its commit is or which number it has.
@@ -51,12 +51,14 @@ p AS MATERIALIZED (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM {outbox} m LEFT JOIN LATERAL (
     SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
       THEN e.due_at ELSE 'infinity' END AS due_at FROM {outbox} e
     WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
     AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
+    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
     AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
   ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),

@@ -15,7 +15,7 @@ impl PostgresStore {
     ///
     /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait for a
     /// synchronous standby was cancelled. This one does not, and it overrides `synchronous_commit = off`. It
-    /// costs one more round trip, and two with such a standby.
+    /// costs one more round trip, and two with such a standby. If this task has added a job, it wakes the store's relays.
     ///
     /// # Errors
     /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error nothing
@@ -35,6 +35,8 @@ impl PostgresStore {
             return refused(StoreErrorKind::Invalid, "a savepoint is still open");
         }
         self.sessions.greet().await.map_err(failed)?;
-        tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)
+        tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)?;
+        self.sessions.job_commits().wake_if_added();
+        Ok(())
     }
 }

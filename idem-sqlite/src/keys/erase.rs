@@ -76,7 +76,7 @@ impl SqliteStore {
         }
         let old = sqlx::query_scalar(OLD).bind(write.time() - micros(older_than)).bind(limit);
         let ids = old.fetch_all(&mut *write).await?;
-        entomb(&ids, Some(write.time()), &mut write).await?;
+        entomb(&ids, StoredResponse::expired_unfinished(), Some(write.time()), &mut write).await?;
         write.end(database, !is_indexed || !ids.is_empty()).await?;
         Ok(ids.len() as u64)
     }
@@ -89,7 +89,7 @@ impl SqliteStore {
             } else {
                 let mut write = database.write().await?;
                 let (ids, last) = page(scope, &key, &mut erased, &mut write).await?;
-                entomb(&ids, None, &mut write).await?;
+                entomb(&ids, state::erased_failure(scope), None, &mut write).await?;
                 write.end(database, !ids.is_empty()).await?;
                 last
             };
@@ -164,9 +164,14 @@ async fn page(
     Ok((ids, rows.last().map(|row| row.try_get("key")).transpose()?))
 }
 
-/// Only a failed record is read, and a damaged one may have done something. `frees_at` is the new expiry of those
-/// that have not, if the records are dropped for their age.
-async fn entomb(ids: &[i64], frees_at: Option<i64>, tx: &mut SqliteConnection) -> sqlx::Result<()> {
+/// Only a failed record is read, and a damaged one may have done something. Those that have get the response
+/// `of_failure`. `frees_at` is the new expiry of the others, if the records are dropped for their age.
+async fn entomb(
+    ids: &[i64],
+    of_failure: StoredResponse,
+    frees_at: Option<i64>,
+    tx: &mut SqliteConnection,
+) -> sqlx::Result<()> {
     let mut not_done = BTreeSet::new();
     let failed: Vec<i64> =
         sqlx::query_scalar(FAILED).bind(json!(ids).to_string()).fetch_all(&mut *tx).await?;
@@ -185,11 +190,7 @@ async fn entomb(ids: &[i64], frees_at: Option<i64>, tx: &mut SqliteConnection) -
     unfinished.retain(|id| !not_done.contains(id));
     for (ids, answer, expires_at) in [
         (json!(done), StoredResponse::expired(), None),
-        (
-            json!(unfinished),
-            frees_at.map_or_else(StoredResponse::expired, |_| StoredResponse::expired_unfinished()),
-            None,
-        ),
+        (json!(unfinished), of_failure, None),
         (json!(not_done), StoredResponse::cancelled(), frees_at),
     ] {
         let query = sqlx::query(ENTOMB).bind(ids.to_string()).bind(&TOMBSTONE[..]).bind(answer.status());

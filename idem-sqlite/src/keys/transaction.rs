@@ -32,6 +32,7 @@ pub(super) struct Open {
     /// Stays current, since the transaction has the write lock.
     records: Records,
     messages: MessageCounter,
+    has_job: bool,
     /// Keeps the lease, so that a duplicate is told "in progress" and does not wait for the lock.
     _lease: JoinSet<()>,
     _holding: Holding,
@@ -62,6 +63,7 @@ impl Open {
                 store: store.clone(),
                 records,
                 messages: MessageCounter::new(claim, step),
+                has_job: false,
                 _lease: lease,
                 _holding: database.pools.hold(),
             })
@@ -70,6 +72,7 @@ impl Open {
     }
 
     pub(super) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
+        self.has_job |= message.is_job();
         let ((id, message), now) = (self.messages.for_outbox(message), self.write.time());
         outbox::insert(&mut self.write, id, Some(self.messages.operation()), &message, now).await?;
         Ok(id)
@@ -84,14 +87,18 @@ impl Open {
     }
 
     pub(super) async fn commit(self, call: Call) -> Result<(), StoreError> {
-        let Self { mut write, store, mut records, .. } = self;
+        let Self { mut write, store, mut records, has_job, .. } = self;
         if write.has_rolled_back() {
             let ended = StoreError::new(StoreErrorKind::Unavailable, "commit");
             return Err(ended.because("the transaction was rolled back before its end"));
         }
         told("commit", records.apply(&call, write.time(), &store.queue.leases, &mut write)).await??;
         let committed = records.commit(write, &store.database).await;
-        committed.map_err(|failure| failure.at_commit_of_handler().of("commit"))
+        committed.map_err(|failure| failure.at_commit_of_handler().of("commit"))?;
+        if has_job {
+            store.database.job_commits.wake();
+        }
+        Ok(())
     }
 }
 

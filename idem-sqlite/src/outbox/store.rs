@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use idem_core::{
+    KeyId,
+    admin::Admin as _,
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore},
-    store::OperationId,
+    store::{OperationId, State},
 };
 use sqlx::{Row as _, sqlite::SqliteRow};
 use uuid::Uuid;
@@ -21,20 +23,23 @@ use crate::{
 };
 
 /// Reads at most `$2` messages that are due at `$1`, without the topics `$4`, unless a topic is in `$5` and the
-/// message has not failed yet.
+/// message has not failed yet. Unless `$6` is null, it reads only those topics.
 ///
 /// A message with an order key is picked only if the first one of its key is picked before it, and is read
 /// only if no earlier one was left out (`gap`). A dead letter stops its key, unless `$3`.
 const DUE: &str = "
 WITH paused AS MATERIALIZED (SELECT value FROM json_each($4)),
 first_tries AS MATERIALIZED (SELECT value FROM json_each($5)),
+only_topics AS MATERIALIZED (SELECT value FROM json_each($6)),
 picked AS MATERIALIZED (
   SELECT seq, order_key FROM idempotency_key_outbox m
   WHERE published_at IS NULL AND dead_at IS NULL AND due_at <= $1
     AND (topic NOT IN paused OR error IS NULL AND topic IN first_tries)
+    AND ($6 IS NULL OR topic IN only_topics)
     AND (order_key IS NULL OR (
       SELECT h.dead_at IS NULL AND h.due_at <= m.due_at
         AND (h.topic NOT IN paused OR h.error IS NULL AND h.topic IN first_tries)
+        AND ($6 IS NULL OR h.topic IN only_topics)
       FROM idempotency_key_outbox h
       WHERE h.order_key = m.order_key AND h.published_at IS NULL AND (h.dead_at IS NULL OR NOT $3)
       ORDER BY h.seq LIMIT 1))
@@ -82,6 +87,7 @@ impl OutboxStore for Unencrypted {
                 .bind(request.skip_dead_letters)
                 .bind(list(&request.paused_topics))
                 .bind(list(&request.first_tries))
+                .bind(request.only_topics.as_deref().map(list))
         };
         told("relay", async {
             // An idle relay takes no lock.
@@ -139,6 +145,14 @@ SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2
         let sql = about!(set "due_at = $2, token = NULL, tries = tries - 1" where "token = $3");
         let query = |now| sqlx::query(sql).bind(list(ids)).bind(now).bind(token.to_string());
         told("relay", self.database.execute(query)).await
+    }
+
+    async fn wait_for_jobs(&self, cursor: &mut Cursor) {
+        self.database.job_commits.wait(cursor).await;
+    }
+
+    async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError> {
+        Ok(self.find(id).await?.is_some_and(|record| record.state == State::InProgress))
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {

@@ -4,16 +4,14 @@ use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use tokio::time::timeout;
-use tracing::{Instrument as _, Span, info_span};
 
-use super::Relay;
+use super::{Relay, job::JobTry};
 use crate::{
     error::Invalid,
     outbox::{
         ClaimedMessage, Outgoing, Publisher,
-        queued::{JobRunner, Miss, QueuedJob, is_job},
+        queued::{Miss, QueuedJob, is_job},
     },
-    trace_context::TraceContext,
     values::keyring::Unopened,
     worker::job_names::TWO_JOBS,
 };
@@ -21,7 +19,7 @@ use crate::{
 /// What a relay does with a message that it has claimed.
 pub(super) enum Attempt {
     Publish(Arc<dyn Publisher>),
-    Run(Arc<dyn JobRunner>, QueuedJob),
+    Run(JobTry),
     /// The message fails without a call.
     Refuse(Miss),
 }
@@ -31,13 +29,15 @@ impl Attempt {
     /// What the relay lacks, if another one or the next deploy may have it. That is no try.
     pub(super) fn of(relay: &Relay, claimed: &ClaimedMessage) -> Result<Self, &'static str> {
         let message = &claimed.message;
-        // The message itself may be the reason why its relays died.
-        if claimed.was_abandoned && message.tries() >= relay.max_tries {
-            let count = message.tries();
-            return Ok(dead(format!(
-                "claimed {count} times, and the last relay stopped without recording a result"
-            )));
-        }
+        let attempt = Self::of_content(relay, claimed);
+        // The message itself may be the reason why its relays died. For a job, its operation decides.
+        let is_spent = claimed.was_abandoned && message.tries() >= relay.max_tries;
+        let needs_its_job = is_job(message) && matches!(attempt, Ok(Self::Run(_)) | Err(_));
+        if is_spent && !needs_its_job { Ok(Self::Refuse(Miss::abandoned(message))) } else { attempt }
+    }
+
+    fn of_content(relay: &Relay, claimed: &ClaimedMessage) -> Result<Self, &'static str> {
+        let message = &claimed.message;
         if claimed.is_damaged {
             return Ok(dead("its headers do not decode"));
         }
@@ -48,34 +48,43 @@ impl Attempt {
             (Some(Unopened::NoKey(_)), None) => Err("this relay lacks the key of their encryption"),
             (Some(why), _) => Ok(dead(why.to_string())),
             (None, Some(publisher)) => Ok(Self::Publish(publisher)),
-            (None, None) if is_job(message) => Self::of_job(relay, message),
+            (None, None) if is_job(message) => Self::of_job(relay, claimed),
             (None, None) => Err("this relay has no publisher"),
         }
     }
 
-    fn of_job(relay: &Relay, message: &Outgoing) -> Result<Self, &'static str> {
-        let decoded = QueuedJob::decode(message).ok_or("a newer version of idem has queued their job")?;
+    fn of_job(relay: &Relay, claimed: &ClaimedMessage) -> Result<Self, &'static str> {
+        let decoded =
+            QueuedJob::decode(&claimed.message).ok_or("a newer version of idem has queued their job")?;
         // An error of serde may quote the payload.
         let Ok(queued) = decoded else {
             return Ok(dead("it has the content type of a job, and another payload"));
         };
         match relay.jobs.get(&queued.name) {
             Some(Some(job)) if job.is_draining() => Err("the engine of their job is draining"),
-            Some(Some(job)) => Ok(Self::Run(Arc::clone(job), queued)),
+            Some(Some(job)) => Ok(Self::Run(JobTry::new(Arc::clone(job), queued, claimed.was_abandoned))),
             Some(None) => Err(TWO_JOBS),
             None => Err("this relay lacks their job; one of the relays needs it from `Relay::job`"),
         }
     }
 
-    /// A batch of jobs can outlast a shutdown, which would then leave all of it unrecorded.
+    /// A job can outlast a shutdown, which would then leave it unrecorded.
     pub(super) fn is_too_late(&self, relay_stops: bool) -> bool {
-        matches!(self, Self::Run(job, _) if relay_stops || job.is_draining())
+        matches!(self, Self::Run(it) if relay_stops || it.job.is_draining())
     }
 
-    pub(super) async fn make(self, message: &Outgoing, within: Duration) -> Result<(), Miss> {
+    /// Takes the permits of a job. Returns `false` if one of them is not free.
+    pub(super) fn admit(&mut self, relay: &Relay) -> bool {
         match self {
-            Self::Publish(publisher) => publish(&*publisher, message, within).await,
-            Self::Run(job, queued) => run(&*job, queued, within).instrument(span_of(message)).await,
+            Self::Run(job) => job.admit(relay),
+            Self::Publish(_) | Self::Refuse(_) => true,
+        }
+    }
+
+    pub(super) async fn make(self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
+        match self {
+            Self::Publish(publisher) => publish(&*publisher, message, relay.wait()).await,
+            Self::Run(job) => job.make(relay, message).await,
             Self::Refuse(miss) => Err(miss),
         }
     }
@@ -95,30 +104,4 @@ async fn publish(publisher: &dyn Publisher, message: &Outgoing, within: Duration
         Ok(Err(_)) => Err(Miss::Failed("the publisher panicked".to_owned())),
         Err(_) => Err(Miss::Failed(format!("the broker did not acknowledge it within {within:?}"))),
     }
-}
-
-async fn run(job: &dyn JobRunner, queued: QueuedJob, within: Duration) -> Result<(), Miss> {
-    let running = AssertUnwindSafe(job.run_queued(queued)).catch_unwind();
-    match timeout(within, running).await {
-        Ok(Ok(ended)) => ended,
-        // The engine catches a panic of the work.
-        Ok(Err(_)) => Err(Miss::Failed("reading the job's input panicked".to_owned())),
-        Err(_) => {
-            Err(Miss::Failed(format!("the job did not end within {within:?}, and may still be running")))
-        }
-    }
-}
-
-/// Returns a span in the trace of the transaction that has queued the job.
-fn span_of(message: &Outgoing) -> Span {
-    let header = |name: &str| {
-        let line = message.headers().iter().find(|line| line.0 == name);
-        line.and_then(|line| str::from_utf8(&line.1).ok()).unwrap_or_default()
-    };
-    let Some(context) = TraceContext::parse(header("traceparent"), header("tracestate")) else {
-        return Span::none();
-    };
-    let span = info_span!("idem_job");
-    context.adopt(&span);
-    span
 }

@@ -4,9 +4,12 @@ use metrics::{counter, gauge};
 use tracing::{debug, error, warn};
 
 use super::RelayReport;
-use crate::outbox::{OutboxStore, Outgoing, queued::is_job};
+use crate::{
+    error::StoreError,
+    outbox::{OutboxStore, Outgoing, queued::is_job},
+};
 
-pub(super) fn batch(report: RelayReport) {
+pub(super) fn recorded(report: RelayReport) {
     counter!("idem_outbox_published_total").increment(report.published);
     counter!("idem_outbox_failed_total").increment(report.failed);
     counter!("idem_outbox_dead_total").increment(report.dead);
@@ -20,7 +23,11 @@ pub(super) fn batch(report: RelayReport) {
     if report.lost > 0 {
         warn!(messages = report.lost, "another relay took messages over; they may be published twice");
     }
-    debug!(claimed = report.claimed, published = report.published, "relayed");
+    debug!(published = report.published, failed = report.failed, "relayed");
+}
+
+pub(super) fn pass_failed(error: &StoreError) {
+    warn!(%error, "relaying failed; trying again after the pause");
 }
 
 pub(super) fn failed(message: &Outgoing, error: &str, is_news: bool) {

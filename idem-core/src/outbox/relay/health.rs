@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::outbox::{MessageId, Outgoing, queued::is_job};
 
 /// How long a topic whose messages fail is left out.
-const PAUSE: Duration = Duration::from_secs(5);
+pub(super) const PAUSE: Duration = Duration::from_secs(5);
 
 /// The failures that are remembered. After more failures, each message has one more try.
 const REMEMBERED: usize = 100_000;
@@ -68,6 +68,11 @@ impl Health {
     pub(super) fn leave_to_others(&mut self, message: &Outgoing) -> bool {
         // Like a slow topic, it gets no turns for new messages.
         self.pause(message.topic(), true);
+        self.is_first_left(message)
+    }
+
+    /// Notes a message that this relay cannot handle, and returns whether that is news.
+    pub(super) fn is_first_left(&mut self, message: &Outgoing) -> bool {
         if self.left.len() > REMEMBERED {
             self.left.clear();
         }

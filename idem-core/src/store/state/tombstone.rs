@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use super::{Record, RepeatUntil, State, Transition, check_span};
 use crate::{
-    Fingerprint, KeyId, StoredResponse,
+    Fingerprint, KeyId, Scope, StoredResponse,
     journal::{BLOCKED, STOPPED, encrypted},
-    store::{AttemptId, OperationId},
+    store::{AttemptId, JOB, OperationId},
 };
 
 /// The bytes of the fingerprint of every tombstone. No request has its version, so a release that does not
@@ -132,12 +132,26 @@ pub fn cancel(
 }
 
 /// Returns the tombstone that takes the place of an ended record whose content is erased. It counts as
-/// cancelled if nothing was done, and else as expired. Returns `None` for an operation in progress, and for a
-/// tombstone.
+/// cancelled if nothing was done, and else as expired. That of a failed job is marked, so that its message does not
+/// pass for done. Returns `None` for an operation in progress, and for a tombstone.
 pub fn tombstone(record: &Record) -> Option<Record> {
     let ended_at = record.state.ended_at().filter(|_| !record.is_tombstone())?;
-    let response = if record.did_nothing() { StoredResponse::cancelled() } else { StoredResponse::expired() };
+    let response = match record.state {
+        _ if record.did_nothing() => StoredResponse::cancelled(),
+        State::Failed { .. } => erased_failure(record.id.scope()),
+        State::InProgress | State::Completed { .. } => StoredResponse::expired(),
+    };
     Some(emptied(record, State::Completed { response, ended_at }))
+}
+
+/// Returns the response of the [`tombstone`] of a record that had failed after a call. Not a stable interface.
+#[doc(hidden)]
+pub fn erased_failure(scope: &Scope) -> StoredResponse {
+    if scope.as_str().starts_with(JOB) {
+        StoredResponse::expired_unfinished()
+    } else {
+        StoredResponse::expired()
+    }
 }
 
 /// Returns the [`tombstone`] of a record whose content is dropped for its age. If nothing was done under the key,

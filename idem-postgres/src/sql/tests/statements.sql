@@ -1396,12 +1396,14 @@ p AS MATERIALIZED (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
     SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
       THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
     WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
     AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
+    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
     AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
   ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),

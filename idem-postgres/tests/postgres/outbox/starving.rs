@@ -74,7 +74,7 @@ async fn pages(rig: &Rig) -> u64 {
     let mut tx = rig.begin().await;
     let prepare = AssertSqlSafe(format!("PREPARE one AS {claim}"));
     sqlx::raw_sql(prepare).execute(&mut *tx).await.unwrap();
-    let run = "EXPLAIN (ANALYZE, BUFFERS) EXECUTE one (gen_random_uuid(), 60000000, 100, false, '{}', 0, '{}', '{}', '{}', '{}')";
+    let run = "EXPLAIN (ANALYZE, BUFFERS) EXECUTE one (gen_random_uuid(), 60000000, 100, false, '{}', 0, '{}', '{}', '{}', '{}', NULL)";
     let plan = sqlx::raw_sql(run).fetch_all(&mut *tx).await.unwrap();
     sqlx::raw_sql("DEALLOCATE one").execute(&mut *tx).await.unwrap();
     tx.rollback().await.unwrap();

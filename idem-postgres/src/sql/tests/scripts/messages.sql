@@ -50,7 +50,7 @@ FROM outbox WHERE operation = id(9) ORDER BY id;
 --> 11 | T1    | ahead     | C1           | H1      | P1      | 0       | 0   | 1
 --> 12 | T2    | behind    | C2           | H2      | P2      | 0       | 0   | 0
 
-PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[]) AS outbox_claim;
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[]) AS outbox_claim;
 -- Due messages, the longest due first. They are returned in their order.
 CALL without_indexes();
 INSERT INTO outbox (id, seq, topic, due_at, token) VALUES (id(1), 1, 't', in_hours(-1), NULL),
@@ -125,6 +125,15 @@ EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{hooks, slow}', '{}', '{}', '{h
 --> t       | new
 --> t       | first
 --> t       | again
+-- Only the chosen topics are claimed. A message of another topic holds its key back.
+DELETE FROM outbox;
+INSERT INTO outbox (id, order_key, seq, topic, payload) VALUES
+  (id(1), NULL, 1, 't', 'event'), (id(2), 'a', 2, 't', 'event'), (id(3), 'a', 3, 'job', 'held'),
+  (id(4), 'b', 4, 'job', 'first'), (id(5), NULL, 5, 'job', 'loose');
+EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{}', '{}', '{}', '{}', '{job}');
+--> claimed | payload
+--> t       | first
+--> t       | loose
 
 PREPARE it (text, bigint) AS outbox_backlog;
 CALL without_indexes();

@@ -1,0 +1,137 @@
+//! One try of a queued job, and what becomes of its message after the last one.
+
+use std::{mem, panic::AssertUnwindSafe, sync::Arc};
+
+use futures_util::FutureExt as _;
+use tokio::time::timeout;
+use tracing::{Instrument as _, Span, info_span};
+
+use super::{Relay, pause};
+use crate::{
+    KeyStatus,
+    error::ErrorKind,
+    outbox::{
+        FailedMessage, Outgoing,
+        queued::{JobRunner, Miss, Permits, QueuedJob},
+    },
+    trace_context::TraceContext,
+};
+
+const STILL_OPEN: &str = "the job has had all its tries and is still open, so the worker or an operator has to \
+    finish it; `idem show` has its last error";
+
+/// What has become of the operation of a job.
+enum Operation {
+    /// It is in progress or in doubt, so the worker or an operator finishes it.
+    Open,
+    /// It has a result, or is cancelled.
+    Ended,
+    /// It has failed, or there is none. Only its message can run the job again.
+    Closed,
+}
+
+pub(super) struct JobTry {
+    pub(super) job: Arc<dyn JobRunner>,
+    queued: QueuedJob,
+    /// The last claim of the message ended without a result.
+    was_abandoned: bool,
+    permits: Permits,
+}
+
+impl JobTry {
+    pub(super) fn new(job: Arc<dyn JobRunner>, queued: QueuedJob, was_abandoned: bool) -> Self {
+        Self { job, queued, was_abandoned, permits: Permits::default() }
+    }
+
+    /// Takes the permits of the engine and of the job's own limit. Returns `false` if one of them is not free.
+    pub(super) fn admit(&mut self, relay: &Relay) -> bool {
+        let limit = relay.job_limits.get(&self.queued.name);
+        let Ok(of_job) = limit.map(|it| Arc::clone(it).try_acquire_owned()).transpose() else { return false };
+        let Some(of_engine) = self.job.permit() else { return false };
+        self.permits = Permits { of_engine: Some(of_engine), of_job };
+        true
+    }
+
+    pub(super) async fn make(mut self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
+        let is_spent = message.tries() >= relay.max_tries;
+        let may_wait = !relay.skip_dead_letters;
+        if is_spent {
+            let operation = if may_wait { self.operation(relay).await } else { Operation::Closed };
+            match operation {
+                Operation::Open => return Err(Miss::Open(self.job.named(&self.queued, STILL_OPEN))),
+                Operation::Closed if self.was_abandoned => return Err(Miss::abandoned(message)),
+                // The claim of an ended job runs nothing, and compares the input.
+                Operation::Closed | Operation::Ended => {}
+            }
+        }
+        let permits = mem::take(&mut self.permits);
+        match run(relay, &*self.job, &self.queued, permits).instrument(span_of(message)).await {
+            Err(Miss::Failed(cause)) if may_wait && message.tries().saturating_add(1) >= relay.max_tries => {
+                Err(match self.operation(relay).await {
+                    Operation::Open => Miss::Open(cause),
+                    // It may have ended just after the try.
+                    Operation::Ended if !is_spent => Miss::Open(cause),
+                    Operation::Ended | Operation::Closed => Miss::Failed(cause),
+                })
+            }
+            tried => tried,
+        }
+    }
+
+    /// Only reads. While the store is away, the operation counts as open.
+    async fn operation(&self, relay: &Relay) -> Operation {
+        let is_open = match self.job.status(&self.queued).await {
+            Ok(KeyStatus::Done(_) | KeyStatus::Cancelled) => return Operation::Ended,
+            Ok(KeyStatus::Running | KeyStatus::InDoubt) => true,
+            // A stopped operation has this status, and so has one that has failed.
+            Ok(KeyStatus::NeedsRetry) => match self.job.id_of(&self.queued) {
+                Ok(id) => relay.store.is_in_progress(&id).await.unwrap_or(true),
+                Err(_) => false,
+            },
+            Ok(KeyStatus::Unknown | KeyStatus::Expired) => false,
+            Err(error) => error.kind() == ErrorKind::Unavailable,
+        };
+        if is_open { Operation::Open } else { Operation::Closed }
+    }
+}
+
+async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Permits) -> Result<(), Miss> {
+    let within = relay.wait();
+    let running = job.run_queued(queued, permits, Arc::clone(&relay.suspects));
+    match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
+        Ok(Ok(ended)) => ended,
+        // The engine catches a panic of the work.
+        Ok(Err(_)) => Err(Miss::Failed("reading the job's input panicked".to_owned())),
+        Err(_) => {
+            Err(Miss::Failed(format!("the job did not end within {within:?}, and may still be running")))
+        }
+    }
+}
+
+/// Each failure of a job counts, so that its pauses grow until a reconciliation gets its turn.
+pub(super) fn failure(relay: &Relay, message: &Outgoing, miss: &Miss, error: String) -> FailedMessage {
+    let id = message.id();
+    let tries = message.tries().saturating_add(1);
+    if matches!(miss, Miss::Open(_)) {
+        // Reading the status is no try.
+        let tries = message.tries().max(relay.max_tries);
+        let retry_after = pause::of_job(message.payload(), u32::MAX);
+        return FailedMessage { id, error, tries, retry_after, is_dead: false };
+    }
+    let retry_after = pause::of_job(message.payload(), message.tries());
+    FailedMessage { id, error, tries, retry_after, is_dead: tries >= relay.max_tries || miss.is_final() }
+}
+
+/// Returns a span in the trace of the transaction that has queued the job.
+fn span_of(message: &Outgoing) -> Span {
+    let header = |name: &str| {
+        let line = message.headers().iter().find(|line| line.0 == name);
+        line.and_then(|line| str::from_utf8(&line.1).ok()).unwrap_or_default()
+    };
+    let Some(context) = TraceContext::parse(header("traceparent"), header("tracestate")) else {
+        return Span::none();
+    };
+    let span = info_span!("idem_job");
+    context.adopt(&span);
+    span
+}

@@ -1,0 +1,293 @@
+//! Which job starts when: none waits for a slow one, for a backlog, or for a poll.
+
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use async_trait::async_trait;
+use idem::{
+    BoxError, Engine, Fingerprint, Job, KeyId, Operation, Policy, Scope, StoredResponse,
+    error::StoreError,
+    outbox::{
+        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, Message, MessageId,
+        OutboxStore, Relay,
+    },
+    worker::Worker,
+};
+use sqlx::types::Uuid;
+
+use super::{
+    Store,
+    shop::{
+        Shop,
+        State::{Ended, Waits},
+        patient, until,
+    },
+};
+use crate::bank::{Gate, Receiver};
+
+const NEVER: Duration = Duration::from_hours(24);
+
+fn event() -> Message {
+    Message::json("order.paid", "").unwrap()
+}
+
+async fn queue_many(shop: &Shop, job: &Job<u32, ()>, count: u32) {
+    let mut tx = shop.store.pool().begin().await.unwrap();
+    let messages: Vec<_> = (0..count).map(|key| job.message(key, key).unwrap()).collect();
+    shop.store.outbox().add_all(&mut tx, messages).await.unwrap();
+    tx.commit().await.unwrap();
+}
+
+async fn count(shop: &Shop, state: super::shop::State) -> usize {
+    shop.states().await.iter().filter(|it| **it == state).count()
+}
+
+#[tokio::test]
+async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one() {
+    let shop = Shop::open().await;
+    let gate = Gate::default();
+    let slow = gate.job(&Engine::new(shop.store.clone()), "slow");
+    queue_many(&shop, &slow, 1).await;
+    for number in 0..30 {
+        shop.queue(&number.to_string(), number).await;
+    }
+    let relay = patient(shop.relay().job(&slow)).concurrency(2).batch(5);
+    let watch = async {
+        until(async || count(&shop, Ended).await == 30).await;
+        gate.open();
+    };
+    let (report, ()) = tokio::join!(relay.pass(), watch);
+    assert_eq!((report.unwrap().published, count(&shop, Ended).await), (31, 31));
+}
+
+#[tokio::test]
+async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead() {
+    let shop = Shop::open().await;
+    let (gate, receiver) = (Gate::default(), Receiver::default());
+    let hanging = gate.job(&Engine::new(shop.store.clone()), "hanging");
+    queue_many(&shop, &hanging, 10_000).await;
+    let relay = patient(Relay::new(shop.store.clone(), receiver.clone()).job(&hanging));
+    let _worker = Worker::new(&shop.store).with(relay.every(Duration::from_millis(100))).spawn();
+    until(async || gate.begun().len() == 16).await;
+    shop.emit(event()).await;
+    until(async || receiver.topics().len() == 1).await;
+    assert_eq!(count(&shop, Waits { tries: 0 }).await, 10_000 - 16);
+    assert_eq!(gate.begun().into_iter().max(), Some(15));
+}
+
+#[tokio::test]
+async fn a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs() {
+    let shop = Shop::open().await;
+    let gate = Gate::default();
+    let hanging = gate.job(&Engine::new(shop.store.clone()).max_running(10_000), "hanging");
+    queue_many(&shop, &hanging, 10_000).await;
+    let relay = shop.relay().job(&hanging).concurrency(2).within(Duration::from_millis(100));
+    let _worker = Worker::new(&shop.store).with(relay.every(Duration::from_millis(100))).spawn();
+    until(async || gate.begun().len() >= 2).await;
+    shop.queue("a", 500).await;
+    until(async || shop.booked().await == [500]).await;
+    assert!(count(&shop, Waits { tries: 0 }).await > 5000);
+}
+
+#[tokio::test]
+async fn names_take_turns_and_the_longest_due_job_of_each_starts_first() {
+    let shop = Shop::open().await;
+    let (engine, log) = (Engine::new(shop.store.clone()), Arc::new(Mutex::new(Vec::new())));
+    let [first, second] = ["first", "second"].map(|name| {
+        let log = Arc::clone(&log);
+        Job::new(&engine, name, async move |_, number: u32| {
+            log.lock().unwrap().push((name, number));
+            Ok(())
+        })
+    });
+    queue_many(&shop, &first, 40).await;
+    queue_many(&shop, &second, 40).await;
+    let relay = patient(shop.relay().job(&first).job(&second)).concurrency(1);
+    assert_eq!(relay.pass().await.unwrap().published, 80);
+    let log = log.lock().unwrap();
+    assert_eq!(log[..2], [("first", 0), ("second", 0)]);
+    for name in ["first", "second"] {
+        assert!(log.iter().filter(|it| it.0 == name).map(|it| it.1).eq(0..40), "{log:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_limit_of_a_job_counts_its_runs_until_they_really_end() {
+    let shop = Shop::open().await;
+    let gate = Gate::default();
+    let mail = gate.job(&Engine::new(shop.store.clone()), "mail");
+    queue_many(&shop, &mail, 9).await;
+    let relay = shop.relay().job(&mail).job_concurrency(&mail, 2);
+    let hasty = relay.clone().within(Duration::from_millis(100));
+    // On a busy machine, the wait may end before the claim.
+    until(async || hasty.pass().await.is_ok() && gate.begun().len() >= 2).await;
+    shop.queue("a", 500).await;
+    let report = shop.later(&patient(relay.clone())).await;
+    assert_eq!((report.claimed, shop.booked().await, gate.begun().len()), (1, vec![500], 2));
+
+    gate.open();
+    let relay = patient(relay);
+    until(async || shop.later(&relay).await.dead == 0 && count(&shop, Ended).await == 10).await;
+    assert_eq!(gate.begun().len(), 9);
+}
+
+#[tokio::test]
+async fn an_engine_with_few_permits_uses_up_no_try() {
+    for is_per_scope in [true, false] {
+        let shop = Shop::open().await;
+        let engine = Engine::new(shop.store.clone());
+        let engine = if is_per_scope { engine.max_running_per_scope(2) } else { engine.max_running(2) };
+        let gate = Gate::default();
+        let job = gate.job(&engine, "limited");
+        queue_many(&shop, &job, 40).await;
+        let relay = patient(shop.relay().job(&job)).max_tries(1);
+
+        // Other callers have both permits.
+        let beside = async {
+            until(async || gate.begun().len() == 2).await;
+            relay.pass().await.unwrap();
+            let waiting = count(&shop, Waits { tries: 0 }).await;
+            gate.open();
+            waiting
+        };
+        let (_, _, waiting) = tokio::join!(job.run("a", 100), job.run("b", 101), beside);
+        let report = relay.pass().await.unwrap();
+        assert_eq!((waiting, report.published, report.failed), (40, 40, 0));
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_is_committed_through_the_store_starts_without_a_poll() {
+    let shop = Shop::open().await;
+    let _worker = Worker::new(&shop.store).with(patient(shop.relay()).every(NEVER)).spawn();
+    let engine = Engine::new(shop.store.clone());
+    for number in 0..9 {
+        let (store, message) = (shop.store.clone(), shop.payout.message(number, number).unwrap());
+        if number % 3 == 0 {
+            let mut tx = store.pool().begin().await.unwrap();
+            store.outbox().add(&mut tx, message).await.unwrap();
+            store.commit(tx).await.unwrap();
+        } else {
+            let accept = async move |mut op: Operation| -> Result<_, BoxError> {
+                let response = StoredResponse::new(202, "")?;
+                if number % 3 == 1 {
+                    store.step(&mut op, "queue", async |tx| Ok(tx.emit(message).await.map(drop)?)).await?;
+                    return Ok(op.complete(response).await?);
+                }
+                let mut tx = store.begin(op).await?;
+                tx.emit_all([message]).await?;
+                Ok(tx.complete(response).await?)
+            };
+            let id = KeyId::new(Scope::new(42).unwrap(), number.to_string().parse().unwrap());
+            drop(
+                engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await.unwrap(),
+            );
+        }
+        until(async || shop.states().await.iter().all(|it| *it == Ended)).await;
+    }
+    assert_eq!(shop.booked().await, (0..9).collect::<Vec<_>>());
+}
+
+/// Queues six events and six jobs in turn, under one order key. Each job notes how many events are published.
+async fn alternating(shop: &Shop, receiver: &Receiver) -> (Job<u32, ()>, Arc<Mutex<Vec<usize>>>) {
+    let seen = Arc::new(Mutex::new(Vec::new()));
+    let (own, receiver) = (Arc::clone(&seen), receiver.clone());
+    let job = Job::new(&Engine::new(shop.store.clone()), "ordered", async move |_, _: u32| {
+        own.lock().unwrap().push(receiver.topics().len());
+        Ok(())
+    });
+    for number in 0..6 {
+        shop.emit(event().ordered_by("order").unwrap()).await;
+        shop.emit(job.message(number, number).unwrap().ordered_by("order").unwrap()).await;
+    }
+    (job, seen)
+}
+
+#[tokio::test]
+async fn events_and_jobs_of_one_order_key_follow_each_other_without_a_poll() {
+    for is_spawned in [false, true] {
+        let (shop, receiver) = (Shop::open().await, Receiver::default());
+        let (job, seen) = alternating(&shop, &receiver).await;
+        let relay = patient(Relay::new(shop.store.clone(), receiver).job(&job)).every(NEVER);
+        if is_spawned {
+            let _worker = Worker::new(&shop.store).with(relay).spawn();
+            until(async || count(&shop, Ended).await == 12).await;
+        } else {
+            assert_eq!(relay.pass().await.unwrap().published, 12);
+        }
+        assert_eq!(*seen.lock().unwrap(), [1, 2, 3, 4, 5, 6]);
+    }
+}
+
+/// A store that was written before a claim could choose its topics.
+#[derive(Debug)]
+struct Older(Store);
+
+#[async_trait]
+impl OutboxStore for Older {
+    async fn claim_messages(
+        &self,
+        request: &BatchRequest,
+        cursor: &mut Cursor,
+    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
+        let mut known = BatchRequest::new(request.limit, request.lease);
+        known.token = request.token;
+        known.paused_topics.clone_from(&request.paused_topics);
+        self.0.claim_messages(&known, cursor).await
+    }
+
+    async fn mark_published(
+        &self,
+        token: Uuid,
+        ids: &[MessageId],
+        keep: Duration,
+    ) -> Result<u64, StoreError> {
+        self.0.mark_published(token, ids, keep).await
+    }
+
+    async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
+        self.0.mark_failed(token, failed).await
+    }
+
+    async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.0.release_messages(token, ids).await
+    }
+
+    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
+        OutboxStore::outbox_depth(&self.0).await
+    }
+
+    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
+        OutboxStore::dead_letters(&self.0, limit).await
+    }
+
+    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        OutboxStore::emit_again(&self.0, ids).await
+    }
+
+    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        OutboxStore::retry_dead_letters(&self.0, ids).await
+    }
+
+    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        OutboxStore::discard_dead_letters(&self.0, ids).await
+    }
+}
+
+#[tokio::test]
+async fn a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order() {
+    let (shop, receiver) = (Shop::open().await, Receiver::default());
+    let (job, seen) = alternating(&shop, &receiver).await;
+    let relay = patient(Relay::new(Older(shop.store.clone()), receiver.clone()).job(&job).job(&shop.payout));
+    assert_eq!(relay.pass().await.unwrap().published, 12);
+    assert_eq!(*seen.lock().unwrap(), [1, 2, 3, 4, 5, 6]);
+
+    for number in 0..40 {
+        shop.emit(Message::json(format!("topic.{number}"), "").unwrap()).await;
+        shop.queue(&number.to_string(), number).await;
+    }
+    let report = relay.pass().await.unwrap();
+    assert_eq!((report.published, report.failed, receiver.topics().len()), (80, 0, 46));
+}

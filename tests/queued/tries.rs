@@ -1,0 +1,265 @@
+//! What counts as a try, and who runs a job after the last one.
+
+use std::{
+    future::pending,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use idem::{
+    Effect, Engine, Job, Operation, Scope,
+    admin::{self, Admin as _, Decided},
+    outbox::{OutboxStore, Relay},
+    store::Record,
+    worker::Worker,
+};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Barrier;
+
+use super::shop::{
+    KEYED, Shop,
+    State::{Dead, Ended, Waits},
+    patient, until,
+};
+use crate::bank::{Gate, Mood};
+
+async fn record(shop: &Shop) -> Record {
+    shop.store.find(&shop.payout.id("a").unwrap()).await.unwrap().unwrap()
+}
+
+fn decided() -> Decided {
+    Decided::new("on-call", "a test").unwrap()
+}
+
+#[tokio::test]
+async fn jobs_that_have_failed_together_come_back_at_different_times() {
+    let shop = Shop::open().await;
+    shop.bank.books().mood = Mood::Refuses;
+    for number in 0..20 {
+        shop.queue(&number.to_string(), number).await;
+    }
+    sqlx::query("UPDATE idempotency_key_outbox SET tries = 9").execute(shop.store.pool()).await.unwrap();
+    let relay = shop.relay();
+    assert_eq!(relay.pass().await.unwrap().failed, 20);
+    // The pauses are 512 to 768 seconds.
+    shop.elapse(Duration::from_secs(600)).await;
+    let early = relay.pass().await.unwrap().claimed;
+    assert!((1..20).contains(&early), "{early}");
+}
+
+#[tokio::test]
+async fn an_input_that_only_a_newer_release_reads_waits_for_that() {
+    #[derive(Serialize, Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Old {}
+    #[derive(Serialize, Deserialize)]
+    struct New {
+        note: String,
+    }
+    let shop = Shop::open().await;
+    let engine = Engine::new(shop.store.clone());
+    let old = shop.relay().job(&Job::new(&engine, "fee", async |_, _: Old| Ok(()))).max_tries(2);
+    let new = Job::new(&engine, "fee", async |_, _: New| Ok(()));
+    let message = |key| new.message(key, New { note: "secret".to_owned() }).unwrap();
+    shop.emit(message("a")).await;
+    old.pass().await.unwrap();
+    assert_eq!(shop.states().await, [Waits { tries: 1 }]);
+    shop.later(&shop.relay().job(&new)).await;
+
+    shop.emit(message("b")).await;
+    shop.later(&old).await;
+    shop.later(&old).await;
+    assert_eq!(shop.states().await, [Ended, Dead]);
+    let cause = OutboxStore::dead_letters(&shop.store, 1).await.unwrap().remove(0).error;
+    assert!(cause.contains("does not decode") && !cause.contains("secret"), "{cause}");
+}
+
+#[tokio::test]
+async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key() {
+    let shop = Shop::open().await;
+    shop.bank.books().mood = Mood::HidesPayment;
+    for (key, cents) in [("a", 500), ("b", 700)] {
+        shop.emit(shop.payout.message(key, cents).unwrap().ordered_by("Ann").unwrap()).await;
+    }
+    let relay = shop.relay().max_tries(2);
+    shop.later(&relay).await;
+    shop.later(&relay).await;
+    let version = record(&shop).await.version;
+    for _ in 0..3 {
+        assert_eq!(shop.later(&relay).await.dead, 0);
+    }
+    assert_eq!(shop.states().await, [Waits { tries: 2 }, Waits { tries: 0 }]);
+    assert_eq!((shop.bank.books().calls, record(&shop).await.version), (2, version));
+    assert!(OutboxStore::outbox_depth(&shop.store).await.unwrap().oldest >= Duration::from_hours(1));
+
+    shop.bank.books().mood = Mood::Pays;
+    shop.elapse(Duration::from_mins(5)).await;
+    assert_eq!(Worker::new(&shop.store).job(&shop.payout).pass().await.unwrap().settled, 1);
+    assert_eq!(relay.pass().await.unwrap().claimed, 0, "the relay waits for its longest pause");
+    shop.later(&relay).await;
+    assert_eq!((shop.states().await, shop.booked().await), (vec![Ended, Ended], vec![500, 700]));
+}
+
+#[tokio::test]
+async fn a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it() {
+    let shop = Shop::open().await.with_effect(Effect::repeatable());
+    shop.bank.books().mood = Mood::HidesPayment;
+    shop.queue("a", 500).await;
+    assert_eq!(shop.relay().max_tries(1).pass().await.unwrap().dead, 1);
+    assert!(record(&shop).await.state.ended_at().is_some());
+}
+
+#[tokio::test]
+async fn a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those() {
+    let shop = Shop::open().await.with_effect(Effect::at_most_once());
+    shop.bank.books().mood = Mood::HidesPayment;
+    shop.queue("a", 500).await;
+    let relay = shop.relay().max_tries(1);
+    for _ in 0..3 {
+        shop.later(&relay).await;
+        assert_eq!(shop.states().await, [Waits { tries: 1 }]);
+    }
+    shop.queue("a", 700).await;
+    shop.later(&relay).await;
+    assert_eq!(shop.states().await, [Waits { tries: 1 }, Dead], "another input");
+    shop.later(&relay.skip_dead_letters()).await;
+    assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Dead, Dead], 1));
+}
+
+#[tokio::test]
+async fn a_stopped_job_does_not_run_until_it_is_retried() {
+    for max_tries in [2, 20] {
+        let shop = Shop::open().await;
+        shop.bank.books().mood = Mood::HidesPayment;
+        shop.queue("a", 500).await;
+        let relay = shop.relay().max_tries(max_tries);
+        relay.pass().await.unwrap();
+        admin::stop(&shop.store, &record(&shop).await, &decided()).await.unwrap();
+        shop.bank.books().mood = Mood::Pays;
+        for _ in 0..3 {
+            assert_eq!(shop.later(&relay).await.failed, 1);
+        }
+        assert!(matches!(shop.states().await[..], [Waits { .. }]));
+        assert_eq!(shop.bank.books().calls, 1);
+        assert!(shop.store.stuck(9).await.unwrap()[0].is_stopped());
+        let version = record(&shop).await.version;
+        shop.later(&relay).await;
+        assert_eq!(
+            record(&shop).await.version == version,
+            max_tries == 2,
+            "after the last try it only reads"
+        );
+
+        admin::retry(&shop.store, &record(&shop).await, &decided()).await.unwrap();
+        if max_tries == 2 {
+            shop.elapse(Duration::from_mins(5)).await;
+            Worker::new(&shop.store).job(&shop.payout).pass().await.unwrap();
+        }
+        shop.later(&relay).await;
+        assert_eq!((shop.states().await, shop.booked().await), (vec![Ended], vec![500]));
+    }
+}
+
+/// Makes a pass, and drops it like a process that dies, once `has_died` is true. Returns whether it did.
+async fn dies(shop: &Shop, relay: Relay, has_died: impl Fn() -> bool) -> bool {
+    // Longer than the lease of a patient relay.
+    shop.elapse(Duration::from_mins(61)).await;
+    let relay = patient(relay);
+    tokio::select! {
+        report = relay.pass() => report.is_err(),
+        () = until(async || has_died()) => true,
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_worker() {
+    // Its first run may also have failed in the usual way.
+    for (returns_first, most) in [(false, 4), (true, 5)] {
+        let shop = Shop::open().await;
+        let runs = Arc::new(AtomicUsize::new(0));
+        let own = Arc::clone(&runs);
+        let killer =
+            Job::new(&Engine::new(shop.store.clone()), "killer", async move |mut op: Operation, (): ()| {
+                let call = async |_| match own.fetch_add(1, SeqCst) {
+                    0 if returns_first => Err::<(), _>(idem::Fault::unknown("500")),
+                    _ => pending().await,
+                };
+                Ok(op.effect("pay", Effect::keyed(Duration::from_hours(24)), call).await?)
+            });
+        // A run that never returns does not renew this lease either.
+        let killer = killer.policy(
+            idem::Policy::default().lease(Duration::from_mins(30)).max_execution(Duration::from_hours(1)),
+        );
+        shop.emit(killer.message("a", ()).unwrap()).await;
+        for _ in 0..9 {
+            let before = runs.load(SeqCst).max(returns_first.into());
+            dies(&shop, shop.relay().job(&killer), || runs.load(SeqCst) > before).await;
+        }
+        assert_eq!(runs.load(SeqCst), most);
+        assert!(shop.store.stuck(9).await.unwrap()[0].is_stopped());
+        assert!(matches!(shop.states().await[..], [Waits { .. }]));
+    }
+}
+
+#[tokio::test]
+async fn jobs_that_have_died_together_resume_one_at_a_time() {
+    let shop = Shop::open().await;
+    let gate = Gate::default();
+    let dying = gate.job(&Engine::new(shop.store.clone()), "job");
+    for key in 0..4 {
+        shop.emit(dying.message(key, key).unwrap()).await;
+    }
+    assert!(dies(&shop, shop.relay().job(&dying), || gate.begun().len() == 4).await);
+
+    let (store, running) = (shop.store.clone(), Arc::new(AtomicUsize::new(0)));
+    let alone = Job::new(&Engine::new(shop.store.clone()), "job", async move |_, _: u32| {
+        let others = running.fetch_add(1, SeqCst);
+        // The others have their keys again, so they would have begun.
+        let claimed = || sqlx::query_scalar::<_, i64>("SELECT min(token) FROM idempotency_key");
+        while claimed().fetch_one(store.pool()).await? < 2 {}
+        let others = others + running.fetch_sub(1, SeqCst) - 1;
+        if others == 0 { Ok(()) } else { Err("another one runs".into()) }
+    });
+    shop.elapse(Duration::from_mins(61)).await;
+    let report = patient(shop.relay().job(&alone)).pass().await.unwrap();
+    assert_eq!((report.published, report.failed), (4, 0));
+}
+
+#[tokio::test]
+async fn jobs_that_have_failed_resume_together_and_are_never_stopped() {
+    let shop = Shop::open().await;
+    let (bank, together) = (shop.bank.clone(), Arc::new(Barrier::new(3)));
+    let job = Job::new(&Engine::new(shop.store.clone()), "job", async move |mut op: Operation, (): ()| {
+        together.wait().await;
+        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex())).await?)
+    });
+    shop.bank.books().mood = Mood::HidesPayment;
+    for key in 0..3 {
+        shop.emit(job.message(key, ()).unwrap()).await;
+    }
+    sqlx::query("UPDATE idempotency_key_outbox SET tries = 10").execute(shop.store.pool()).await.unwrap();
+    let relay = shop.relay().job(&job).lease(Duration::from_mins(4)).within(Duration::from_mins(1));
+    for round in 1..=6 {
+        shop.later(&relay).await;
+        assert_eq!(shop.bank.books().calls, 3 * round);
+    }
+}
+
+#[tokio::test]
+async fn an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done() {
+    let shop = Shop::open().await.with_effect(Effect::repeatable());
+    shop.payout.run("ended", 1).await.unwrap();
+    shop.bank.books().mood = Mood::HidesPayment;
+    shop.payout.run("failed", 2).await.unwrap_err();
+    shop.bank.books().mood = Mood::Pays;
+    shop.queue("ended", 1).await;
+    shop.queue("failed", 2).await;
+    let erased = shop.store.erase_scope(&Scope::new("idem:job pay out").unwrap(), false).await.unwrap();
+    assert_eq!(erased.records, 2);
+    shop.relay().pass().await.unwrap();
+    assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended, Dead], 2));
+    assert!(matches!(shop.payout.run("failed", 2).await, Err(idem::JobError::Expired)));
+}
