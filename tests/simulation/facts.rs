@@ -102,6 +102,8 @@ pub(crate) struct History {
     pub(crate) in_flight: usize,
     /// The messages that have queued it as a job.
     pub(crate) queued: usize,
+    /// Those that the judge has seen as dead letters.
+    pub(crate) dead_letters: usize,
     /// Its client has last heard "not done", and none of its requests is under way.
     pub(crate) relies_on_not_done: bool,
     /// The calls that the service has sent, whether or not they arrived.

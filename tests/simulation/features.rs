@@ -85,10 +85,13 @@ features! {
     QueuedJobs 0,
     NamedRoutes 0,
     RewrittenHeaders 0,
+    SlowJobs 0,
+    SpawnedRelays 0,
+    LackingRelays 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Features(u64);
+pub(crate) struct Features(u128);
 
 impl Features {
     pub(crate) fn draw(random: &mut Rng) -> Self {

@@ -1,6 +1,7 @@
 //! The five rules. The judge sees the ledger, the tables, the published messages and what each party was told,
 //! and asks the product nothing. Each exception names the page of the manual that states it.
 
+mod letters;
 mod progress;
 
 use std::{
@@ -18,6 +19,8 @@ use crate::{
     provider::{Charge, LAG, WINDOW},
     story::{DAY, Entry, PROCESSES, Story},
 };
+
+pub(crate) use letters::JobMessage;
 
 /// After so many rounds without progress, the worker has to have given up.
 const TRIES: usize = 6;
@@ -57,6 +60,7 @@ pub(crate) enum Symptom {
     // 5. An operation waits only for a cause in its story, and in the end each client gets its response.
     WaitsWithoutCause,
     NeverEnds,
+    DeadWithoutCause,
     /// The command has refused a true decision.
     Refused,
 }

@@ -4,6 +4,7 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use idem::{
+    KeyId,
     error::StoreError,
     outbox::{
         BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, MessageId, OutboxStore,
@@ -47,6 +48,15 @@ impl OutboxStore for Timeless {
     async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
         let _io = self.host.io();
         self.store.release_messages(token, ids).await
+    }
+
+    async fn wait_for_jobs(&self, cursor: &mut Cursor) {
+        self.store.wait_for_jobs(cursor).await;
+    }
+
+    async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError> {
+        let _io = self.host.io();
+        self.store.is_in_progress(id).await
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {

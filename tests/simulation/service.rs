@@ -100,11 +100,16 @@ impl Service {
         let outbox: Arc<dyn OutboxStore> = on_either!(&app.store, store => Arc::new(store.clone()));
         let outbox = Timeless { store: outbox, host: Arc::clone(&app.host) };
         let mut job_relay = Relay::without_publisher(outbox).max_tries(JOB_TRIES);
+        if app.story.on.has(F::SlowJobs) {
+            job_relay = job_relay.concurrency(2).job_concurrency(&typed, 2);
+        }
         if app.story.on.has(F::TwoServices) && process == 1 {
             worker = worker.finish("another job", job);
         } else {
             worker = worker.finish(JOB, job).job(&typed);
-            job_relay = job_relay.job(&typed);
+            if !app.story.on.has(F::LackingRelays) || process == 0 {
+                job_relay = job_relay.job(&typed);
+            }
         }
         if !app.story.is_direct(process) {
             worker = worker.finish_all(idem.finisher_of(&router));

@@ -163,7 +163,28 @@ impl Story {
                 story.on = story.on | feature;
             }
         }
-        if on.has(F::Stops) && random.bool() { story.with_orders(random) } else { story }
+        let story = if on.has(F::Stops) && random.bool() { story.with_orders(random) } else { story };
+        if story.on.has(F::QueuedJobs) { story.with_other_relays(random) } else { story }
+    }
+
+    /// Gives the relays of the jobs fewer places and slow calls, or a task of their own, or takes the job from one.
+    fn with_other_relays(mut self, random: &mut Rng) -> Self {
+        for feature in [F::SlowJobs, F::SpawnedRelays, F::LackingRelays] {
+            if random.u8(0..3) == 0 {
+                self.on = self.on | feature;
+            }
+        }
+        let has_slow_jobs = self.on.has(F::SlowJobs);
+        for event in self.events.iter_mut().filter(|it| has_slow_jobs && it.what == What::RunJobs) {
+            let fault = Fault::Slow(Duration::from_secs(random.choice([7, 25, 120]).unwrap()));
+            event.troubles.push(Trouble {
+                place: Place::Call,
+                skip: random.u8(0..2),
+                fault,
+                is_after: random.bool(),
+            });
+        }
+        self
     }
 
     /// Lets the operator stop or retry what a trouble has just left open, which is often a doubt.

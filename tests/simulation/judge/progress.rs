@@ -115,7 +115,7 @@ fn aborts(actions: &[Action]) -> bool {
 
 /// A run is blocked if it skips a recorded effect, or if a step succeeds whose fallback has begun:
 /// docs/guides/resume.md.
-fn may_take_another_path(actions: &[Action]) -> bool {
+pub(super) fn may_take_another_path(actions: &[Action]) -> bool {
     actions.iter().any(|action| match action {
         Action::IfData { read: crate::program::Read::Live, .. } => true,
         Action::IfData { sides, .. } | Action::IfResult { sides, .. } => {

@@ -1,23 +1,31 @@
 //! Jobs that a transaction queues, and the relay that is their caller.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use idem::{MemoryStore, worker::Worker};
+use tokio::time::sleep;
 
 use super::{World, calm::ROUND};
 use crate::{
     client::Sent,
     database::on_either,
-    facts::{Key, Told},
+    facts::Told,
     features::Feature as F,
     handler::Order,
-    judge::Symptom,
+    judge::{JobMessage, Symptom},
     service::JOB_TRIES,
     story::{Event, PROCESSES, What},
 };
 
 /// Each message has an order key of its own, which names its key and holds nothing up.
-const OPEN: &str = "SELECT order_key, dead_at IS NOT NULL FROM idempotency_key_outbox
+const OPEN: &str = "SELECT order_key, dead_at IS NOT NULL, CAST(tries AS bigint) FROM idempotency_key_outbox
     WHERE order_key LIKE 'job %' AND published_at IS NULL ORDER BY order_key";
+const IN_PROGRESS: &str = "SELECT scope, key FROM idempotency_key WHERE ended_at IS NULL";
 const DISCARD: &str = "DELETE FROM idempotency_key_outbox WHERE order_key LIKE 'job ' || $1 || ' %'";
+
+/// How long a spawned relay runs, and how long its stop may take. A slow job outlasts both.
+const SPAWNED_FOR: Duration = Duration::from_secs(3);
+const STOPS_WITHIN: Duration = Duration::from_secs(15);
 
 impl World<'_> {
     pub(super) fn queue(&mut self, purchase: usize, event: &Event) {
@@ -46,31 +54,54 @@ impl World<'_> {
         });
     }
 
-    /// Each try counts as a request of the job's caller, which neither a stop nor the age holds back.
+    /// Each try counts as a request of the job's caller, which a stop holds back, and the age does not.
     pub(super) fn run_jobs(&mut self, event: &Event) {
         let outside = self.outside.clone();
-        let waiting = self.waiting_jobs();
-        self.on_process(event, "The relay of the jobs makes a pass", |process| {
+        let waiting: BTreeSet<_> = self.waiting_jobs().into_iter().map(|it| it.key).collect();
+        let on = self.story.on;
+        let is_spawned = on.has(F::SpawnedRelays) && !outside.facts().is_calm;
+        let words = if is_spawned {
+            "The relay of the jobs runs, and is stopped"
+        } else {
+            "The relay of the jobs makes a pass"
+        };
+        self.on_process(event, words, |process| {
             let service = Arc::clone(&process.service);
             let sent: Vec<_> = waiting.iter().map(|key| Sent::new(&outside, *key)).collect();
+            for key in &waiting {
+                let mut facts = outside.facts();
+                for feature in
+                    [F::SlowJobs, F::SpawnedRelays, F::LackingRelays].into_iter().filter(|it| on.has(*it))
+                {
+                    facts.meet(*key, feature);
+                }
+                facts.of(*key).stopped_at.iter_mut().for_each(|sent| *sent += 1);
+            }
             process.spawn(async move {
-                service.job_relay.pass().await.unwrap();
+                if is_spawned {
+                    // This worker has nothing else to do.
+                    let running = Worker::new(&MemoryStore::new()).with(service.job_relay.clone()).spawn();
+                    sleep(SPAWNED_FOR).await;
+                    running.stop(STOPS_WITHIN).await;
+                } else {
+                    service.job_relay.pass().await.unwrap();
+                }
                 drop(sent);
             });
         });
     }
 
-    /// Lets the relays work until each job has ended or is a dead letter.
+    /// Lets the relays work until each job has ended, is a dead letter, or is left to the worker.
     pub(super) fn empty_queue(&mut self) {
-        // One process may lack the job, and a lease or a freeze may cost a round.
-        for round in 0..2 * PROCESSES * (JOB_TRIES as usize + 1) {
-            if self.waiting_jobs().is_empty() {
+        // One process may lack the job, a lease or a freeze may cost a round, and the longest pause costs three.
+        for round in 0..2 * PROCESSES * (JOB_TRIES as usize + 3) {
+            if self.waiting_jobs().iter().all(JobMessage::is_held) {
                 return;
             }
             self.event(&Event::calm(What::RunJobs, round % PROCESSES));
             self.wait(ROUND);
         }
-        for key in self.waiting_jobs() {
+        for JobMessage { key, .. } in self.waiting_jobs().into_iter().filter(|it| !it.is_held()) {
             self.outside.facts().wrong(
                 key,
                 Symptom::NeverEnds,
@@ -79,14 +110,15 @@ impl World<'_> {
         }
     }
 
-    /// Tells the judge which messages a relay has ended.
-    pub(super) fn note_ended_jobs(&self) {
+    /// Tells the judge which messages a relay has ended, or made dead letters.
+    pub(super) fn note_ended_jobs(&mut self) {
         if self.outside.facts().keys.values().all(|history| history.queued == 0) {
             return;
         }
         let open = self.open_jobs();
+        self.judge.of_dead_letters(&mut self.outside.facts(), &open);
         for (key, history) in &mut self.outside.facts().keys {
-            let has_ended = open.iter().filter(|(it, _)| it == key).count() < history.queued;
+            let has_ended = open.iter().filter(|it| it.key == *key).count() < history.queued;
             // The answer to a cancel may be lost.
             if has_ended && !history.met.has(F::Cancels) && !history.told.contains(&Told::Acknowledged) {
                 history.told.push(Told::Acknowledged);
@@ -95,9 +127,10 @@ impl World<'_> {
     }
 
     /// First discards those whose key may be forgotten, since they would run again: docs/guides/jobs.md.
-    fn waiting_jobs(&self) -> Vec<Key> {
+    fn waiting_jobs(&self) -> Vec<JobMessage> {
         let mut waiting = Vec::new();
-        for (key, is_dead) in self.open_jobs() {
+        for message in self.open_jobs() {
+            let key = message.key;
             if !self.outside.facts().may_use(key) {
                 self.outside.facts().of(key).queued = 0;
                 self.lab.runtime.block_on(async {
@@ -105,20 +138,31 @@ impl World<'_> {
                         sqlx::query(DISCARD).bind(key.to_string()).execute(store.pool()).await.unwrap();
                     });
                 });
-            } else if !is_dead && !waiting.contains(&key) {
-                waiting.push(key);
+            } else if !message.is_dead {
+                waiting.push(message);
             }
         }
         waiting
     }
 
-    /// The key of each message that has not ended, and whether it is a dead letter.
-    fn open_jobs(&self) -> Vec<(Key, bool)> {
-        let rows: Vec<(String, bool)> = self.lab.runtime.block_on(async {
+    fn open_jobs(&self) -> Vec<JobMessage> {
+        let runtime = &self.lab.runtime;
+        let rows: Vec<(String, bool, i64)> = runtime.block_on(async {
             on_either!(self.store(), store => sqlx::query_as(OPEN).fetch_all(store.pool()).await.unwrap())
         });
-        rows.iter()
-            .map(|(text, is_dead)| (text.split(' ').nth(1).unwrap().parse().unwrap(), *is_dead))
-            .collect()
+        if rows.is_empty() {
+            return Vec::new();
+        }
+        let in_progress: Vec<(String, String)> = runtime.block_on(async {
+            on_either!(self.store(), store => sqlx::query_as(IN_PROGRESS).fetch_all(store.pool()).await.unwrap())
+        });
+        let message = |(text, is_dead, tries): (String, bool, i64)| {
+            let key = text.split(' ').nth(1).unwrap().parse().unwrap();
+            let id = self.story.id(key);
+            let is_open =
+                in_progress.iter().any(|it| it.0 == id.scope().as_str() && it.1 == id.key().as_str());
+            JobMessage { key, is_dead, tries: tries.try_into().unwrap(), is_open }
+        };
+        rows.into_iter().map(message).collect()
     }
 }
