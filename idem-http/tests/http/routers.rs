@@ -29,6 +29,10 @@ use idem_core::{
 };
 use idem_http::{Idempotency, OperationSlot, Problem};
 use tower::ServiceBuilder;
+use tower_http::{
+    catch_panic::CatchPanicLayer, compression::CompressionLayer, decompression::RequestDecompressionLayer,
+    timeout::TimeoutLayer,
+};
 
 use crate::{
     bench::{Caller, status, work_for},
@@ -63,7 +67,7 @@ async fn is_stopped(shop: &Shop) -> bool {
 #[tokio::test(start_paused = true)]
 async fn a_handler_that_a_router_hides_is_finished_by_a_worker_that_serves_no_client() {
     type Construction = fn(&Shop, &Idempotency) -> Router;
-    let routers: [(&str, Construction); 7] = [
+    let routers: [(&str, Construction); 8] = [
         ("fallback_service", |shop, idem| Router::new().fallback_service(api(shop, idem))),
         ("also nested", |shop, idem| {
             let api = api(shop, idem);
@@ -78,6 +82,13 @@ async fn a_handler_that_a_router_hides_is_finished_by_a_worker_that_serves_no_cl
         ("buffer", |shop, idem| buffered(api(shop, idem))),
         ("one buffer", |shop, idem| {
             buffered(api(shop, idem)).route("/refunds", post(idem.at_most_once(async || "")))
+        }),
+        ("layers of tower-http", |shop, idem| {
+            api(shop, idem)
+                .layer(RequestDecompressionLayer::new())
+                .layer(CatchPanicLayer::new())
+                .layer(TimeoutLayer::with_status_code(status(504), Duration::from_secs(25)))
+                .layer(CompressionLayer::new())
         }),
         ("buffer, and other settings", |shop, idem| buffered(api(shop, &idem.clone().required()))),
     ];
