@@ -376,8 +376,9 @@ fn findings(
         }
         if calls.chosen_effect().is_some() && case.open().len() > 1 {
             let open = causes::listed(case.open().iter().map(|it| label(it)).collect());
+            let keys = if rows().any(|it| it.is_by_reference) { "use provider keys and " } else { "" };
             problem(&format!(
-                "each of {open} needs a finding, and only the chosen effect is decided; use provider keys and choose no effect, or use the console's list"
+                "each of {open} needs a finding, and only the chosen effect is decided; {keys}choose no effect, or use the console's list"
             ));
             continue;
         }
