@@ -5,7 +5,7 @@ pub(crate) mod share;
 use std::{sync::Arc, time::Duration};
 
 use tokio::{
-    sync::{Semaphore, watch},
+    sync::{OwnedMutexGuard, Semaphore, watch},
     time::{Instant, sleep_until, timeout},
 };
 
@@ -42,6 +42,8 @@ pub(crate) struct Permit {
     _acquired: Acquired,
     runs: Arc<watch::Sender<Runs>>,
     pinned: bool,
+    /// A lock that the run holds for as long as its permit.
+    lock: Option<OwnedMutexGuard<()>>,
 }
 
 impl Admission {
@@ -95,7 +97,12 @@ impl Admission {
             let message = "the engine is draining; retry elsewhere with the same key";
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
-        Ok(acquired.map(|it| Permit { _acquired: it, runs: Arc::clone(&self.runs), pinned: false }))
+        Ok(acquired.map(|it| Permit {
+            _acquired: it,
+            runs: Arc::clone(&self.runs),
+            pinned: false,
+            lock: None,
+        }))
     }
 
     /// Waits until this time, or until the engine starts no more runs.
@@ -147,6 +154,10 @@ impl Permit {
             is_new && runs.stage != Stage::Open
         });
         self.pinned
+    }
+
+    pub(crate) fn hold(&mut self, lock: OwnedMutexGuard<()>) {
+        self.lock = Some(lock);
     }
 
     pub(crate) fn is_pinned(&self) -> bool {

@@ -34,6 +34,7 @@ mod begin;
 mod failed;
 mod finish;
 mod prepared;
+mod queued;
 mod start;
 mod status;
 mod unconfirmed;

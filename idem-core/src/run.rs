@@ -1,7 +1,6 @@
 //! One run of an operation, which controls which task may write the record.
 
 mod batch;
-mod deaths;
 pub(crate) mod early;
 mod effects;
 pub(crate) mod ending;

@@ -358,9 +358,9 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
     };
     let note = match end {
         End::ReleaseLease if facts.was_denied_call => Some(Note::Left(Bound::Age)),
-        End::ReleaseLease => {
-            note_of_cause(facts, said).or(is_noted_in_advance(facts).then_some(Note::Returned))
-        }
+        // A worker has counted its run as a death in advance, and a relay would count the next one.
+        End::ReleaseLease => note_of_cause(facts, said)
+            .or((facts.caller == Caller::Worker || facts.is_queued).then_some(Note::Returned)),
         End::Fail if called || facts.may_be_listed => {
             Some(Note::Failed { called, given_up: facts.may_be_listed })
         }

@@ -221,6 +221,21 @@ async fn events_and_jobs_of_one_order_key_follow_each_other_without_a_poll() {
     }
 }
 
+#[tokio::test]
+async fn an_event_that_a_job_emits_is_published_without_a_poll() {
+    let (shop, receiver) = (Shop::open().await, Receiver::default());
+    let store = shop.store.clone();
+    let job = Job::new(&Engine::new(store.clone()), "emits", async move |op, _: u32| {
+        let mut tx = store.begin(op).await?;
+        tx.emit(event()).await?;
+        Ok(tx.finish(()).await?)
+    });
+    queue_many(&shop, &job, 3).await;
+    let relay = patient(Relay::new(shop.store.clone(), receiver.clone()).job(&job)).every(NEVER);
+    let _worker = Worker::new(&shop.store).with(relay).spawn();
+    until(async || receiver.topics().len() == 3).await;
+}
+
 /// A store that was written before a claim could choose its topics.
 #[derive(Debug)]
 struct Older(Store);

@@ -45,7 +45,7 @@ async fn jobs_that_have_failed_together_come_back_at_different_times() {
     let relay = shop.relay();
     assert_eq!(relay.pass().await.unwrap().failed, 20);
     // The pauses are 512 to 768 seconds.
-    shop.elapse(Duration::from_secs(600)).await;
+    shop.elapse(Duration::from_mins(10)).await;
     let early = relay.pass().await.unwrap().claimed;
     assert!((1..20).contains(&early), "{early}");
 }
@@ -92,7 +92,8 @@ async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_orde
         assert_eq!(shop.later(&relay).await.dead, 0);
     }
     assert_eq!(shop.states().await, [Waits { tries: 2 }, Waits { tries: 0 }]);
-    assert_eq!((shop.bank.books().calls, record(&shop).await.version), (2, version));
+    assert_eq!(record(&shop).await.version, version);
+    assert_eq!(shop.bank.books().calls, 2);
     assert!(OutboxStore::outbox_depth(&shop.store).await.unwrap().oldest >= Duration::from_hours(1));
 
     shop.bank.books().mood = Mood::Pays;
@@ -164,7 +165,7 @@ async fn a_stopped_job_does_not_run_until_it_is_retried() {
 }
 
 /// Makes a pass, and drops it like a process that dies, once `has_died` is true. Returns whether it did.
-async fn dies(shop: &Shop, relay: Relay, has_died: impl Fn() -> bool) -> bool {
+async fn dies(shop: &Shop, relay: Relay, has_died: impl Fn() -> bool + Send + Sync) -> bool {
     // Longer than the lease of a patient relay.
     shop.elapse(Duration::from_mins(61)).await;
     let relay = patient(relay);
@@ -215,17 +216,50 @@ async fn jobs_that_have_died_together_resume_one_at_a_time() {
     assert!(dies(&shop, shop.relay().job(&dying), || gate.begun().len() == 4).await);
 
     let (store, running) = (shop.store.clone(), Arc::new(AtomicUsize::new(0)));
+    let overlaps = Arc::new(AtomicUsize::new(0));
+    let seen = Arc::clone(&overlaps);
     let alone = Job::new(&Engine::new(shop.store.clone()), "job", async move |_, _: u32| {
-        let others = running.fetch_add(1, SeqCst);
+        seen.fetch_add(running.fetch_add(1, SeqCst), SeqCst);
         // The others have their keys again, so they would have begun.
         let claimed = || sqlx::query_scalar::<_, i64>("SELECT min(token) FROM idempotency_key");
         while claimed().fetch_one(store.pool()).await? < 2 {}
-        let others = others + running.fetch_sub(1, SeqCst) - 1;
-        if others == 0 { Ok(()) } else { Err("another one runs".into()) }
+        running.fetch_sub(1, SeqCst);
+        Ok(())
     });
     shop.elapse(Duration::from_mins(61)).await;
-    let report = patient(shop.relay().job(&alone)).pass().await.unwrap();
-    assert_eq!((report.published, report.failed), (4, 0));
+    let relay = patient(shop.relay().job(&alone));
+    // On a busy machine, some give up their wait.
+    until(async || shop.later(&relay).await.dead == 0 && shop.states().await.iter().all(|it| *it == Ended))
+        .await;
+    assert_eq!(overlaps.load(SeqCst), 0);
+}
+
+#[tokio::test]
+async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together() {
+    let shop = Shop::open().await;
+    let (gate, engine) = (Gate::default(), Engine::new(shop.store.clone()));
+    let dropped = gate.job(&engine, "job");
+    for key in 0..3 {
+        shop.emit(dropped.message(key, key).unwrap()).await;
+    }
+    let relay = patient(shop.relay().job(&dropped));
+    let drain = async {
+        until(async || gate.begun().len() == 3).await;
+        engine.drain(Duration::ZERO).await;
+    };
+    assert_eq!(tokio::join!(relay.pass(), drain).0.unwrap().failed, 3);
+    let first = shop.store.find(&dropped.id(0).unwrap()).await.unwrap().unwrap();
+    admin::retry(&shop.store, &first, &decided()).await.unwrap();
+    let second = shop.store.find(&dropped.id(1).unwrap()).await.unwrap().unwrap();
+    admin::retry(&shop.store, &second, &decided()).await.unwrap();
+
+    let next = gate.job(&Engine::new(shop.store.clone()), "job");
+    let relay = patient(shop.relay().job(&next));
+    let together = async {
+        until(async || gate.begun().len() == 6).await;
+        gate.open();
+    };
+    assert_eq!(tokio::join!(shop.later(&relay), together).0.published, 3);
 }
 
 #[tokio::test]

@@ -10,14 +10,14 @@ use crate::{
     Error,
     error::ErrorKind,
     fingerprint::Fingerprints,
-    journal::{Journal, Open, Order, Tries},
+    journal::{Journal, Open, Order},
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, RepeatUntil, State},
 };
 
 /// After a failure, a retry waits for so long.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// Keeps every worker from running an open operation, until [`retry`] is called. The operation is listed as
+/// Keeps every worker and relay from running an open operation, until [`retry`] is called. The operation is listed as
 /// [stopped](super::Stuck::is_stopped).
 ///
 /// It undoes nothing. A reconciliation still settles what is in doubt, and the client's own retry still runs. If
@@ -64,7 +64,7 @@ async fn give(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Res
         journal.forbid_repeats();
         journal.resume(None);
         let at = if stop { 0 } else { seconds(now(store).await?.ok_or_else(busy)?) };
-        journal.tries = Tries { order: Some(Order { stop, text: text.clone(), at }), ..Tries::default() };
+        journal.tries = journal.tries.after(Order { stop, text: text.clone(), at });
         let point = journal.point(&journal.last_name())?.with_doubt(true);
         noted = Some(point.checkpoint());
         let decided = Decided::new("idem", "only to note an order for the worker; it stays in doubt")?;
@@ -102,7 +102,7 @@ fn seconds(time: SystemTime) -> u64 {
 async fn write(store: &dyn Admin, claim: &Claim, order: Order, is_in_doubt: bool) -> Result<(), Error> {
     let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
     journal.resume(None);
-    journal.tries = Tries { order: Some(order), ..Tries::default() };
+    journal.tries = journal.tries.after(order);
     let repeat =
         if is_in_doubt || journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
     store.checkpoint(claim, &journal.point(&journal.last_name())?, repeat).await?;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use tokio::{
+    sync::Mutex,
     task::JoinHandle,
     time::{Instant, timeout},
 };
@@ -44,8 +45,8 @@ pub(super) struct Begin<E> {
     pub(super) route: Option<String>,
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) only: Option<Listed>,
-    /// The caller is a relay.
-    pub(super) is_queued: bool,
+    /// `None` unless the caller is a relay.
+    pub(super) suspects: Option<Arc<Mutex<()>>>,
     /// The random number of the engine.
     pub(super) engine: u32,
     /// Whether the request was sent before, so that a record must exist.
@@ -163,7 +164,7 @@ impl<E: Send + 'static> Begin<E> {
             route,
             engine,
             only,
-            is_queued,
+            suspects,
             resent,
             is_restored,
             work,
@@ -176,9 +177,10 @@ impl<E: Send + 'static> Begin<E> {
         if let Some(deaths) = only.as_ref().and_then(|listed| listed.deaths) {
             journal.tries.deaths = journal.tries.deaths.min(deaths);
         }
-        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued };
+        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued: suspects.is_some() };
         let run = Run::new(claimed, journal, early, engine, only);
-        Ok(Begun::Running(Started::spawn(Start { run, admission, read, resent, is_restored, work }, group)))
+        let start = Start { run, admission, read, resent, is_restored, suspects, work };
+        Ok(Begun::Running(Started::spawn(start, group)))
     }
 
     fn not_free(self, outcome: ClaimOutcome) -> Begun<E> {

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::Instant;
+use tokio::{sync::Mutex, time::Instant};
 use tracing::{Instrument as _, Span};
 
 use super::{
@@ -51,7 +51,7 @@ pub struct Prepared<'e> {
     request: Option<StoredRequest>,
     route: Option<String>,
     only: Option<Listed>,
-    is_queued: bool,
+    suspects: Option<Arc<Mutex<()>>>,
     permit: Option<Permit>,
     first: Option<FirstEffect>,
     resent: bool,
@@ -74,7 +74,7 @@ impl<'e> Prepared<'e> {
             request: None,
             route: None,
             only: None,
-            is_queued: false,
+            suspects: None,
             permit: None,
             first: None,
             resent: false,
@@ -154,8 +154,8 @@ impl<'e> Prepared<'e> {
     }
 
     /// Runs a job for a relay, which obeys a stop and the limit of deaths, and may have taken its permit already.
-    pub(crate) fn queued(self, permit: Option<Permit>) -> Self {
-        Self { is_queued: true, permit, ..self }
+    pub(crate) fn queued(self, permit: Option<Permit>, suspects: Arc<Mutex<()>>) -> Self {
+        Self { suspects: Some(suspects), permit, ..self }
     }
 
     /// Runs the work, like [`Engine::run`].
@@ -221,7 +221,7 @@ impl<'e> Prepared<'e> {
             request,
             route,
             only,
-            is_queued,
+            suspects,
             permit,
             first,
             resent,
@@ -244,7 +244,7 @@ impl<'e> Prepared<'e> {
             engine: engine.number,
             is_restored: engine.is_restored,
             only,
-            is_queued,
+            suspects,
             resent,
             work,
         })

@@ -6,8 +6,11 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
+use tokio::sync::Mutex;
 
-use super::{Answer, IN_PROGRESS, RunError, failed::write_note, finish::finish, unconfirmed::not_started};
+use super::{
+    Answer, IN_PROGRESS, RunError, failed::write_note, finish::finish, queued, unconfirmed::not_started,
+};
 #[cfg(feature = "__probe")]
 use crate::run::probe;
 use crate::{
@@ -36,13 +39,15 @@ pub(super) struct Start<E> {
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
     pub(super) is_restored: bool,
+    /// `None` unless the caller is a relay.
+    pub(super) suspects: Option<Arc<Mutex<()>>>,
     pub(super) work: Work<E>,
 }
 
 impl<E: 'static> Start<E> {
     /// Returns what the caller gets, once the run has ended.
     pub(super) async fn run(self) -> Result<Answer, RunError<E>> {
-        let Self { run, admission, read, resent, is_restored, work } = self;
+        let Self { run, admission, read, resent, is_restored, suspects, work } = self;
         run.renew_late_claim().await;
         if is_restored {
             run.distrust_keys();
@@ -55,8 +60,10 @@ impl<E: 'static> Start<E> {
         let may_run = match refusal(&run, read, &facts) {
             Some(error) => Err(error),
             None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
-            None if facts.is_queued => Ok(Box::pin(is_within_bounds(&run, was_left)).await),
-            None => Ok(true),
+            None => match suspects {
+                Some(suspects) => Box::pin(queued::may_run(&run, suspects, was_left)).await,
+                None => Ok(true),
+            },
         };
         match may_run {
             Err(error) => abort(&run, facts, Err(error)).await,
@@ -127,17 +134,6 @@ async fn count_try(run: &Run) -> Result<bool, Error> {
     progress.journal.tries.has_returned = false;
     let name = progress.journal.last_name();
     run.settle_journal(&mut progress, &name).await.map(|()| true)
-}
-
-/// Returns whether a relay may run the job. Otherwise it leaves the operation to a person, unless that is noted.
-async fn is_within_bounds(run: &Run, was_left: bool) -> bool {
-    let mut progress = run.lock().await;
-    let facts = run.facts(&progress);
-    let Some(bound) = bound(&facts) else { return true };
-    if !was_left {
-        write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
-    }
-    false
 }
 
 /// Takes the count of a death back, since a call may outlast the drain of a process that stops cleanly.

@@ -7,10 +7,7 @@ use std::sync::{
 
 use async_trait::async_trait;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::{
-    sync::{Mutex, Semaphore},
-    time::timeout,
-};
+use tokio::sync::{Mutex, Semaphore};
 
 use super::{Job, JobError};
 use crate::{
@@ -136,18 +133,9 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         let work = async move |op: Operation| {
             let _of_job = of_job;
             told.store(op.run.claim.sealer.is_some(), Ordering::Relaxed);
-            let limit = op.run.policy.max_execution;
-            let Some(alone) = op.run.note_queued_run(suspects).await? else { return work(op, input).await };
-            let mut working = work(op, input);
-            let ended = timeout(limit, &mut working).await;
-            // A job that hangs for longer does not keep the others waiting.
-            drop(alone);
-            match ended {
-                Ok(ended) => ended,
-                Err(_) => working.await,
-            }
+            work(op, input).await
         };
-        let answer = self.prepare(id, request).queued(of_engine).run(work).await;
+        let answer = self.prepare(id, request).queued(of_engine, suspects).run(work).await;
         if matches!(answer, Ok(Answer::InProgress { .. }))
             && matches!(self.status(queued).await, Ok(KeyStatus::NeedsRetry))
         {

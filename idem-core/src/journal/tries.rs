@@ -43,6 +43,11 @@ impl Tries {
         self.order.as_ref().is_some_and(|order| order.stop)
     }
 
+    /// An order begins the counts anew.
+    pub(crate) fn after(&self, order: Order) -> Self {
+        Self { order: Some(order), has_returned: self.has_returned, ..Self::default() }
+    }
+
     pub(super) fn progress(&mut self) {
         (self.deaths, self.rounds) = (0, 0);
     }

@@ -19,7 +19,7 @@ use std::{
 use async_trait::async_trait;
 use tokio::{
     sync::Semaphore,
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, timeout},
 };
 
 use super::{
@@ -33,7 +33,7 @@ use crate::{
 use batch::{Batch, Stops};
 use health::Health;
 use jobs::Scheduler;
-use wakes::{Wakes, next_search};
+use wakes::Wakes;
 
 /// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
 const FAILED_BATCHES: u32 = 10;
@@ -196,8 +196,8 @@ impl Relay {
         self
     }
 
-    /// Sets how many events are published at the same time, and how many jobs run beside them. Default: 16; at least
-    /// 1. A job that outlasts [`within`](Self::within) no longer counts, so only the engine and
+    /// Sets how many events are published at the same time, and how many jobs run beside them. Default: 16;
+    /// at least 1. A job that outlasts [`within`](Self::within) no longer counts, so only the engine and
     /// [`job_concurrency`](Self::job_concurrency) limit those.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
@@ -304,8 +304,10 @@ impl Relay {
             if stops() {
                 break;
             }
+            let began = Instant::now();
             let published = batch::publish(self, &mut cursor, turn_until.is_some(), stops).await?;
             let Some(Batch { report: batch, has_left_some, has_order_keys }) = published else {
+                wakes.note_empty_search(began);
                 if turn_until.is_some() || self.health().first_tries().is_empty() {
                     break;
                 }
@@ -333,22 +335,16 @@ impl Relay {
         let mut listener = Cursor::default();
         let mut looked_at: Option<Instant> = None;
         while !stop.is_asked() {
-            let began = Instant::now();
             if let Err(error) = self.publish_events(&|| stop.is_asked(), wakes).await {
                 event::pass_failed(&error);
             }
-            let may_search_at = next_search(began);
             if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {
                 looked_at = Some(Instant::now());
                 event::measure(&*self.store).await;
             }
-            let woken = async {
-                sleep_until(may_search_at).await;
-                wakes.events.notified().await;
-            };
             tokio::select! {
                 () = self.store.wait_for_messages(&mut listener), if self.listening => wakes.jobs.notify_one(),
-                () = woken, if !self.jobs.is_empty() => {}
+                () = wakes.wait_for_events(), if !self.jobs.is_empty() => {}
                 _ = timeout(self.every, stop.asked()) => {}
             }
         }

@@ -22,7 +22,7 @@ use crate::{
     store::Unencrypted,
 };
 
-/// Reads at most `$2` messages that are due at `$1`, without the topics `$4`, unless a topic is in `$5` and the
+/// Reads at most `$2` messages that became due from `$7` to `$1`, without the topics `$4`, unless a topic is in `$5` and the
 /// message has not failed yet. Unless `$6` is null, it reads only those topics.
 ///
 /// A message with an order key is picked only if the first one of its key is picked before it, and is read
@@ -33,7 +33,7 @@ first_tries AS MATERIALIZED (SELECT value FROM json_each($5)),
 only_topics AS MATERIALIZED (SELECT value FROM json_each($6)),
 picked AS MATERIALIZED (
   SELECT seq, order_key FROM idempotency_key_outbox m
-  WHERE published_at IS NULL AND dead_at IS NULL AND due_at <= $1
+  WHERE published_at IS NULL AND dead_at IS NULL AND due_at BETWEEN $7 AND $1
     AND (topic NOT IN paused OR error IS NULL AND topic IN first_tries)
     AND ($6 IS NULL OR topic IN only_topics)
     AND (order_key IS NULL OR (
@@ -59,6 +59,23 @@ SELECT min(count(*), 100000), coalesce($1 - min(created_at), 0),
   (SELECT min(count(*), 100000) FROM idempotency_key_outbox WHERE dead_at IS NOT NULL)
 FROM idempotency_key_outbox WHERE published_at IS NULL AND dead_at IS NULL";
 
+/// Where the last claim began. Claims of jobs are small, and each would read the backlogs of other topics again.
+#[derive(Default)]
+struct Place {
+    from: Option<i64>,
+    claims: u32,
+}
+
+impl Place {
+    /// After so many claims, one looks for older messages whose order key has become free.
+    const CLAIMS: u32 = 20;
+
+    fn start(&mut self) -> Option<i64> {
+        self.claims = (self.claims + 1) % Self::CLAIMS;
+        self.from.filter(|_| self.claims > 0)
+    }
+}
+
 /// A statement about the messages `$1`.
 macro_rules! about {
     (delete where $condition:literal) => {
@@ -77,10 +94,10 @@ impl OutboxStore for Unencrypted {
     async fn claim_messages(
         &self,
         request: &BatchRequest,
-        _cursor: &mut Cursor,
+        cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         let database = &self.database;
-        let due = |now: i64, limit: u32| {
+        let due = |from: i64, now: i64, limit: u32| {
             sqlx::query(DUE)
                 .bind(now)
                 .bind(limit)
@@ -88,15 +105,28 @@ impl OutboxStore for Unencrypted {
                 .bind(list(&request.paused_topics))
                 .bind(list(&request.first_tries))
                 .bind(request.only_topics.as_deref().map(list))
+                .bind(from)
         };
         told("relay", async {
             // An idle relay takes no lock.
-            if due(clock::now(), 1).fetch_all(&mut *database.read().await?).await?.is_empty() {
-                return Ok(None);
+            let first_due = async |from: i64| -> Result<Option<i64>, Failure> {
+                let row = due(from, clock::now(), 1).fetch_optional(&mut *database.read().await?).await?;
+                Ok(row.map(|row| row.try_get("due_at")).transpose()?)
+            };
+            let place = cursor.state::<Place>();
+            let mut from = None;
+            if let Some(start) = place.start().filter(|_| request.only_topics.is_some()) {
+                from = first_due(start).await?;
             }
+            if from.is_none() {
+                from = first_due(i64::MIN).await?;
+            }
+            place.from = from;
+            // The older messages of other topics are not read again under the write lock.
+            let Some(from) = from else { return Ok(None) };
             let mut write = database.write().await?;
             let now = write.time();
-            let rows = due(now, request.limit).fetch_all(&mut *write).await?;
+            let rows = due(from, now, request.limit).fetch_all(&mut *write).await?;
             let ids = rows.iter().map(id).collect::<Result<Vec<_>, _>>()?;
             let messages = rows.iter().map(claimed).collect::<Result<Vec<_>, _>>()?;
             let claim = sqlx::query(about!(set "due_at = $2, token = $3, tries = tries + 1" where "true"));

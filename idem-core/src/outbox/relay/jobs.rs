@@ -192,7 +192,8 @@ impl<'r> Scheduler<'r> {
                 Ended { message, tried, took: began.elapsed(), rest }
             }));
         }
-        for lane in self.queues.take_stranded(stops) {
+        // Without a running job, nothing would wake the scheduler for those that have got no permit.
+        for lane in self.queues.take_stranded(stops || self.running.is_empty()) {
             self.give_back(&lane);
         }
     }
@@ -290,8 +291,8 @@ impl<'r> Scheduler<'r> {
         self.report.add(report);
         self.error = self.error.take().or(error);
         self.is_woken |= has_order_keys;
-        // A store that ignores the topics of a claim has given us events.
-        if self.relay.publisher.is_some() && (has_order_keys || report.given_back > 0) {
+        // A job may have emitted an event, and a store that ignores the topics of a claim has given us some.
+        if self.relay.publisher.is_some() && (has_order_keys || report.published + report.given_back > 0) {
             self.wakes.events.notify_one();
         }
     }

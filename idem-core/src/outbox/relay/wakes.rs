@@ -1,12 +1,29 @@
 //! Ends the pause of a relay's events or of its jobs before the next poll.
 
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep_until},
+};
 
 /// Events and jobs are claimed separately, but one may be next in the order key of the other.
 #[derive(Default)]
 pub(super) struct Wakes {
     pub(super) events: Notify,
     pub(super) jobs: Notify,
+    may_search_events_at: watch::Sender<Option<Instant>>,
+}
+
+impl Wakes {
+    /// Notes a claim of events that began then, and has found none.
+    pub(super) fn note_empty_search(&self, began: Instant) {
+        self.may_search_events_at.send_replace(Some(next_search(began)));
+    }
+
+    pub(super) async fn wait_for_events(&self) {
+        let may_search_at = *self.may_search_events_at.borrow();
+        sleep_until(may_search_at.unwrap_or_else(Instant::now)).await;
+        self.events.notified().await;
+    }
 }
 
 /// Returns when a wake-up may cause the next search, after one that began then and has just ended. Searches then

@@ -37,8 +37,8 @@ pub(super) struct Queues<'r> {
 
 #[derive(Default)]
 struct Queue {
-    /// Each job with its own limit. Names that differ only in white space have one topic.
-    jobs: Vec<(Arc<dyn JobRunner>, Option<Arc<Semaphore>>)>,
+    /// Names that differ only in white space have one topic.
+    jobs: Vec<LimitedJob>,
     due: Due,
     ready: VecDeque<Lane>,
     running: usize,
@@ -47,6 +47,12 @@ struct Queue {
     /// The messages that only another relay can handle, since the last pause.
     left: HashSet<MessageId>,
     paused_until: Option<Instant>,
+}
+
+struct LimitedJob {
+    runner: Arc<dyn JobRunner>,
+    /// The permits of [`Relay::job_concurrency`].
+    limit: Option<Arc<Semaphore>>,
 }
 
 /// What is known about the due messages of a topic.
@@ -87,12 +93,9 @@ pub(super) struct Added {
 impl<'r> Queues<'r> {
     pub(super) fn new(relay: &'r Relay) -> Self {
         let mut topics = BTreeMap::<_, Queue>::new();
-        for (topic, name, job) in relay.own_jobs() {
-            topics
-                .entry(topic)
-                .or_default()
-                .jobs
-                .push((Arc::clone(job), relay.job_limits.get(name).cloned()));
+        for (topic, name, runner) in relay.own_jobs() {
+            let job = LimitedJob { runner: Arc::clone(runner), limit: relay.job_limits.get(name).cloned() };
+            topics.entry(topic).or_default().jobs.push(job);
         }
         Self { relay, topics, foreign: BTreeSet::new(), search: Cursor::default() }
     }
@@ -235,12 +238,12 @@ impl<'r> Queues<'r> {
         queues.into_iter().find_map(|queue| queue.start_next(relay))
     }
 
-    /// Takes out the lanes that cannot start any more, or all of them if the relay stops.
-    pub(super) fn take_stranded(&mut self, stops: bool) -> Vec<Lane> {
+    /// Takes out the lanes that cannot start any more, or all of them.
+    pub(super) fn take_stranded(&mut self, takes_all: bool) -> Vec<Lane> {
         let mut stranded = Vec::new();
         for queue in self.topics.values_mut().filter(|it| !it.ready.is_empty()) {
             // No job of this topic is about to free a permit.
-            if stops || queue.running == 0 && queue.free_permits() == 0 {
+            if takes_all || queue.running == 0 && queue.free_permits() == 0 {
                 stranded.extend(queue.ready.drain(..));
             }
             let late;
@@ -271,8 +274,8 @@ impl Queue {
     }
 
     fn free_permits(&self) -> usize {
-        let of_job = |(job, limit): &(Arc<dyn JobRunner>, Option<Arc<Semaphore>>)| {
-            job.free_permits().min(limit.as_ref().map_or(usize::MAX, |it| it.available_permits()))
+        let of_job = |LimitedJob { runner, limit }: &LimitedJob| {
+            runner.free_permits().min(limit.as_ref().map_or(usize::MAX, |it| it.available_permits()))
         };
         self.jobs.iter().map(of_job).min().unwrap_or_default()
     }
