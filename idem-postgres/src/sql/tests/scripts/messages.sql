@@ -58,7 +58,7 @@ INSERT INTO outbox (id, seq, topic, due_at, token) VALUES (id(1), 1, 't', in_hou
   (id(5), 1, 'paused', in_hours(-9), NULL), (id(6), 1, 't', to_timestamp(1), NULL);
 INSERT INTO outbox (id, due_at, published_at, expires_at, dead_at) VALUES
   (id(7), in_hours(-9), now(), now(), NULL), (id(8), in_hours(-9), NULL, NULL, now());
-EXECUTE it (id(9), span(2), 2, false, '{}', 2000000, '{paused}', '{}', '{}', '{}');
+EXECUTE it (id(9), span(2), 2, false, '{}', 2000000, '{paused}', '{}', '{}', '{}', NULL);
 --> claimed | unsettled | tries
 --> t       | t         | 1
 --> t       | f         | 1
@@ -66,7 +66,7 @@ SELECT n(id) AS n, tries, hours(due_at) AS due FROM outbox WHERE token = id(9) O
 --> n | tries | due
 --> 2 | 1     | 2
 --> 3 | 1     | 2
-EXECUTE it (id(10), span(2), 10, false, '{}', 2000000, '{paused}', '{}', '{}', '{}');
+EXECUTE it (id(10), span(2), 10, false, '{}', 2000000, '{paused}', '{}', '{}', '{}', NULL);
 SELECT n(id) AS n FROM outbox WHERE token = id(10);
 --> n
 --> 1
@@ -84,13 +84,13 @@ INSERT INTO outbox (id, order_key, seq, topic, payload, due_at, dead_at, publish
   (id(9),  'free',    4, 't',      'two',    in_hours(-1), NULL,  NULL,  NULL),
   (id(10), 'stopped', 1, 't',      'held',   in_hours(-1), NULL,  NULL,  NULL),
   (id(11), NULL,      5, 't',      'loose',  in_hours(-1), NULL,  NULL,  NULL);
-BEGIN; EXECUTE it (id(9), span(2), 10, false, '{stopped}', 0, '{paused}', '{}', '{}', '{}'); ROLLBACK;
+BEGIN; EXECUTE it (id(9), span(2), 10, false, '{stopped}', 0, '{paused}', '{}', '{}', '{}', NULL); ROLLBACK;
 --> order_key | claimed | payload
 --> free      | t       | one
 --> free      | t       | two
 --> null      | t       | loose
 -- On request a dead letter holds nothing back. Nor does a message below the floor of its key.
-BEGIN; EXECUTE it (id(9), span(2), 10, true, '{stopped, free}', 0, '{paused}', '{waits}', '{2}', '{}'); ROLLBACK;
+BEGIN; EXECUTE it (id(9), span(2), 10, true, '{stopped, free}', 0, '{paused}', '{waits}', '{2}', '{}', NULL); ROLLBACK;
 --> order_key | claimed | payload
 --> waits     | t       | held
 --> dead      | t       | behind
@@ -100,7 +100,7 @@ DELETE FROM outbox;
 INSERT INTO outbox (id, order_key, seq, payload) VALUES (id(5), 'a', 5, 'locked'), (id(1), 'a', 1, 'before'),
   (id(2), 'a', 2, 'locked'), (id(3), 'a', 3, 'after'), (id(4), 'b', 4, 'other key');
 /* other */ BEGIN; SELECT FROM outbox WHERE payload = 'locked' FOR UPDATE;
-EXECUTE it (id(9), span(2), 10, true, '{}', 0, '{}', '{}', '{}', '{}');
+EXECUTE it (id(9), span(2), 10, true, '{}', 0, '{}', '{}', '{}', '{}', NULL);
 --> order_key | claimed | payload
 --> a         | t       | before
 --> a         | f       | null
@@ -109,7 +109,7 @@ EXECUTE it (id(9), span(2), 10, true, '{}', 0, '{}', '{}', '{}', '{}');
 /* other */ ROLLBACK;
 DELETE FROM outbox;
 INSERT INTO outbox (id, order_key, seq, dead_at) VALUES (id(1), 'a', 1, NULL), (id(2), 'a', 2, now()), (id(3), 'a', 3, NULL);
-EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{}', '{}', '{}', '{}');
+EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{}', '{}', '{}', '{}', NULL);
 --> claimed
 --> t
 --> f
@@ -120,7 +120,7 @@ INSERT INTO outbox (id, order_key, seq, topic, payload, error) VALUES
   (id(3), 'a', 3, 'hooks', 'failed', 'E'), (id(4), 'a', 4, 'hooks', 'held', NULL),
   (id(5), 'b', 5, 'hooks', 'first', NULL), (id(6), 'c', 6, 'slow', 'paused', NULL), (id(7), 'c', 7, 't', 'held', NULL),
   (id(8), 'd', 8, 't', 'again', 'E'), (id(10), NULL, 9, 'slow', 'paused', NULL);
-EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{hooks, slow}', '{}', '{}', '{hooks}');
+EXECUTE it (id(9), span(2), 10, false, '{}', 0, '{hooks, slow}', '{}', '{}', '{hooks}', NULL);
 --> claimed | payload
 --> t       | new
 --> t       | first
