@@ -15,7 +15,7 @@ use idem::{
     },
     worker::Worker,
 };
-use sqlx::types::Uuid;
+use uuid::Uuid;
 
 use super::{
     Store,
