@@ -169,7 +169,12 @@ async fn a_shared_reference_decides_if_the_filter_leaves_out_the_row_of_the_paym
     it.send(103, &reference(1), Some(json!("re_0"))).await;
     let file = export(&[payment, ("Fee", "Completed", "re_0", 1), ("Refund", "Denied", "re_2", 1)]);
     assert_eq!(
-        it.preview(file, &["--not-done=Denied", REFUNDS], &["also the reference of charge of"]).await,
+        it.preview(
+            file,
+            &["--not-done=Denied", REFUNDS],
+            &["the key fits several calls", "also the reference of charge of"]
+        )
+        .await,
         NONE
     );
 }
@@ -300,6 +305,11 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
                 decided[choice] += 1;
             }
         }
+        assert!(
+            decided.iter().sum::<u64>() >= 2 * seeds,
+            "only {decided:?} decisions with ids such as {}",
+            ledger[0].1
+        );
         let [filtered, about_refunds, about_payments, ..] = decided;
         let rounds = seeds / CHOICES.len() as u64;
         let is_useful = filtered >= 3 * rounds && about_refunds >= 5 * rounds && about_payments >= rounds;
