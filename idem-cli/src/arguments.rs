@@ -84,7 +84,7 @@ pub(crate) enum Command {
     Reconcile(Reconcile),
     /// End an operation with the answer that every retry gets
     Answer(Answer),
-    /// Keep the worker from running an operation, or all open ones of an account; nothing is undone
+    /// Keep the worker and the relay from running an operation, or all open ones of an account; nothing is undone
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
     Retry(Order),

@@ -233,7 +233,7 @@ impl Case {
                 format!("gets `InDoubt`, because a call may have happened and must not be repeated. {next}")
             }
             (_, Condition::Abandoned) if self.is_job() && self.is_stopped() => {
-                "still does the work, because only the worker is stopped".to_owned()
+                "still does the work, because only the worker and the relay are stopped".to_owned()
             }
             (State::Completed { response, .. }, _) if self.is_job() && !self.record.is_expired(self.now) => {
                 let what = if response.status() < 300 {

@@ -109,9 +109,9 @@ impl Orders {
     /// Says what the orders mean.
     pub fn words(&self) -> &'static str {
         if self.stop && self.cases.iter().any(Case::is_job) {
-            "A stop only holds back the worker. The next scheduled run of the job, or a message that is delivered \
-             again, still does the work and pays. End a job before you pay it by hand. `idem show` has the line \
-             that ends a stopped job"
+            "A stop only holds back the worker and the relay. The next scheduled run of the job, or a message \
+             that a broker delivers again, still does the work and pays. End a job before you pay it by hand. \
+             `idem show` has the line that ends a stopped job"
         } else if self.stop {
             "A stop only holds back the worker. The client's own retry still runs, a reconciliation still \
              settles a doubt, and nothing is undone. A client that asks for the status is told to retry, so end \
