@@ -1,14 +1,22 @@
 //! The cost of queued jobs, compared with `Job::run`: `cargo bench -p idem-benches --bench queue`.
 //!
 //! The job makes one keyed call that returns at once, and commits a row. Both ways run equally many at a time.
+//! It also compares an idle poll beside many delayed jobs with one of an empty table.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
+#![expect(clippy::disallowed_methods, reason = "delayed jobs need a time of day")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
-use std::{fs, time::Duration};
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
 
 use figures::{Spread, rate, take_turns};
-use idem::{Effect, Engine, Job, Operation, PostgresStore, SqliteStore, outbox::Relay};
+use idem::{
+    Effect, Engine, Job, Operation, PostgresStore, SqliteStore,
+    outbox::{OutboxStore, Relay},
+};
 use idem_test_support::Postgres;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -28,11 +36,27 @@ struct Plan {
     rounds: usize,
     jobs: usize,
     backlogs: [usize; 2],
+    delayed: usize,
+    polls: usize,
 }
 
 impl Plan {
-    const FULL: Self = Self { fsync: "on", rounds: 7, jobs: 3200, backlogs: [10_000, 100_000] };
-    const TINY: Self = Self { fsync: "off", rounds: 1, jobs: AT_ONCE, backlogs: [AT_ONCE, 2 * AT_ONCE] };
+    const FULL: Self = Self {
+        fsync: "on",
+        rounds: 7,
+        jobs: 3200,
+        backlogs: [10_000, 100_000],
+        delayed: 1_000_000,
+        polls: 500,
+    };
+    const TINY: Self = Self {
+        fsync: "off",
+        rounds: 1,
+        jobs: AT_ONCE,
+        backlogs: [AT_ONCE, 2 * AT_ONCE],
+        delayed: AT_ONCE,
+        polls: 2,
+    };
 }
 
 /// Measures one store. The transactions of the two have no common trait.
@@ -61,16 +85,72 @@ macro_rules! measure_on {
     }};
 }
 
+/// Takes two new stores, and fills the first.
+macro_rules! poll_on {
+    ($stores:expr, $plan:expr) => {{
+        let stores = $stores;
+        for store in &stores {
+            store.migrate().await.expect("the tables");
+        }
+        let job =
+            |store: &_| Job::new(&Engine::new(Clone::clone(store)), "renewal", async |_, (): ()| Ok(()));
+        let jobs = stores.each_ref().map(job);
+        for _ in 0..$plan.delayed / AT_ONCE {
+            let time =
+                || SystemTime::now() + Duration::from_hours(24 + u64::from(Uuid::new_v4().as_bytes()[0]));
+            let messages =
+                (0..AT_ONCE).map(|_| jobs[0].message_at(new_key(), (), time()).expect("a message"));
+            let mut tx = stores[0].pool().begin().await.expect("a transaction");
+            stores[0].outbox().add_all(&mut tx, messages).await.expect("queued");
+            tx.commit().await.expect("committed");
+        }
+        let [full, empty] = stores;
+        let relays = [(&full, &jobs[0]), (&empty, &jobs[1])];
+        let relays = relays.map(|(store, job)| Relay::without_publisher(store.clone()).job(job));
+        compare_polls($plan, "a poll", &relays, async |relay| {
+            assert_eq!(relay.pass().await.expect("a pass").claimed, 0);
+        })
+        .await;
+        compare_polls($plan, "the gauges", &[full, empty], async |store| {
+            assert_eq!(OutboxStore::outbox_depth(store).await.expect("a count").waiting, 0);
+        })
+        .await;
+    }};
+}
+
 async fn measure(plan: Plan) {
     println!("\nPostgres");
     let server = Postgres::builder().setting("fsync", plan.fsync).start().await;
     let database = server.database().await;
     measure_on!(PostgresStore::connect(&database.url()).await.expect("a store"), &plan);
+    let (full, empty) = (server.database().await, server.database().await);
+    let connect = async |url: String| PostgresStore::connect(&url).await.expect("a store");
+    poll_on!([connect(full.url()).await, connect(empty.url()).await], &plan);
 
     println!("\nSQLite");
     let folder = tempfile::tempdir().expect("a folder");
-    let url = format!("sqlite://{}/shop.db", folder.path().display());
-    measure_on!(SqliteStore::connect(&url).await.expect("a store"), &plan);
+    let url = |name: &str| format!("sqlite://{}/{name}.db", folder.path().display());
+    let connect = async |name: &str| SqliteStore::connect(&url(name)).await.expect("a store");
+    measure_on!(connect("shop").await, &plan);
+    poll_on!([connect("full").await, connect("empty").await], &plan);
+}
+
+/// The first of the two has the delayed jobs.
+#[expect(clippy::future_not_send, reason = "it stays on the thread that measures")]
+#[expect(clippy::cast_precision_loss, reason = "counts of a bench")]
+async fn compare_polls<T>(plan: &Plan, what: &str, both: &[T; 2], poll: impl AsyncFn(&T)) {
+    let times = take_turns(plan.rounds, both, async |it| {
+        let begun = Instant::now();
+        for _ in 0..plan.polls {
+            poll(it).await;
+        }
+        begun.elapsed().as_secs_f64() * 1e6 / plan.polls as f64
+    });
+    let [full, empty] = times.await;
+    println!("microseconds for {what}");
+    line(&format!("{} delayed", plan.delayed), &Spread::of(full.clone()), 0);
+    line("empty", &Spread::of(empty.clone()), 0);
+    line("  delayed / empty", &Spread::of_ratios(&full, &empty), 2);
 }
 
 #[expect(clippy::future_not_send, reason = "it stays on the thread that measures")]

@@ -1,6 +1,6 @@
 //! The outbox: messages that are committed together with the rows that they report.
 
-use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc, time::SystemTime};
 
 use idem_core::{
     Error,
@@ -13,7 +13,7 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bind, Sessions, column},
+    connection::{Bind, Sessions, column, micros},
     settings::Settings,
     sql::Statement,
 };
@@ -131,6 +131,11 @@ pub(crate) fn added<Q: Bind>(
         .bind(column(messages, |(_, it)| it.content_type()))
         .bind(column(messages, |(_, it)| it.encode_headers().to_vec()))
         .bind(column(messages, |(_, it)| &it.payload()[..]))
+        .bind(column(messages, |(_, it)| since_1970(it.not_before())))
+}
+
+fn since_1970(time: Option<SystemTime>) -> i64 {
+    micros(time.and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok()).unwrap_or_default())
 }
 
 /// Shows the name of the table.

@@ -66,7 +66,8 @@ impl Outbox {
     }
 }
 
-/// A message whose id exists already is not changed.
+/// A message whose id exists already is not changed. A delayed job has its time in `created_at` too, which no other
+/// statement changes. So its age counts from then, and a claim can tell that it comes too early.
 pub(crate) async fn insert(
     tx: &mut SqliteConnection,
     id: MessageId,
@@ -85,6 +86,6 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8) ON CONFLICT (id) DO NOTHING";
         .bind(message.content_type())
         .bind(&message.encode_headers()[..])
         .bind(&message.payload()[..])
-        .bind(now);
+        .bind(message.not_before().map_or(now, |time| clock::stored(time).max(now)));
     query.execute(tx).await.map(drop).map_err(|error| Failure::of_application(error).of(ADD))
 }

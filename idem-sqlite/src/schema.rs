@@ -15,7 +15,11 @@ use crate::{
 };
 
 const TABLES: &str = include_str!("../migrations/0001_tables.sql");
-const INDEX: &str = include_str!("../migrations/0002_index.sql");
+/// The store also works without these. Each has its name and its SQL.
+const INDEXES: [(&str, &str); 2] = [
+    ("idempotency_key_created", include_str!("../migrations/0002_index.sql")),
+    ("idempotency_key_outbox_created", include_str!("../migrations/0003_waiting.sql")),
+];
 
 impl SqliteStore {
     /// Creates the tables and indexes that are missing, in one transaction. Every process may call it at its start.
@@ -36,7 +40,9 @@ impl SqliteStore {
             if Meta::read(&mut write).await?.is_none() {
                 sqlx::raw_sql(TABLES).execute(&mut *write).await?;
             }
-            sqlx::raw_sql(INDEX).execute(&mut *write).await?;
+            for (_, index) in INDEXES {
+                sqlx::raw_sql(index).execute(&mut *write).await?;
+            }
             write.commit(database).await
         })
         .await
@@ -61,12 +67,19 @@ impl SqliteStore {
     /// As for [`needs_migration`](Self::needs_migration).
     pub async fn migration(&self) -> Result<String, StoreError> {
         if self.needs_migration().await? {
-            return Ok(format!("BEGIN;\n{TABLES}\n{INDEX}COMMIT;\n"));
+            let indexes = INDEXES.map(|(_, index)| index).concat();
+            return Ok(format!("BEGIN;\n{TABLES}\n{indexes}COMMIT;\n"));
         }
         told("migrate", async {
-            let index = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = 'idempotency_key_created'");
-            let is_there = index.fetch_optional(&mut *self.database.snapshot().await?).await?.is_some();
-            Ok(if is_there { String::new() } else { format!("BEGIN;\n{INDEX}COMMIT;\n") })
+            let mut snapshot = self.database.snapshot().await?;
+            let mut missing = String::new();
+            for (name, index) in INDEXES {
+                let found = sqlx::query("SELECT 1 FROM sqlite_schema WHERE name = $1").bind(name);
+                if found.fetch_optional(&mut *snapshot).await?.is_none() {
+                    missing.push_str(index);
+                }
+            }
+            Ok(if missing.is_empty() { missing } else { format!("BEGIN;\n{missing}COMMIT;\n") })
         })
         .await
     }

@@ -11,6 +11,7 @@ mod bank;
 
 #[path = "../queued"]
 mod sqlite {
+    mod delays;
     mod file;
     mod rules;
     mod schedule;

@@ -17,6 +17,7 @@ mod postgres {
 
     use idem_test_support::{Database, elapse_all, postgres};
 
+    mod delays;
     mod rules;
     mod schedule;
     pub(crate) mod shop;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use idem::{
     Effect, Engine, Job, Operation,
-    outbox::{Message, Relay, RelayReport},
+    outbox::{Message, MessageId, Relay, RelayReport},
 };
 use tokio::time::{sleep, timeout};
 
@@ -51,10 +51,11 @@ impl Shop {
         Relay::without_publisher(self.store.clone()).job(&self.payout)
     }
 
-    pub(crate) async fn emit(&self, message: Message) {
+    pub(crate) async fn emit(&self, message: Message) -> MessageId {
         let mut tx = self.store.pool().begin().await.unwrap();
-        self.store.outbox().add(&mut tx, message).await.unwrap();
+        let id = self.store.outbox().add(&mut tx, message).await.unwrap();
         tx.commit().await.unwrap();
+        id
     }
 
     pub(crate) async fn queue(&self, key: &str, cents: i64) {

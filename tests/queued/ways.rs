@@ -1,10 +1,14 @@
 //! The stored form of a queued job, and the ways of queueing one that only Postgres has.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use idem::{
-    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse, admin::copy,
-    engine::Answer, outbox::Message, postgres::driver::TokioPostgres, worker::Worker,
+    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
+    admin::copy,
+    engine::Answer,
+    outbox::{Message, OutboxStore},
+    postgres::driver::TokioPostgres,
+    worker::Worker,
 };
 use sqlx::ConnectOptions as _;
 
@@ -13,6 +17,16 @@ use crate::{
     sqlite::shop as on_sqlite,
 };
 
+const DAY: Duration = Duration::from_hours(24);
+
+async fn connect(shop: &on_postgres::Shop) -> Result<tokio_postgres::Client, tokio_postgres::Error> {
+    let url = shop.store.pool().connect_options().to_url_lossy().to_string();
+    let (client, connection) =
+        tokio_postgres::connect(url.split('?').next().unwrap(), tokio_postgres::NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
 #[tokio::test]
 async fn version_1_keeps_its_bytes() {
     let shop = on_sqlite::Shop::open().await;
@@ -20,6 +34,22 @@ async fn version_1_keeps_its_bytes() {
     let stored = Message::new("idem.job.pay_out", "application/vnd.idem.job.v1+json", payload).unwrap();
     assert_eq!(shop.payout.message(("order", 7), 500).unwrap(), stored);
     shop.emit(stored).await;
+    shop.relay().pass().await.unwrap();
+    assert_eq!(shop.booked().await, [500]);
+}
+
+#[tokio::test]
+async fn version_2_keeps_its_bytes() {
+    let shop = on_sqlite::Shop::open().await;
+    let payload = r#"{"name":"pay out","key":"k","input":500,"not_before":1700000000000001}"#;
+    let time = SystemTime::UNIX_EPOCH + Duration::new(1_700_000_000, 1);
+    let message = shop.payout.message_at("k", 500, time).unwrap();
+    assert_eq!(
+        (message.topic(), message.content_type()),
+        ("idem.job.pay_out", "application/vnd.idem.job.v2+json")
+    );
+    assert_eq!(message.payload(), payload);
+    shop.emit(message).await;
     shop.relay().pass().await.unwrap();
     assert_eq!(shop.booked().await, [500]);
 }
@@ -41,19 +71,54 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
     ended().await;
 
-    let url = shop.store.pool().connect_options().to_url_lossy().to_string();
-    let connect = async {
-        let (client, connection) =
-            tokio_postgres::connect(url.split('?').next().unwrap(), tokio_postgres::NoTls).await?;
-        tokio::spawn(connection);
-        Ok::<_, tokio_postgres::Error>(client)
-    };
-    let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect, |it| it)).await.unwrap();
+    let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect(&shop), |it| it)).await.unwrap();
     tx.emit(shop.payout.message("driver", 2).unwrap()).await.unwrap();
     tx.commit().await.unwrap();
 
     ended().await;
     assert_eq!(shop.booked().await, [1, 2]);
+}
+
+#[tokio::test]
+async fn a_step_a_write_set_and_another_driver_keep_the_time_of_a_job() {
+    let shop = on_postgres::Shop::open().await.with_key();
+    let tomorrow = SystemTime::now() + DAY;
+    let delayed = |cents: i64| shop.payout.message_at(cents, cents, tomorrow).unwrap();
+    let (store, in_step, at_end) = (shop.store.clone(), delayed(1), delayed(2));
+    let accept = async move |mut op: Operation| -> Result<_, BoxError> {
+        store.step(&mut op, "reserve", async |tx| Ok(tx.emit(in_step).await.map(drop)?)).await?;
+        Ok(store.write_set(op).emit(at_end).complete(StoredResponse::new(202, "")?).await?)
+    };
+    let id = KeyId::new(Scope::new(42).unwrap(), "k".parse().unwrap());
+    let engine = Engine::new(shop.store.clone());
+    let answer = engine.run(id, Fingerprint::of("accept").finish(), &Policy::default(), accept).await;
+    assert!(matches!(answer, Ok(Answer::Executed(_))), "{answer:?}");
+    let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect(&shop), |it| it)).await.unwrap();
+    tx.emit(delayed(3)).await.unwrap();
+    tx.commit().await.unwrap();
+
+    assert_eq!(shop.relay().pass().await.unwrap().claimed, 0);
+    shop.elapse(DAY).await;
+    shop.relay().pass().await.unwrap();
+    assert_eq!(shop.booked().await, [1, 2, 3]);
+}
+
+#[tokio::test]
+async fn a_copy_keeps_the_time_of_a_job_in_both_directions() {
+    let (from, to) = (on_sqlite::Shop::open().await.with_key(), on_postgres::Shop::open().await.with_key());
+    let back = on_sqlite::Shop::open().await.with_key();
+    let tomorrow = SystemTime::now() + DAY;
+    from.emit(from.payout.message_at("waits", 1, tomorrow).unwrap()).await;
+    let early = from.emit(from.payout.message_at("is due early", 2, tomorrow).unwrap()).await;
+    from.store.emit_again(&[early]).await.unwrap();
+    copy::run(&from.store, &to.store, |_, _, _| ()).await.unwrap();
+    let report = to.relay().pass().await.unwrap();
+    assert_eq!((report.claimed, report.given_back), (1, 1));
+    copy::run(&to.store, &back.store, |_, _, _| ()).await.unwrap();
+    assert_eq!(back.relay().pass().await.unwrap().claimed, 0);
+    back.elapse(DAY + Duration::from_hours(1)).await;
+    back.relay().pass().await.unwrap();
+    assert_eq!((to.booked().await, back.booked().await), (vec![], vec![1, 2]));
 }
 
 #[tokio::test]

@@ -1,8 +1,11 @@
 //! Queues a job in a transaction, and gives it to the relay that runs it.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::SystemTime,
 };
 
 use async_trait::async_trait;
@@ -43,11 +46,66 @@ where
     /// [`Invalid`] if [`run`](Self::run) would refuse the name, the key, the input or the policy.
     #[doc(alias = "enqueue", alias = "queue")]
     pub fn message(&self, key: impl Serialize, input: I) -> Result<Message, Invalid> {
+        self.queued(key, input)?.encode()
+    }
+
+    /// Like [`message`](Self::message), but the relay runs the job only once `time` has come. A time in the past
+    /// means now. The types of `chrono`, `time` and `jiff` convert into [`SystemTime`].
+    ///
+    /// Postgres and SQLite judge the time by the database's clock, and count the job as waiting only from then on.
+    /// With a store that [knows no delays](Message::not_before), the relay uses its own clock.
+    ///
+    /// To move a job, [cancel](Self::cancel) it and queue it under a new key. A cancellation is kept for the job's
+    /// retention, so a job that is overdue by more than half of that may run in spite of it. **A relay of idem 0.1.5
+    /// never runs a delayed job,** so update all processes first.
+    ///
+    /// ```no_run
+    /// # use std::time::{Duration, SystemTime};
+    /// # fn message(capture: idem_core::Job<u64, ()>, order: u64) -> Result<(), idem_core::error::Invalid> {
+    /// let in_a_week = SystemTime::now() + Duration::from_hours(7 * 24);
+    /// let message = capture.message_at(order, order, in_a_week)?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// As for [`message`](Self::message). Also if `time` is more than half of the job's retention away, which is
+    /// 15 days unless [`policy`](Self::policy) sets a longer one.
+    #[doc(alias = "delay", alias = "schedule", alias = "run_at")]
+    pub fn message_at(
+        &self,
+        key: impl Serialize,
+        input: I,
+        time: impl Into<SystemTime>,
+    ) -> Result<Message, Invalid> {
+        let queued = self.queued(key, input)?;
+        let time = time.into();
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "it only refuses an argument; the store decides when the job is due"
+        )]
+        let delay = time.duration_since(SystemTime::now()).unwrap_or_default();
+        let longest = self.policy.retention_span() / 2;
+        if delay > longest {
+            let allowed = format!(
+                "at most {} seconds away, half of the job's retention, so that a cancellation outlasts the delay; \
+                set a longer retention with `Job::policy`",
+                longest.as_secs()
+            );
+            return Err(Invalid::new("time", allowed).seen(delay.as_secs()));
+        }
+        // Rounded up, since a job never runs early.
+        let micros =
+            time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().div_ceil(1000);
+        QueuedJob { not_before: Some(u64::try_from(micros).unwrap_or(u64::MAX)), ..queued }.encode()
+    }
+
+    fn queued(&self, key: impl Serialize, input: I) -> Result<QueuedJob, Invalid> {
         let id = self.id(key)?;
         let (request, _) = self.request(input)?;
         self.policy.check()?;
         let input = serde_json::from_slice(request.data()).map_err(|_| Invalid::new("input", "JSON"))?;
-        QueuedJob { name: self.own_name().to_owned(), key: id.key().as_str().to_owned(), input }.encode()
+        let name = self.own_name().to_owned();
+        Ok(QueuedJob { name, key: id.key().as_str().to_owned(), input, not_before: None })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Messages to other systems.
 
-use std::{collections::BTreeMap, fmt, slice};
+use std::{collections::BTreeMap, fmt, slice, time::SystemTime};
 
 use bytes::Bytes;
 use serde::Serialize;
@@ -38,6 +38,7 @@ pub struct Message {
     pub(crate) topic: String,
     pub(crate) content_type: String,
     pub(crate) order_key: Option<String>,
+    pub(super) not_before: Option<SystemTime>,
     /// The header lines and the payload. The status is not used.
     content: StoredResponse,
     has_stable_id: bool,
@@ -65,6 +66,7 @@ impl Message {
             topic,
             content_type,
             order_key: None,
+            not_before: None,
             content,
             has_stable_id: false,
             is_trace_fixed: false,
@@ -96,9 +98,14 @@ impl Message {
     /// unless both transactions lock the same row first.
     ///
     /// # Errors
-    /// [`Invalid`] unless it is 1 to 255 bytes without control characters.
+    /// [`Invalid`] unless it is 1 to 255 bytes without control characters, and for a
+    /// [delayed job](crate::Job::message_at).
     #[doc(alias = "order key")]
     pub fn ordered_by(mut self, key: impl Into<String>) -> Result<Self, Invalid> {
+        if self.not_before.is_some() {
+            let allowed = "left out for a delayed job, which would hold up all later messages of that key";
+            return Err(Invalid::new("order key", allowed));
+        }
         self.order_key = Some(named("order key", key.into())?);
         Ok(self)
     }
@@ -180,6 +187,14 @@ impl Message {
     /// The order key, if the message has one.
     pub fn order_key(&self) -> Option<&str> {
         self.order_key.as_deref()
+    }
+
+    /// The time of a [delayed job](crate::Job::message_at), in whole microseconds and not before 1970.
+    ///
+    /// A store may ignore it. Otherwise it keeps the message back until then, counts its age from then, and reports
+    /// [the rest of the delay](super::ClaimedMessage::remaining_delay) with each claim.
+    pub fn not_before(&self) -> Option<SystemTime> {
+        self.not_before
     }
 
     /// The header lines, in order.

@@ -1,23 +1,29 @@
 //! A job as a message: its stored form, and what a relay needs to run it.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{
+    fmt::Debug,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tokio::sync::{Mutex, OwnedSemaphorePermit};
 
-use super::{Message, Outgoing};
-use crate::{Error, KeyId, KeyStatus, admission::Permit, error::Invalid};
+use super::{ClaimedMessage, Message, Outgoing};
+use crate::{Error, KeyId, KeyStatus, admission::Permit, error::Invalid, store::MAX_SPAN};
 
 /// How the content type of every version begins. It is never sealed, so each relay knows a job from an event.
 const ANY_VERSION: &str = "application/vnd.idem.job.";
 const VERSION_1: &str = "application/vnd.idem.job.v1+json";
+/// Only for delayed jobs, which a relay that knows only version 1 would run early.
+const VERSION_2: &str = "application/vnd.idem.job.v2+json";
 
 /// Precedes the job's name in its topic. The two have at most 255 bytes.
 const TOPIC: &str = "idem.job.";
 
-/// The payload of version 1.
+/// The payload. Version 2 adds `not_before`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct QueuedJob {
     pub(crate) name: String,
@@ -25,6 +31,9 @@ pub(crate) struct QueuedJob {
     pub(crate) key: String,
     /// The bytes that the run stores and compares, so that the input stays the same in every release.
     pub(crate) input: Box<RawValue>,
+    /// In microseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) not_before: Option<u64>,
 }
 
 /// Why a message is not done.
@@ -35,6 +44,8 @@ pub(crate) enum Miss {
     Open(String),
     /// No try can succeed, so it becomes a dead letter.
     Dead(String),
+    /// The time of its job is so far away. That is no try.
+    Early(Duration),
 }
 
 impl Miss {
@@ -45,8 +56,10 @@ impl Miss {
     }
 
     pub(super) fn cause(&self) -> &str {
-        let (Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause)) = self;
-        cause
+        match self {
+            Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) => cause,
+            Self::Early(_) => "the job's time has not come yet",
+        }
     }
 
     pub(super) const fn is_final(&self) -> bool {
@@ -108,11 +121,25 @@ impl Message {
 impl QueuedJob {
     pub(crate) fn encode(&self) -> Result<Message, Invalid> {
         let payload = serde_json::to_vec(self).map_err(|_| Invalid::new("input", "JSON"))?;
-        Message::new(topic_of(&self.name), VERSION_1, payload)
+        let version = if self.not_before.is_some() { VERSION_2 } else { VERSION_1 };
+        let mut message = Message::new(topic_of(&self.name), version, payload)?;
+        message.not_before = self.not_before.map(|it| SystemTime::UNIX_EPOCH + Duration::from_micros(it));
+        Ok(message)
     }
 
     /// Returns `None` for a version that this code does not know.
     pub(super) fn decode(message: &Outgoing) -> Option<serde_json::Result<Self>> {
-        (message.content_type() == VERSION_1).then(|| serde_json::from_slice(message.payload()))
+        let is_known = matches!(message.content_type(), VERSION_1 | VERSION_2);
+        is_known.then(|| serde_json::from_slice(message.payload()))
+    }
+
+    /// Returns the rest of the delay, if the message was claimed before the job's time.
+    pub(super) fn remaining_delay(&self, claimed: &ClaimedMessage) -> Option<Duration> {
+        let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(self.not_before?));
+        #[expect(clippy::disallowed_methods, reason = "only for a store that tells nothing of its own clock")]
+        let by_own_clock =
+            || time.map_or(MAX_SPAN, |it| it.duration_since(SystemTime::now()).unwrap_or_default());
+        let delay = claimed.remaining_delay.unwrap_or_else(by_own_clock);
+        (!delay.is_zero()).then(|| delay.min(MAX_SPAN))
     }
 }

@@ -96,6 +96,8 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// * Jobs have [places](Self::concurrency) of their own, so they hold up no event. When a job ends, the next one takes
 ///   its place. The name with the fewest running jobs comes first, and among its jobs the one that is due longest.
 /// * A job that this process commits through its store starts at once. Others wait for [the next poll](Self::every).
+/// * A [delayed job](crate::Job::message_at) starts at the first poll after its time. If it is claimed earlier, as
+///   after [`OutboxStore::emit_again`], the relay defers it without a try.
 /// * Every failure of a job counts as a try, with the pauses above and some jitter. So does a job that is in doubt or
 ///   stopped, whose input does not decode, or that takes longer than [`within`](Self::within). The last one goes on,
 ///   and a later try finds that it has ended. A job for which its engine has no permit waits without a try.
@@ -154,7 +156,7 @@ pub struct RelayReport {
     /// The failed messages that became dead letters.
     pub dead: u64,
     /// Messages that were released untried: an earlier one of their order key had failed, the lease was almost over,
-    /// or the relay lacks their job or a publisher.
+    /// the time of their job had not come, or the relay lacks their job or a publisher.
     pub given_back: u64,
     /// Messages that were tried, and that another relay took over before the result was recorded.
     pub lost: u64,

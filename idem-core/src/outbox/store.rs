@@ -148,6 +148,7 @@ pub struct ClaimedMessage {
     pub(super) message: Outgoing,
     pub(super) was_abandoned: bool,
     pub(super) is_damaged: bool,
+    pub(super) remaining_delay: Option<Duration>,
     /// Why the content must not be published.
     pub(super) unopened: Option<Unopened>,
     sealed: Option<StoredResponse>,
@@ -165,9 +166,17 @@ impl ClaimedMessage {
             message: with_headers(message, plain.as_ref()),
             was_abandoned,
             is_damaged,
+            remaining_delay: None,
             unopened: value.map(Unopened::NoKey),
             sealed,
         }
+    }
+
+    /// Reports how far [the message's time](super::Message::not_before) lies ahead of the store's clock; zero if it
+    /// has come, or if there is none. Without this report, the relay judges a delayed job by its own clock.
+    #[must_use]
+    pub fn remaining_delay(self, delay: Duration) -> Self {
+        Self { remaining_delay: Some(delay), ..self }
     }
 
     #[cfg(all(test, feature = "encryption"))]
@@ -225,6 +234,7 @@ pub struct FailedMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Depth {
     /// Messages that are not published yet, including those that a relay is publishing. Counted up to 100 000.
+    /// Postgres and SQLite count a [delayed job](crate::Job::message_at) only from its time on, also for its age.
     pub waiting: u64,
     /// Dead letters. Counted up to 100 000.
     pub dead: u64,

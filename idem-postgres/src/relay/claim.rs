@@ -1,6 +1,6 @@
 //! Claims a batch of messages for a relay.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use idem_core::{
     error::StoreError,
@@ -118,5 +118,7 @@ fn claimed(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
         Some(order_key) => message.ordered_by(order_key),
         None => message,
     };
-    Ok(ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, row.value("unsettled")?))
+    let claimed = ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, row.value("unsettled")?);
+    let delay = u64::try_from(row.value::<i64>("delay")?).unwrap_or_default();
+    Ok(claimed.remaining_delay(Duration::from_micros(delay)))
 }

@@ -9,21 +9,26 @@ use super::text::Parameters;
 /// messages of the key that are ahead of it are searched. Usually there are none. Messages of transactions that run at the same time
 /// may have the same number.
 ///
+/// A delayed job has its time in `due_at`, and also in `created_at`, which no other statement changes. So its age counts from
+/// then, and a claim can tell that it comes too early.
+///
 /// It runs in the caller's transaction, so the messages are committed together with the caller's rows. If an id exists already, a
 /// repeated transaction has sent the same message again, and the row stays as it is.
 pub(super) fn add(outbox: &str, parameters: Parameters) -> String {
-    let [ids, operation, topics, order_keys, content_types, headers, payloads] =
-        parameters.from(1, ["uuid[]", "uuid", "text[]", "text[]", "text[]", "bytea[]", "bytea[]"]);
+    let [ids, operation, topics, order_keys, content_types, headers, payloads, times] = parameters
+        .from(1, ["uuid[]", "uuid", "text[]", "text[]", "text[]", "bytea[]", "bytea[]", "bigint[]"]);
     format!("
 INSERT INTO {outbox} (id, operation, topic, order_key, content_type, headers, payload, seq, created_at, due_at)
 SELECT m.id, {operation}, m.topic, m.order_key, m.content_type, m.headers, m.payload,
   m.place + coalesce((
     SELECT e.seq FROM {outbox} e WHERE e.order_key = m.order_key AND e.published_at IS NULL AND e.seq > t.seq
     ORDER BY e.seq DESC LIMIT 1), t.seq),
-  t.now, t.now
+  d.due_at, d.due_at
 FROM (SELECT now, (extract(epoch FROM now) * 1000000)::bigint AS seq FROM clock_timestamp() AS now) t,
-  unnest({ids}::uuid[], {topics}::text[], {order_keys}::text[], {content_types}::text[], {headers}::bytea[], {payloads}::bytea[])
-  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, place)
+  unnest({ids}::uuid[], {topics}::text[], {order_keys}::text[], {content_types}::text[], {headers}::bytea[], {payloads}::bytea[],
+    {times}::bigint[])
+  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, not_before, place),
+  greatest(t.now, 'epoch'::timestamptz + m.not_before * interval '1 microsecond') AS d (due_at)
 ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
@@ -75,8 +80,9 @@ u AS (
   UPDATE {outbox} m
   SET token = $1, tries = m.tries + 1, due_at = t.until
   FROM f, t WHERE m.id = f.id
-  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries
+  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
+    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
 FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id"
 
     /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time `$3`.
@@ -153,14 +159,15 @@ WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT N
 SELECT count(*) AS messages FROM d"
 
     /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest waiting message.
+    /// A delayed job waits only from its time on. The order makes the planner use the index, which ends before those.
     depth(outbox) "
-SELECT
-  (SELECT count(*) FROM (
-    SELECT FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL LIMIT $1) w) AS waiting,
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT count(*) AS waiting,
   (SELECT count(*) FROM (SELECT FROM {outbox} WHERE dead_at IS NOT NULL LIMIT $1) p) AS dead,
-  coalesce((extract(epoch FROM clock_timestamp() - (
-    SELECT min(created_at) FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL)) * 1000000)::bigint, 0)
-    AS oldest"
+  coalesce((extract(epoch FROM (SELECT now FROM t) - min(created_at)) * 1000000)::bigint, 0) AS oldest
+FROM (
+  SELECT created_at FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL AND created_at <= (SELECT now FROM t)
+  ORDER BY created_at LIMIT $1) w"
 
     /// Deletes at most `$1` published messages whose retention is over, the oldest first. Other messages have no retention.
     ///

@@ -54,10 +54,13 @@ gap AS MATERIALIZED (
 SELECT m.* FROM picked p CROSS JOIN idempotency_key_outbox m ON m.seq = p.seq
 LEFT JOIN gap ON gap.order_key = p.order_key WHERE gap.seq IS NULL OR p.seq < gap.seq ORDER BY p.seq";
 
+/// A delayed job waits only from its time on.
 const DEPTH: &str = "
-SELECT min(count(*), 100000), coalesce($1 - min(created_at), 0),
-  (SELECT min(count(*), 100000) FROM idempotency_key_outbox WHERE dead_at IS NOT NULL)
-FROM idempotency_key_outbox WHERE published_at IS NULL AND dead_at IS NULL";
+SELECT count(*), coalesce($1 - min(created_at), 0),
+  (SELECT count(*) FROM (SELECT 1 FROM idempotency_key_outbox WHERE dead_at IS NOT NULL LIMIT 100000))
+FROM (
+  SELECT created_at FROM idempotency_key_outbox WHERE published_at IS NULL AND dead_at IS NULL AND created_at <= $1
+  ORDER BY created_at LIMIT 100000)";
 
 /// Where the last claim began. Claims of jobs are small, and each would read the backlogs of other topics again.
 #[derive(Default)]
@@ -128,7 +131,7 @@ impl OutboxStore for Unencrypted {
             let now = write.time();
             let rows = due(from, now, request.limit).fetch_all(&mut *write).await?;
             let ids = rows.iter().map(id).collect::<Result<Vec<_>, _>>()?;
-            let messages = rows.iter().map(claimed).collect::<Result<Vec<_>, _>>()?;
+            let messages = rows.iter().map(|row| claimed(row, now)).collect::<Result<Vec<_>, _>>()?;
             let claim = sqlx::query(about!(set "due_at = $2, token = $3, tries = tries + 1" where "true"));
             let claim =
                 claim.bind(list(&ids)).bind(now + micros(request.lease)).bind(request.token.to_string());
@@ -234,7 +237,7 @@ fn id(row: &SqliteRow) -> Result<MessageId, Failure> {
     Uuid::try_parse(row.try_get("id")?).map(MessageId::from).map_err(|_| Failure::column("id"))
 }
 
-fn claimed(row: &SqliteRow) -> Result<ClaimedMessage, Failure> {
+fn claimed(row: &SqliteRow, now: i64) -> Result<ClaimedMessage, Failure> {
     let text = |column: &str| row.try_get::<&str, _>(column);
     let bytes = |column: &str| row.try_get::<Vec<u8>, _>(column);
     let mut message = Outgoing::new(id(row)?, text("topic")?, text("content_type")?, bytes("payload")?);
@@ -242,7 +245,8 @@ fn claimed(row: &SqliteRow) -> Result<ClaimedMessage, Failure> {
         message = message.ordered_by(key);
     }
     let was_abandoned = row.try_get::<Option<&str>, _>("token")?.is_some();
-    Ok(ClaimedMessage::new(message.tried(row.try_get("tries")?), bytes("headers")?, was_abandoned))
+    let claimed = ClaimedMessage::new(message.tried(row.try_get("tries")?), bytes("headers")?, was_abandoned);
+    Ok(claimed.remaining_delay(span(row.try_get::<i64, _>("created_at")? - now)))
 }
 
 fn dead_letter(row: &SqliteRow) -> Result<DeadLetter, Failure> {

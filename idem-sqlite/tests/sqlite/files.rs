@@ -206,6 +206,17 @@ async fn a_lost_meta_row_is_named_and_no_record_is_taken_for_it() {
 }
 
 #[tokio::test]
+async fn a_file_without_the_index_of_waiting_messages_works_and_gets_it() {
+    let rig = Rig::new().await;
+    rig.sql("DROP INDEX idempotency_key_outbox_created").await;
+    assert!(!rig.store.needs_migration().await.unwrap());
+    assert_eq!(idem_core::outbox::OutboxStore::outbox_depth(&rig.store).await.unwrap().waiting, 0);
+    assert_eq!(rig.store.migration().await.unwrap().matches("CREATE INDEX").count(), 1);
+    rig.store.migrate().await.unwrap();
+    assert_eq!(rig.store.migration().await.unwrap(), "");
+}
+
+#[tokio::test]
 async fn a_file_without_the_index_of_lists_works_and_gets_it() {
     let rig = Rig::new().await;
     rig.sql("DROP INDEX idempotency_key_created").await;

@@ -83,7 +83,8 @@ pub struct StoredMessage {
     pub headers: Bytes,
     /// The payload.
     pub payload: Bytes,
-    /// When it was added.
+    /// When it was added. A delayed job must have [its time](crate::outbox::Message::not_before) here, or a copy of
+    /// it can run early.
     pub created_at: SystemTime,
     /// When a relay may claim it.
     pub due_at: SystemTime,

@@ -20,7 +20,7 @@ use crate::{
 pub(super) enum Attempt {
     Publish(Arc<dyn Publisher>),
     Run(JobTry),
-    /// The message fails without a call.
+    /// The message fails or is deferred, without a call.
     Refuse(Miss),
 }
 
@@ -32,7 +32,8 @@ impl Attempt {
         let attempt = Self::of_content(relay, claimed);
         // The message itself may be the reason why its relays died. For a job, its operation decides.
         let is_spent = claimed.was_abandoned && message.tries() >= relay.max_tries;
-        let needs_its_job = is_job(message) && matches!(attempt, Ok(Self::Run(_)) | Err(_));
+        let needs_its_job =
+            is_job(message) && matches!(attempt, Ok(Self::Run(_) | Self::Refuse(Miss::Early(_))) | Err(_));
         if is_spent && !needs_its_job { Ok(Self::Refuse(Miss::abandoned(message))) } else { attempt }
     }
 
@@ -60,6 +61,9 @@ impl Attempt {
         let Ok(queued) = decoded else {
             return Ok(dead("it has the content type of a job, and another payload"));
         };
+        if let Some(delay) = queued.remaining_delay(claimed) {
+            return Ok(Self::Refuse(Miss::Early(delay)));
+        }
         match relay.jobs.get(&queued.name) {
             Some(Some(job)) if job.is_draining() => Err("the engine of their job is draining"),
             Some(Some(job)) => Ok(Self::Run(JobTry::new(Arc::clone(job), queued, claimed.was_abandoned))),

@@ -112,6 +112,10 @@ async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Pe
 pub(super) fn failure(relay: &Relay, message: &Outgoing, miss: &Miss, error: String) -> FailedMessage {
     let id = message.id();
     let tries = message.tries().saturating_add(1);
+    if let Miss::Early(delay) = miss {
+        let retry_after = pause::of_early_job(*delay);
+        return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
+    }
     if matches!(miss, Miss::Open(_)) {
         // Reading the status is no try.
         let tries = message.tries().max(relay.max_tries);

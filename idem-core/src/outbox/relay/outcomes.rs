@@ -34,6 +34,12 @@ pub(super) struct Failure {
     is_slow: bool,
 }
 
+impl Failure {
+    const fn is_early(&self) -> bool {
+        matches!(self.miss, Miss::Early(_))
+    }
+}
+
 impl Outcomes {
     /// Adds the result of a try that has taken this long.
     pub(super) fn add(&mut self, relay: &Relay, message: Outgoing, tried: Result<(), Miss>, took: Duration) {
@@ -55,7 +61,7 @@ impl Outcomes {
 
     /// Warns only of the first failure of each topic that is not in `warned`, since a dead receiver would fill the log.
     pub(super) fn log(&self, warned: &mut BTreeSet<String>) {
-        for Failure { message, miss, .. } in &self.failed {
+        for Failure { message, miss, .. } in self.failed.iter().filter(|it| !it.is_early()) {
             let is_news = warned.insert(message.topic().to_owned()) || miss.is_final();
             event::failed(message, &bounded(miss.cause()), is_news);
         }
@@ -75,9 +81,12 @@ impl Outcomes {
             if untried.is_empty() { Ok(0) } else { store.release_messages(token, untried).await };
         let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
         let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
-        let failed = recorded.len() as u64;
-        let lost = ((ids.len() + failures.len()) as u64).saturating_sub(published + failed);
-        let report = RelayReport { claimed: 0, published, failed, dead, given_back, lost };
+        let (early, tried): (Vec<_>, Vec<_>) = self.failed.iter().partition(|it| it.is_early());
+        let deferred = early.iter().filter(|it| recorded.contains(&it.message.id())).count() as u64;
+        let failed = recorded.len() as u64 - deferred;
+        let lost = ((ids.len() + tried.len()) as u64).saturating_sub(published + failed);
+        let report =
+            RelayReport { claimed: 0, published, failed, dead, given_back: given_back + deferred, lost };
         event::recorded(report);
         Ok(report)
     }

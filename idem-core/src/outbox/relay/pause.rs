@@ -26,6 +26,11 @@ pub(super) fn of_job(payload: &[u8], tries: u32) -> Duration {
     }
 }
 
+/// A store may round a shorter pause down to none, and the relay would then claim the message in a loop.
+pub(super) fn of_early_job(remaining_delay: Duration) -> Duration {
+    remaining_delay.max(Duration::from_secs(1))
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -1355,10 +1355,12 @@ SELECT m.id, $2, m.topic, m.order_key, m.content_type, m.headers, m.payload,
   m.place + coalesce((
     SELECT e.seq FROM "public"."idempotency_key_outbox" e WHERE e.order_key = m.order_key AND e.published_at IS NULL AND e.seq > t.seq
     ORDER BY e.seq DESC LIMIT 1), t.seq),
-  t.now, t.now
+  d.due_at, d.due_at
 FROM (SELECT now, (extract(epoch FROM now) * 1000000)::bigint AS seq FROM clock_timestamp() AS now) t,
-  unnest($1::uuid[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[])
-  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, place)
+  unnest($1::uuid[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[],
+    $8::bigint[])
+  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, not_before, place),
+  greatest(t.now, 'epoch'::timestamptz + m.not_before * interval '1 microsecond') AS d (due_at)
 ORDER BY m.place
 ON CONFLICT (id) DO NOTHING
 ;
@@ -1369,10 +1371,12 @@ SELECT m.id, ($2::text::UUID), m.topic, m.order_key, m.content_type, m.headers, 
   m.place + coalesce((
     SELECT e.seq FROM "public"."idempotency_key_outbox" e WHERE e.order_key = m.order_key AND e.published_at IS NULL AND e.seq > t.seq
     ORDER BY e.seq DESC LIMIT 1), t.seq),
-  t.now, t.now
+  d.due_at, d.due_at
 FROM (SELECT now, (extract(epoch FROM now) * 1000000)::bigint AS seq FROM clock_timestamp() AS now) t,
-  unnest(($1::text::UUID[])::uuid[], ($3::text::TEXT[])::text[], ($4::text::TEXT[])::text[], ($5::text::TEXT[])::text[], ($6::text::BYTEA[])::bytea[], ($7::text::BYTEA[])::bytea[])
-  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, place)
+  unnest(($1::text::UUID[])::uuid[], ($3::text::TEXT[])::text[], ($4::text::TEXT[])::text[], ($5::text::TEXT[])::text[], ($6::text::BYTEA[])::bytea[], ($7::text::BYTEA[])::bytea[],
+    ($8::text::BIGINT[])::bigint[])
+  WITH ORDINALITY AS m (id, topic, order_key, content_type, headers, payload, not_before, place),
+  greatest(t.now, 'epoch'::timestamptz + m.not_before * interval '1 microsecond') AS d (due_at)
 ORDER BY m.place
 ON CONFLICT (id) DO NOTHING
 ;
@@ -1420,19 +1424,20 @@ u AS (
   UPDATE "public"."idempotency_key_outbox" m
   SET token = $1, tries = m.tries + 1, due_at = t.until
   FROM f, t WHERE m.id = f.id
-  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries
+  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
+    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
 FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
 ;
 
 -- outbox_depth
-SELECT
-  (SELECT count(*) FROM (
-    SELECT FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL LIMIT $1) w) AS waiting,
+WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
+SELECT count(*) AS waiting,
   (SELECT count(*) FROM (SELECT FROM "public"."idempotency_key_outbox" WHERE dead_at IS NOT NULL LIMIT $1) p) AS dead,
-  coalesce((extract(epoch FROM clock_timestamp() - (
-    SELECT min(created_at) FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL)) * 1000000)::bigint, 0)
-    AS oldest
+  coalesce((extract(epoch FROM (SELECT now FROM t) - min(created_at)) * 1000000)::bigint, 0) AS oldest
+FROM (
+  SELECT created_at FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL AND created_at <= (SELECT now FROM t)
+  ORDER BY created_at LIMIT $1) w
 ;
 
 -- outbox_discard

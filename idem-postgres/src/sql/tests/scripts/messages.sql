@@ -36,19 +36,20 @@ BEGIN; EXECUTE it (10);
 --> 2
 /* other */ SELECT event FROM inbox WHERE event = 'young' FOR UPDATE NOWAIT;
 
-PREPARE it (uuid[], uuid, text[], text[], text[], bytea[], bytea[]) AS outbox_add;
+PREPARE it (uuid[], uuid, text[], text[], text[], bytea[], bytea[], bigint[]) AS outbox_add;
 -- A message comes after the waiting ones of its order key, also if the clock has gone back. A known id changes nothing.
 CALL without_indexes();
 INSERT INTO outbox (id, order_key, seq) VALUES
   (id(1), 'ahead', 5e15), (id(2), 'ahead', 6e15), (id(3), 'other', 7e15), (id(4), 'behind', 1);
 INSERT INTO outbox (id, order_key, seq, published_at, expires_at) VALUES (id(5), 'ahead', 8e15, now(), now());
-EXECUTE it (ids(11, 12, 1), id(9), '{T1, T2, T}', '{ahead, behind, NULL}', '{C1, C2, C}', '{H1, H2, H}', '{P1, P2, P}');
+EXECUTE it (ids(11, 12, 1), id(9), '{T1, T2, T}', '{ahead, behind, NULL}', '{C1, C2, C}', '{H1, H2, H}', '{P1, P2, P}',
+  ARRAY[0, (extract(epoch FROM in_hours(3)) * 1e6)::bigint, 0]);
 SELECT *, n(id) AS n, hours(created_at) AS created, hours(due_at) AS due,
   CASE WHEN seq > 6e15 THEN (seq - 6e15)::text ELSE hours(to_timestamp(seq / 1e6)) END AS place
 FROM outbox WHERE operation = id(9) ORDER BY id;
 --> n  | topic | order_key | content_type | headers | payload | created | due | place
 --> 11 | T1    | ahead     | C1           | H1      | P1      | 0       | 0   | 1
---> 12 | T2    | behind    | C2           | H2      | P2      | 0       | 0   | 0
+--> 12 | T2    | behind    | C2           | H2      | P2      | 3       | 3   | 0
 
 PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[]) AS outbox_claim;
 -- Due messages, the longest due first. They are returned in their order.
@@ -70,6 +71,12 @@ EXECUTE it (id(10), span(2), 10, false, '{}', 2000000, '{paused}', '{}', '{}', '
 SELECT n(id) AS n FROM outbox WHERE token = id(10);
 --> n
 --> 1
+-- It reports how far the time of a delayed job lies ahead.
+INSERT INTO outbox (id, created_at) VALUES (id(20), in_hours(3));
+BEGIN; CREATE TEMP TABLE early AS EXECUTE it (id(11), span(2), 10, false, '{}', 2000000, '{paused}', '{}', '{}', '{}', NULL);
+SELECT round(delay / 3.6e9) AS hours FROM early; ROLLBACK;
+--> hours
+--> 3
 -- The first unpublished message of an order key holds the others back. They take no place in the batch.
 DELETE FROM outbox;
 INSERT INTO outbox (id, order_key, seq, topic, payload, due_at, dead_at, published_at, expires_at) VALUES
@@ -215,17 +222,23 @@ SELECT n(id) AS n FROM outbox ORDER BY id;
 --> 3
 
 PREPARE it (bigint) AS outbox_depth;
--- The oldest waiting message is from the future, so its age shows whether another was read.
+-- A delayed job does not wait before its time.
+CALL without_indexes();
+EXECUTE it (10);
+--> waiting | dead | oldest
+--> 0       | 0    | 0
 INSERT INTO outbox (id, created_at, published_at, expires_at, dead_at) VALUES
-  (id(1), in_hours(1), NULL, NULL, NULL), (id(2), in_hours(1), NULL, NULL, NULL), (id(3), in_hours(-1), now(), now(), NULL),
-  (id(4), in_hours(-1), NULL, NULL, now()), (id(5), in_hours(-1), NULL, NULL, now());
+  (id(1), in_hours(-1), NULL, NULL, NULL), (id(2), in_hours(-2), NULL, NULL, NULL), (id(3), in_hours(-5), now(), now(), NULL),
+  (id(4), in_hours(-5), NULL, NULL, now()), (id(5), in_hours(-5), NULL, NULL, now()), (id(6), in_hours(1), NULL, NULL, NULL);
 EXECUTE it (1); EXECUTE it (10);
 --> waiting | dead
 --> 1       | 1
 --> 2       | 2
-BEGIN; CREATE TEMP TABLE depth AS EXECUTE it (10); SELECT round(oldest / 3.6e9) AS hours FROM depth;
+BEGIN; CREATE TEMP TABLE depth AS EXECUTE it (1); CREATE TEMP TABLE whole AS EXECUTE it (10);
+SELECT round(oldest / 3.6e9) AS hours FROM (TABLE depth UNION ALL TABLE whole) d;
 --> hours
---> -1
+--> 2
+--> 2
 
 PREPARE it (bigint) AS outbox_sweep;
 -- Expired messages go, the oldest first. A locked one is skipped, and no other one is locked.

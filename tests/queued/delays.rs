@@ -1,0 +1,187 @@
+//! Jobs that wait for their time.
+
+use std::time::{Duration, SystemTime};
+
+use async_trait::async_trait;
+use idem::{
+    KeyStatus, Policy,
+    error::StoreError,
+    outbox::{
+        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, Message, MessageId,
+        OutboxStore, Relay,
+    },
+};
+use uuid::Uuid;
+
+use super::{
+    Store,
+    shop::{
+        Shop,
+        State::{Ended, Waits},
+    },
+};
+use crate::bank::{Mood, Receiver};
+
+const HOUR: Duration = Duration::from_hours(1);
+const DAY: Duration = Duration::from_hours(24);
+
+async fn shops() -> [Shop; 2] {
+    [Shop::open().await, Shop::open().await.with_key()]
+}
+
+fn delayed(shop: &Shop, key: &str, cents: i64, by: Duration) -> Message {
+    shop.payout.message_at(key, cents, SystemTime::now() + by).unwrap()
+}
+
+async fn depth(shop: &Shop) -> Depth {
+    OutboxStore::outbox_depth(&shop.store).await.unwrap()
+}
+
+async fn sql(shop: &Shop, statement: &'static str) {
+    sqlx::raw_sql(statement).execute(shop.store.pool()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_job_runs_at_its_time_and_a_time_in_the_past_means_now() {
+    for shop in shops().await {
+        shop.emit(delayed(&shop, "in a week", 7, 7 * DAY)).await;
+        shop.emit(shop.payout.message_at("yesterday", 1, SystemTime::now() - DAY).unwrap()).await;
+        shop.emit(shop.payout.message_at("before 1970", 2, SystemTime::UNIX_EPOCH - DAY).unwrap()).await;
+        assert!(depth(&shop).await.oldest < HOUR);
+
+        let relay = Relay::new(shop.store.clone(), Receiver::default()).job(&shop.payout);
+        assert_eq!(relay.pass().await.unwrap().claimed, 2);
+        shop.elapse(6 * DAY + 23 * HOUR).await;
+        assert_eq!((relay.pass().await.unwrap().claimed, shop.booked().await), (0, vec![1, 2]));
+        shop.elapse(HOUR).await;
+        assert_eq!((relay.pass().await.unwrap().published, shop.booked().await), (1, vec![1, 2, 7]));
+    }
+}
+
+#[tokio::test]
+async fn a_job_waits_only_from_its_time_on() {
+    for shop in shops().await {
+        shop.emit(delayed(&shop, "k", 1, 7 * DAY)).await;
+        shop.elapse(6 * DAY + 23 * HOUR).await;
+        assert_eq!(depth(&shop).await, Depth { waiting: 0, dead: 0, oldest: Duration::ZERO });
+
+        shop.elapse(2 * HOUR).await;
+        shop.bank.books().mood = Mood::Refuses;
+        assert_eq!(shop.relay().pass().await.unwrap().failed, 1);
+        let Depth { waiting, oldest, .. } = depth(&shop).await;
+        assert!(waiting == 1 && (HOUR..2 * HOUR).contains(&oldest), "{waiting}, {oldest:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_early_message_is_deferred_without_a_try() {
+    for shop in shops().await {
+        let id = shop.emit(delayed(&shop, "k", 1, 7 * DAY)).await;
+        let relay = shop.relay().max_tries(1);
+        for _ in 0..3 {
+            shop.elapse(2 * DAY).await;
+            assert_eq!(OutboxStore::emit_again(&shop.store, &[id]).await.unwrap(), 1);
+            let report = relay.pass().await.unwrap();
+            assert_eq!((report.claimed, report.given_back, report.failed, report.lost), (1, 1, 0, 0));
+            assert_eq!((shop.states().await, depth(&shop).await.waiting), (vec![Waits { tries: 0 }], 0));
+        }
+        shop.elapse(23 * HOUR).await;
+        assert_eq!((relay.pass().await.unwrap().claimed, shop.bank.books().calls), (0, 0));
+        shop.elapse(2 * HOUR).await;
+        relay.pass().await.unwrap();
+        assert_eq!((shop.states().await, shop.booked().await), (vec![Ended], vec![1]));
+    }
+}
+
+#[tokio::test]
+async fn an_early_message_is_no_dead_letter_after_the_death_of_a_relay() {
+    let shop = Shop::open().await;
+    let id = shop.emit(delayed(&shop, "k", 1, DAY)).await;
+    OutboxStore::emit_again(&shop.store, &[id]).await.unwrap();
+    let request = BatchRequest::new(1, HOUR);
+    assert!(shop.store.claim_messages(&request, &mut Cursor::default()).await.unwrap().is_some());
+    shop.elapse(2 * HOUR).await;
+    assert_eq!(shop.relay().max_tries(1).pass().await.unwrap().given_back, 1);
+    assert_eq!(shop.states().await, [Waits { tries: 1 }]);
+}
+
+/// After the clock has jumped back, every message seems to come from the future.
+#[tokio::test]
+async fn only_a_delayed_job_is_deferred_after_a_jump_of_the_clock() {
+    for shop in shops().await {
+        shop.queue("now", 1).await;
+        shop.emit(Message::json("order.paid", "").unwrap()).await;
+        shop.emit(delayed(&shop, "later", 2, DAY)).await;
+        let jump =
+            "UPDATE idempotency_key_outbox SET due_at = (SELECT min(due_at) FROM idempotency_key_outbox),
+            created_at = (SELECT max(created_at) FROM idempotency_key_outbox)";
+        sql(&shop, jump).await;
+        Relay::new(shop.store.clone(), Receiver::default()).job(&shop.payout).pass().await.unwrap();
+        assert_eq!(shop.states().await, [Ended, Ended, Waits { tries: 0 }]);
+    }
+}
+
+#[tokio::test]
+async fn a_cancellation_outlasts_the_longest_delay() {
+    for shop in shops().await {
+        shop.emit(delayed(&shop, "moved", 1, 15 * DAY)).await;
+        assert_eq!(shop.payout.cancel("moved").await.unwrap(), KeyStatus::Cancelled);
+        shop.emit(delayed(&shop, "moved again", 2, DAY)).await;
+        shop.elapse(29 * DAY).await;
+        idem::worker::Worker::new(&shop.store).pass().await.unwrap();
+        shop.relay().pass().await.unwrap();
+        assert_eq!((shop.states().await, shop.booked().await), (vec![Ended, Ended], vec![2]));
+    }
+}
+
+#[tokio::test]
+async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused() {
+    let shop = Shop::open().await;
+    let in_a_month = SystemTime::now() + 31 * DAY;
+    for time in [SystemTime::now() + 15 * DAY + HOUR, in_a_month, in_a_month + 365_000 * DAY] {
+        let error = shop.payout.message_at("k", 1, time).unwrap_err().to_string();
+        assert!(error.contains("`Job::policy`") && error.contains("1296000 seconds"), "{error}");
+    }
+    let monthly = shop.payout.clone().policy(Policy::default().retention(62 * DAY));
+    let message = monthly.message_at("k", 1, in_a_month).unwrap();
+    assert!(message.not_before().is_some_and(|time| time >= in_a_month));
+    assert_eq!(message.header("a", "b").unwrap().ordered_by("customer 7").unwrap_err().field(), "order key");
+}
+
+#[tokio::test]
+async fn a_store_that_knows_no_delays_runs_no_job_early() {
+    let shop = Shop::open().await;
+    let due = shop.payout.message_at("due", 1, SystemTime::now() - HOUR).unwrap();
+    for message in [due, delayed(&shop, "later", 2, DAY)] {
+        let payload = message.payload().clone();
+        shop.emit(Message::new(message.topic(), message.content_type(), payload).unwrap()).await;
+    }
+    let relay = Relay::without_publisher(WithoutDelays(shop.store.clone())).job(&shop.payout);
+    assert_eq!(relay.pass().await.unwrap().claimed, 2);
+    shop.elapse(23 * HOUR).await;
+    assert_eq!(relay.pass().await.unwrap().claimed, 0);
+    // Only the clock of the store has moved.
+    shop.elapse(2 * HOUR).await;
+    assert_eq!(relay.pass().await.unwrap().given_back, 1);
+    assert_eq!((shop.states().await, shop.booked().await), (vec![Ended, Waits { tries: 0 }], vec![1]));
+}
+
+/// Its claims report no delay.
+#[derive(Debug)]
+struct WithoutDelays(Store);
+
+#[async_trait]
+impl OutboxStore for WithoutDelays {
+    async fn claim_messages(
+        &self,
+        request: &BatchRequest,
+        cursor: &mut Cursor,
+    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
+        let headers = Message::json("any", "").unwrap().encode_headers();
+        let plain = |it: &ClaimedMessage| ClaimedMessage::new(it.message().clone(), headers.clone(), false);
+        Ok(self.0.claim_messages(request, cursor).await?.map(|all| all.iter().map(plain).collect()))
+    }
+
+    idem_core::__forward!(self, &self.0 as &dyn OutboxStore => mark_published mark_failed release_messages
+        outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters);
+}
