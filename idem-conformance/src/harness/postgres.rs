@@ -165,7 +165,8 @@ impl Harness for PostgresHarness {
     }
 
     async fn elapse(&self, by: Duration) {
-        elapse(self.store.pool(), "idem_store.idempotency_key", by).await.expect("cannot move the times");
+        let sql = clock::moved_back("idem_store.idempotency_key", &[clock::KEYS, clock::OTHERS].concat(), by);
+        sqlx::raw_sql(AssertSqlSafe(sql)).execute(self.store.pool()).await.expect("cannot move the times");
     }
 }
 

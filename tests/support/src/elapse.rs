@@ -7,12 +7,6 @@ use std::time::Duration;
 
 use sqlx::{AssertSqlSafe, PgPool};
 
-const OTHERS: &[(&str, &str)] = &[
-    ("_part", "expires_at"),
-    ("_inbox", "received_at expires_at"),
-    ("_outbox", "created_at due_at published_at expires_at dead_at"),
-];
-
 /// Lets `by` pass for the records in this table.
 pub async fn elapse(pool: &PgPool, table: &str, by: Duration) {
     run(pool, clock::moved_back(table, clock::KEYS, by)).await;
@@ -20,7 +14,7 @@ pub async fn elapse(pool: &PgPool, table: &str, by: Duration) {
 
 /// Lets `by` pass for the records, their parts, the inbox and the outbox.
 pub async fn elapse_all(pool: &PgPool, table: &str, by: Duration) {
-    run(pool, clock::moved_back(table, &[clock::KEYS, OTHERS].concat(), by)).await;
+    run(pool, clock::moved_back(table, &[clock::KEYS, clock::OTHERS].concat(), by)).await;
 }
 
 async fn run(pool: &PgPool, sql: String) {

@@ -8,6 +8,13 @@ pub(crate) const KEYS: &[(&str, &str)] = &[
     ("_late", "looked_until written_at"),
 ];
 
+/// The other tables.
+pub(crate) const OTHERS: &[(&str, &str)] = &[
+    ("_part", "expires_at"),
+    ("_inbox", "received_at expires_at"),
+    ("_outbox", "created_at due_at published_at expires_at dead_at"),
+];
+
 /// Returns the statements as one message, so that they also work through a pooler.
 pub(crate) fn moved_back(table: &str, tables: &[(&str, &str)], by: Duration) -> String {
     // Postgres 14 reads the number in an interval's text into 32 bits, which is 35 minutes.
