@@ -39,7 +39,16 @@ fn copied(block: &str) -> Vec<String> {
         }
     }
     let is_tested = |item: &String| {
-        [": Operation", "&mut Operation", "&Trial<", ".restore("].iter().any(|sign| item.contains(sign))
+        let signs = [
+            ": Operation",
+            "&mut Operation",
+            "&Trial<",
+            ".restore(",
+            ".message_at(",
+            ".is_repeat(",
+            ".elapse(",
+        ];
+        signs.iter().any(|sign| item.contains(sign))
     };
     let is_left_out = |line: &str| ["use ", "fn ", "async fn "].iter().any(|start| line.starts_with(start));
     let has_handler = items.iter().any(is_tested);

@@ -11,6 +11,7 @@ macro_rules! handlers_of {
 }
 
 mod effects;
+mod renewals;
 mod transactions;
 
 use std::{cell::RefCell, fmt::Display};

@@ -47,16 +47,18 @@ mod batches {
 }
 
 mod charge {
-    use std::time::SystemTime;
+    use std::{cell::RefCell, collections::BTreeSet, time::SystemTime};
 
     use http::StatusCode;
     use idem::{
-        Engine, Fault, Scope, SqliteStore,
+        BoxError, Engine, Error, Fault, Job, Scope, SqliteStore,
         engine::ProviderKey,
         error::ErrorKind,
-        testing::{Quirk, SqliteHarness},
+        outbox::Relay,
+        testing::{Harness as _, Quirk, SqliteHarness},
     };
     use tower::ServiceExt as _;
+    use uuid::Uuid;
 
     use super::*;
 
@@ -65,6 +67,11 @@ mod charge {
     thread_local! {
         static IS_SOLD_OUT: Cell<bool> = const { Cell::new(false) };
         static IS_LATE: Cell<bool> = const { Cell::new(false) };
+        /// Each authorisation succeeds without the fake provider.
+        static IS_APPROVED: Cell<bool> = const { Cell::new(false) };
+        /// What the next captures get, the last one first.
+        static CAPTURES: RefCell<Vec<ProviderError>> = const { RefCell::new(Vec::new()) };
+        static RELEASED: RefCell<BTreeSet<String>> = const { RefCell::new(BTreeSet::new()) };
         /// While it is `Some`, every call times out, and is counted.
         static OUTAGE: Cell<Option<u32>> = const { Cell::new(None) };
     }
@@ -79,16 +86,32 @@ mod charge {
         Err(ProviderError::TimedOut)
     }
 
-    async fn authorize(key: &str) -> Result<Option<String>, ProviderError> {
-        reach()?;
-        match call("authorize", key).await {
-            Err(ProviderError::Declined) => Ok(None),
-            other => other.map(Some),
+    fn answer(called: Result<String, ProviderError>) -> Result<Answer, ProviderError> {
+        match called {
+            Err(ProviderError::Declined) => Ok(Answer::Declined),
+            Err(ProviderError::Rejected) => Ok(Answer::Refused),
+            other => other.map(Answer::Approved),
         }
     }
 
-    async fn capture(_: &str, key: &str) -> Result<bool, ProviderError> {
-        call("capture", key).await.map(|_| true)
+    async fn authorize(key: &str) -> Result<Answer, ProviderError> {
+        reach()?;
+        if IS_APPROVED.get() {
+            return Ok(Answer::Approved(key.to_owned()));
+        }
+        answer(call("authorize", key).await)
+    }
+
+    async fn capture(_: &str, key: &str) -> Result<Answer, ProviderError> {
+        let Some(script) = CAPTURES.with_borrow_mut(Vec::pop) else {
+            return answer(call("capture", key).await);
+        };
+        answer(Err(script))
+    }
+
+    fn release(authorization: &str) -> Ready<io::Result<()>> {
+        RELEASED.with_borrow_mut(|released| released.insert(authorization.to_owned()));
+        ready(Ok(()))
     }
 
     async fn one_seat(store: &SqliteStore) {
@@ -148,6 +171,70 @@ mod charge {
             .await;
             assert_eq!(given_up.get() > 0, is_late || declines);
         }
+    }
+
+    #[tokio::test]
+    async fn only_the_refusal_of_a_first_capture_frees_the_seat_and_the_card() {
+        use ProviderError::{Rejected, TimedOut};
+        for (captures, expected) in [(vec![Rejected], (402, 1, 1)), (vec![Rejected, TimedOut], (503, 0, 0))] {
+            let harness = SqliteHarness::start().await;
+            let store = harness.sqlite();
+            one_seat(&store).await;
+            let own = store.clone();
+            let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok());
+            let app = Router::new().route("/", post(idem.resumable(move |op| buy_a_ticket(op, own, 7))));
+            CAPTURES.set(captures);
+            RELEASED.take();
+            IS_APPROVED.set(true);
+            app.clone().oneshot(request("{}")).await.unwrap();
+            let status = app.oneshot(request("{}")).await.unwrap().status().as_u16();
+            assert_eq!((status, free_seats(&store).await, RELEASED.take().len()), expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_hold_is_released_at_its_deadline_unless_the_capture_has_taken_it() {
+        for is_captured in [false, true] {
+            crash_test(SqliteHarness::start().await, async |trial| {
+                let store = trial.harness().sqlite();
+                sqlx::raw_sql(HOLDS).execute(store.pool()).await?;
+                // A trial follows one operation, so the job has an engine of its own.
+                let job = release_job(&Engine::new(store.clone()), store.clone());
+                let app = app(trial, &(store.clone(), job.clone()), async |op, (store, job)| {
+                    keep_hold(op, &store, &job, "auth 1").await
+                });
+                assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
+                let capture = sqlx::query("UPDATE holds SET taken_by = 'capture' WHERE $1").bind(is_captured);
+                capture.execute(store.pool()).await?;
+                let relay = Relay::without_publisher(store).job(&job);
+                assert_eq!(relay.pass().await?.published, 0);
+                trial.harness().elapse(Duration::from_hours(6 * 24)).await;
+                assert_eq!((relay.pass().await?.published, RELEASED.take().is_empty()), (1, is_captured));
+                Ok(())
+            })
+            .await;
+        }
+    }
+
+    #[tokio::test]
+    async fn a_release_that_has_taken_its_hold_is_finished() {
+        crash_test(SqliteHarness::start().await, async |trial| {
+            let store = trial.harness().sqlite();
+            for sql in [HOLDS, "INSERT INTO holds VALUES ('h', 'auth 1', NULL)"] {
+                sqlx::raw_sql(sql).execute(store.pool()).await?;
+            }
+            let job = release_job(&trial.engine(), store);
+            trial.run(|| job.run("h", "h".to_owned())).await?;
+            assert_eq!(Vec::from_iter(RELEASED.take()), ["auth 1"]);
+            Ok(())
+        })
+        .await;
+    }
+
+    const HOLDS: &str = "CREATE TABLE holds (id text PRIMARY KEY, auth text, taken_by text)";
+
+    fn release_job(engine: &Engine, store: SqliteStore) -> Job<String, ()> {
+        Job::new(engine, "release hold", |op, id| release_hold(op, store, id))
     }
 
     #[tokio::test]

@@ -23,6 +23,8 @@ use crate::rig::{self, app, idem, memory, number, postgres, request, tables};
 const MESSAGES: &str = "SELECT count(*) FROM idempotency_key_outbox";
 
 mod readme {
+    use idem::outbox::Relay;
+
     use super::*;
 
     handlers_of!("readme");
@@ -40,6 +42,24 @@ mod readme {
         let faults = crash_test(SqliteHarness::start().await, buy_a_book).await;
         println!("{faults} faults in {:.2?}, with creating and dropping the database", begun.elapsed());
         assert_eq!(faults, 22);
+    }
+
+    #[tokio::test]
+    async fn a_delayed_job_is_tested_without_waiting_on_both_stores() {
+        macro_rules! on {
+            ($harness:expr, $store:ident) => {
+                let harness = $harness;
+                let store = harness.$store();
+                let job = idem::Job::new(&Engine::new(store.clone()), "capture", async |_, (): ()| Ok(()));
+                let in_a_week = std::time::SystemTime::now() + Duration::from_hours(7 * 24);
+                let mut tx = store.pool().begin().await.unwrap();
+                store.outbox().add(&mut tx, job.message_at(1, (), in_a_week).unwrap()).await.unwrap();
+                tx.commit().await.unwrap();
+                runs_after_a_week(&harness, &Relay::without_publisher(store).job(&job)).await.unwrap();
+            };
+        }
+        on!(SqliteHarness::start().await, sqlite);
+        on!(postgres().await, postgres);
     }
 
     #[tokio::test]
@@ -79,59 +99,114 @@ mod readme_on_postgres {
 }
 
 mod jobs {
-    use idem::{Job, outbox::Relay, worker::Worker};
+    use std::{cell::Cell, time::SystemTime};
+
+    use idem::{
+        Fault, Job, Policy,
+        engine::ProviderKey,
+        error::Invalid,
+        outbox::{Message, Relay},
+        worker::Worker,
+    };
+    use serde::{Deserialize, Serialize};
+    use uuid::Uuid;
 
     use super::*;
 
     handlers_of!("jobs");
 
+    thread_local! {
+        static DECLINES: Cell<bool> = const { Cell::new(false) };
+    }
+
+    async fn charge_card(what: String, key: &ProviderKey) -> Result<Option<String>, Fault> {
+        if DECLINES.get() { Ok(None) } else { Ok(Some(super::charge_card(what, &key.hex()).await?)) }
+    }
+
+    /// The period 7 of the subscriptions `a` and `b` is due.
+    async fn subscribe(store: &SqliteStore) -> Result<(), BoxError> {
+        sqlx::raw_sql(TABLES).execute(store.pool()).await?;
+        let rows = "INSERT INTO subscriptions VALUES ('a', 500, true, 7, 0, unixepoch()), ('b', 500, true, 7, 0, unixepoch())";
+        Ok(sqlx::raw_sql(rows).execute(store.pool()).await.map(drop)?)
+    }
+
+    async fn count(store: &SqliteStore, select: &'static str) -> usize {
+        sqlx::query_scalar::<_, u8>(select).fetch_one(store.pool()).await.unwrap().into()
+    }
+
     #[tokio::test]
     async fn each_charge_has_its_invoice_although_prices_change_and_customers_leave() {
         crash_test(SqliteHarness::start().await, async |trial| {
             let (store, bank) = (trial.harness().sqlite(), install(trial.provider("bank")));
-            let tables = "CREATE TABLE subscriptions (id int, cents int, active bool, next_period int);
-                INSERT INTO subscriptions VALUES (1, 500, true, 7), (2, 500, true, 7);
-                CREATE TABLE invoices (subscription int, period int, charge text)";
-            sqlx::raw_sql(tables).execute(store.pool()).await?;
-            let job = renewal(&trial.engine(), store.clone());
+            subscribe(&store).await?;
+            let job = renewal(&trial.engine(), &store);
             trial.worker(Worker::new(&trial.harness().store()).job(&job));
             let renew_all = async || {
                 let due = sqlx::query_as(
-                    "SELECT id, next_period FROM subscriptions WHERE active AND next_period = 7",
+                    "SELECT id, period, attempt FROM subscriptions WHERE active AND period = 7",
                 );
-                for (id, period) in due.fetch_all(store.pool()).await.unwrap() {
-                    drop(job.run((id, period), (id, period)).await);
+                for due in due.fetch_all(store.pool()).await.unwrap() {
+                    drop(job.run(Due::clone(&due), due).await);
                 }
             };
             trial.run_once(renew_all).await;
-            sqlx::raw_sql("UPDATE subscriptions SET cents = 700, active = id = 1")
+            sqlx::raw_sql("UPDATE subscriptions SET cents = 700, active = id = 'a'")
                 .execute(store.pool())
                 .await?;
             trial.run(renew_all).await;
-            let invoices: Vec<i64> = sqlx::query_scalar("SELECT subscription FROM invoices ORDER BY 1")
+            let invoices: Vec<String> = sqlx::query_scalar("SELECT subscription FROM invoices ORDER BY 1")
                 .fetch_all(store.pool())
                 .await?;
-            assert!(
-                invoices.len() == bank.ledger().len() && matches!(*invoices, [1] | [1, 2]),
-                "{invoices:?}"
-            );
+            assert!(matches!(&*invoices.concat(), "a" | "ab"), "{invoices:?}");
+            assert_eq!([bank.ledger().len(), count(&store, MESSAGES).await], [invoices.len(); 2]);
             Ok(())
         })
         .await;
     }
 
     #[tokio::test]
+    async fn a_declined_card_is_tried_every_three_days_and_a_repair_charges_nothing_twice() {
+        let harness = SqliteHarness::start().await;
+        let store = harness.sqlite();
+        subscribe(&store).await.unwrap();
+        let job = renewal(&Engine::new(store.clone()), &store);
+        let relay = Relay::without_publisher(store.clone()).job(&job);
+        DECLINES.set(true);
+        for attempts in [1, 1, 1, 2, 2, 2, 3, 3, 3, 4, 4, 4, 4, 4] {
+            let active =
+                sqlx::query_as("SELECT id, period, attempt, paid_until FROM subscriptions WHERE active");
+            for row in active.fetch_all(store.pool()).await.unwrap() {
+                let mut tx = store.pool().begin().await.unwrap();
+                store.outbox().add(&mut tx, next_renewal(&job, row).unwrap()).await.unwrap();
+                tx.commit().await.unwrap();
+            }
+            relay.clone().concurrency(1).pass().await.unwrap();
+            assert_eq!(count(&store, "SELECT sum(attempt) FROM subscriptions").await, 2 * attempts);
+            harness.elapse(Duration::from_hours(24)).await;
+            sqlx::raw_sql("UPDATE subscriptions SET paid_until = paid_until - 86400")
+                .execute(store.pool())
+                .await
+                .unwrap();
+        }
+        assert_eq!(count(&store, "SELECT count(*) FROM subscriptions WHERE active").await, 0);
+        assert_eq!(
+            count(&store, "SELECT count(*) FROM idempotency_key_outbox WHERE published_at IS NULL").await,
+            0
+        );
+    }
+
+    #[tokio::test]
     async fn an_accepted_payout_is_queued_once() {
         crash_test(SqliteHarness::start().await, async |trial| {
             let store = trial.harness().sqlite();
-            let table = "CREATE TABLE payouts (id INTEGER PRIMARY KEY AUTOINCREMENT, cents int)";
+            let table = "CREATE TABLE payouts (id text PRIMARY KEY, cents int)";
             sqlx::raw_sql(table).execute(store.pool()).await?;
             // A trial follows one operation, so the job has an engine of its own.
             let payout =
                 Job::new(&Engine::new(store.clone()), "payout", async |_, cents: i64| Ok(cents.to_string()));
             let app =
                 app(trial, &(store.clone(), payout.clone()), |op, state| accept(op, State(state), Json(500)));
-            let id: i64 = serde_json::from_slice(trial.send(&app, &request("{}")).await.body())?;
+            let id: String = serde_json::from_slice(trial.send(&app, &request("{}")).await.body())?;
             assert_eq!(Relay::without_publisher(store).job(&payout).pass().await?.published, 1);
             assert_eq!(payout.run(id, 500).await?, "500");
             Ok(())
