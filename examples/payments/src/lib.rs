@@ -1,4 +1,5 @@
 mod auth;
+pub mod deadline;
 pub mod events;
 mod payments;
 pub mod provider;
@@ -26,6 +27,7 @@ pub struct App {
 }
 
 pub fn service(engine: Engine, app: App) -> (Router, Worker) {
+    let cancel = deadline::job(&engine, app.clone());
     let idem =
         Idempotency::recommended(engine, |request| Scope::new(&request.extensions.get::<Account>()?.0).ok());
     // A stored request has no credentials, so the worker rebuilds the account from the scope.
@@ -35,7 +37,8 @@ pub fn service(engine: Engine, app: App) -> (Router, Worker) {
     let (pay, refund) = (idem.resumable(payments::create), idem.resumable(refunds::create));
     let (charges, refunds) = (app.provider.clone(), app.provider.clone());
     let worker = Worker::new(&app.store)
-        .route("POST /payments", &pay, app.clone())
+        .job(&cancel)
+        .route("POST /payments", &pay, (app.clone(), cancel.clone()))
         .route("POST /payments/{id}/refunds", &refund, app.clone())
         .reconcile_early(payments::CHARGE, async move |open| {
             charges.find("charges", &open.case.provider_key).await
@@ -44,7 +47,7 @@ pub fn service(engine: Engine, app: App) -> (Router, Worker) {
             refunds.find("refunds", &open.case.provider_key).await
         });
     let api = Router::new()
-        .route("/payments", post(pay))
+        .route("/payments", post(pay).with_state((app.clone(), cancel)))
         .route("/payments/{id}/refunds", post(refund))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
         .layer(middleware::from_fn_with_state(app.clone(), auth::authenticate));

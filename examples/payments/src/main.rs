@@ -1,7 +1,7 @@
 use std::{env, time::Duration};
 
 use idem::{BoxError, Engine, outbox::Relay};
-use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, service};
+use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, service};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
 
@@ -23,9 +23,10 @@ async fn main() -> Result<(), BoxError> {
     let http = http.timeout(Duration::from_secs(10)).build()?;
     let url = setting("PROVIDER_URL", "http://127.0.0.1:3001");
     let relay = Relay::new(store.clone(), HttpPublisher { http: http.clone(), url: format!("{url}/events") });
-    let provider = Provider { http, url, webhook_secret };
     let engine = Engine::new(store.clone());
-    let (router, worker) = service(engine.clone(), App { store, provider });
+    let app = App { store, provider: Provider { http, url, webhook_secret } };
+    let relay = relay.job(&deadline::job(&engine, app.clone()));
+    let (router, worker) = service(engine.clone(), app);
     let worker = worker.with(relay).spawn();
 
     let (mut terminate, (stop, stopped)) = (signal(SignalKind::terminate())?, oneshot::channel::<()>());

@@ -1,10 +1,10 @@
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use axum::{Extension, Json, extract::State, http::StatusCode};
-use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
+use idem::{Effect, Job, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
 use serde_json::json;
 
-use crate::{App, auth::Account, provider::Outcome};
+use crate::{App, auth::Account, deadline::DEADLINE, provider::Outcome};
 
 pub const CHARGE: EffectName<Outcome> = EffectName::new("charge");
 
@@ -22,7 +22,7 @@ pub struct Payment {
 
 pub async fn create(
     mut op: Operation,
-    State(app): State<App>,
+    State((app, cancel)): State<(App, Job<String, ()>)>,
     Extension(Account(account)): Extension<Account>,
     Json(Payment { order, card, cents }): Json<Payment>,
 ) -> Result<Reply, Problem> {
@@ -58,6 +58,9 @@ pub async fn create(
     update.execute(&mut *tx).await?;
     let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, 0, $4, $5)").bind(&id).bind(&account);
     insert.bind(cents).bind(state).bind(&order).execute(&mut *tx).await?;
+    if state == "pending" {
+        tx.emit(cancel.message_at(&id, id.clone(), SystemTime::now() + DEADLINE)?).await?;
+    }
     let payment = json!({ "id": id, "state": state });
     tx.emit(Message::json(format!("payment.{state}"), &payment)?.ordered_by(&id)?).await?;
     Ok(tx.complete(StoredResponse::json(status, &payment)?).await?.into())

@@ -36,7 +36,7 @@ impl Created {
         match self.status.as_str() {
             "succeeded" => Some(Outcome::Done { id: self.id }),
             "pending" | "requires_action" if what == "charges" => Some(Outcome::Pending { id: self.id }),
-            "failed" => Some(Outcome::Failed { id: self.id }),
+            "failed" | "canceled" | "expired" => Some(Outcome::Failed { id: self.id }),
             _ => None,
         }
     }
@@ -60,6 +60,16 @@ impl Provider {
             400 | 404 | 422 if !key.is_repeat() => Ok(Outcome::Declined),
             status @ (401 | 403 | 429) => Err(Fault::not_done(format!("the provider returned {status}"))),
             status => Err(Fault::unknown(format!("the provider returned {status}"))),
+        }
+    }
+
+    /// Returns `false` if the charge has succeeded first.
+    pub async fn cancel(&self, charge: &str) -> Result<bool, Fault> {
+        let response = self.http.post(format!("{}/charges/{charge}/cancel", self.url)).send().await?;
+        match response.error_for_status()?.json::<Created>().await?.outcome("charges") {
+            Some(Outcome::Failed { .. }) => Ok(true),
+            Some(Outcome::Done { .. }) => Ok(false),
+            _ => Err(Fault::unknown("the charge is still open")),
         }
     }
 

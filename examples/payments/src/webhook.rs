@@ -23,11 +23,13 @@ pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result
         return Ok(StatusCode::UNAUTHORIZED);
     }
     let Ok(Json(event)) = Json::<Value>::from_bytes(&body) else { return Ok(StatusCode::BAD_REQUEST) };
-    let (id, charge, state) = match ["type", "id", "charge"].map(|field| event[field].as_str()) {
-        [Some("charge.succeeded"), Some(id), Some(charge)] => (id, charge, "paid"),
-        [Some("charge.failed"), Some(id), Some(charge)] => (id, charge, "failed"),
-        [Some("charge.succeeded" | "charge.failed"), ..] => return Ok(StatusCode::BAD_REQUEST),
+    let state = match event["type"].as_str() {
+        Some("charge.succeeded") => "paid",
+        Some("charge.failed" | "charge.canceled" | "charge.expired") => "failed",
         _ => return Ok(StatusCode::NO_CONTENT),
+    };
+    let (Some(id), Some(charge)) = (event["id"].as_str(), event["charge"].as_str()) else {
+        return Ok(StatusCode::BAD_REQUEST);
     };
     let row = sqlx::query("SELECT 1 FROM payments WHERE id = $1").bind(charge);
     if row.fetch_optional(app.store.pool()).await?.is_none() {

@@ -2,12 +2,12 @@ use axum::http::{HeaderMap, Request, StatusCode};
 use axum::{Json, Router, extract::Path, routing::get, routing::post};
 use idem::BoxError;
 use idem::testing::{self, Harness, ProviderError, Quirk, SqliteHarness, Trial, crash_test};
-use payments::{App, TABLES, provider::Provider, service};
+use payments::{App, TABLES, deadline, provider::Provider, service};
 use serde_json::{Value, json};
 
 /// Serves the fake provider over HTTP, so that the mapping of statuses is tested too.
 async fn serve(bank: testing::Provider) -> Result<Provider, BoxError> {
-    let ledger = bank.clone();
+    let (ledger, charges) = (bank.clone(), bank.clone());
     let created = |id, status| json!({ "id": id, "status": status });
     let find = async move |Path((_, key)): Path<(String, String)>| {
         Json(Value::from_iter(ledger.find(key).map(|id| created(id, "succeeded"))))
@@ -23,7 +23,12 @@ async fn serve(bank: testing::Provider) -> Result<Provider, BoxError> {
             Err(_) => Err(StatusCode::INTERNAL_SERVER_ERROR),
         }
     };
+    let cancel = async move |Path(id): Path<String>| match charges.call(&id, "cancel").await {
+        Ok(_) => Ok(Json(json!({ "id": id, "status": "canceled" }))),
+        Err(_) => Err(StatusCode::INTERNAL_SERVER_ERROR),
+    };
     let router = Router::new().route("/{what}", post(create)).route("/{what}/{key}", get(find));
+    let router = router.route("/charges/{id}/cancel", post(cancel));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, router).into_future());
@@ -86,4 +91,25 @@ async fn a_refund_is_made_once_or_released() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn an_abandoned_payment_is_cancelled_and_frees_its_order() {
+    crash_test(SqliteHarness::start().await, async |trial| {
+        let store = trial.harness().sqlite();
+        let payment = "INSERT INTO payments VALUES ('ch_0', 'a', 500, 0, 'pending', 'o0')";
+        for sql in [TABLES, payment, "INSERT INTO orders VALUES ('a', 'o0', 'ch_0')"] {
+            sqlx::raw_sql(sql).execute(store.pool()).await?;
+        }
+        let bank = trial.provider("bank").without_keys().allow_repeats();
+        let app = App { store: store.clone(), provider: serve(bank.clone()).await? };
+        let job = deadline::job(&trial.engine(), app);
+        trial.run(|| job.run("ch_0", "ch_0".to_owned())).await?;
+
+        let rows = sqlx::query_as("SELECT state, (SELECT count(*) FROM orders) FROM payments");
+        let (state, orders): (String, u8) = rows.fetch_one(store.pool()).await?;
+        assert_eq!((&*state, orders, bank.ledger().is_empty()), ("failed", 0, false));
+        Ok(())
+    })
+    .await;
 }

@@ -13,7 +13,7 @@ use axum::{
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use idem::{Engine, outbox::Relay};
-use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, service};
+use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, service};
 use serde_json::{Value, json};
 
 struct Shop {
@@ -90,9 +90,18 @@ impl Shop {
         request.header("signature", signature).send().await.unwrap().status().as_u16()
     }
 
-    /// The states of the payments, and the topics of the messages.
+    /// Lets time pass, and runs the jobs that are due.
+    async fn wait(&self, minutes: u64) {
+        self.store.__elapse(std::time::Duration::from_mins(minutes)).await.unwrap();
+        let app = App { store: self.store.clone(), provider: self.provider.clone() };
+        let job = deadline::job(&Engine::new(self.store.clone()), app);
+        Relay::without_publisher(self.store.clone()).job(&job).pass().await.unwrap();
+    }
+
+    /// The states of the payments, and the topics of the events.
     async fn booked(&self) -> Vec<String> {
-        let sql = "SELECT state FROM payments UNION ALL SELECT topic FROM idempotency_key_outbox";
+        let sql = "SELECT state FROM payments UNION ALL SELECT topic FROM idempotency_key_outbox
+            WHERE topic LIKE 'payment.%'";
         let mut all: Vec<String> = sqlx::query_scalar(sql).fetch_all(self.store.pool()).await.unwrap();
         all.sort();
         all
@@ -192,6 +201,52 @@ async fn a_declined_order_takes_another_card_and_a_late_success_is_a_duplicate()
     let booked = ["paid", "paid", "payment.duplicate", "payment.failed", "payment.paid"];
     assert_eq!(shop.booked().await, booked);
     assert_eq!([shop.refund("r1").await, shop.pay_with("p3").await], [201, 409]);
+}
+
+#[tokio::test]
+async fn an_event_of_expiry_or_cancellation_frees_the_order() {
+    for kind in ["charge.expired", "charge.canceled"] {
+        let shop = Shop::with(&[(200, "requires_action"), (200, "ch_2: succeeded")]).await;
+        assert_eq!([shop.pay().await, shop.event("e1", kind, Some("ch_1")).await], [202, 204]);
+        assert_eq!(shop.pay_with("p2").await, 201);
+        // The script has no answer to a cancellation.
+        shop.wait(61).await;
+        assert_eq!(shop.pay_with("p3").await, 409);
+    }
+}
+
+#[tokio::test]
+async fn an_abandoned_payment_frees_its_order_once_the_provider_has_cancelled_it() {
+    let script =
+        [(200, "requires_action"), (500, ""), (200, "pending"), (200, "canceled"), (200, "ch_2: succeeded")];
+    let shop = Shop::with(&script).await;
+    assert_eq!(shop.pay().await, 202);
+    for (minutes, key, status) in [(30, "p2", 409), (31, "p3", 409), (15, "p4", 409), (15, "p5", 201)] {
+        shop.wait(minutes).await;
+        assert_eq!(shop.pay_with(key).await, status);
+    }
+    assert_eq!(shop.event("e1", "charge.canceled", Some("ch_1")).await, 204);
+    assert_eq!(shop.booked().await, ["failed", "paid", "payment.failed", "payment.paid", "payment.pending"]);
+}
+
+#[tokio::test]
+async fn a_payment_that_succeeds_just_before_its_deadline_keeps_its_order() {
+    let shop = Shop::with(&[(200, "requires_action"), (200, "succeeded")]).await;
+    assert_eq!(shop.pay().await, 202);
+    shop.wait(61).await;
+    assert_eq!(
+        [shop.pay_with("p2").await, shop.event("e1", "charge.succeeded", Some("ch_1")).await],
+        [409, 204]
+    );
+    assert_eq!(shop.booked().await, ["paid", "payment.paid", "payment.pending"]);
+}
+
+#[tokio::test]
+async fn a_key_cannot_be_cancelled_after_its_order_is_taken() {
+    let shop = Shop::with(&[(429, "")]).await;
+    assert_eq!(shop.pay().await, 503);
+    let request = shop.provider.http.delete(format!("{}/keys", shop.url)).bearer_auth("t");
+    assert_eq!(request.header("idempotency-key", "p1").send().await.unwrap().status(), 409);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //!
 //! It declines the card `declined`. For an amount of 13 cents it does the work, and then returns 504 once.
 //! A charge of the card `pending` succeeds later, if `WEBHOOK_SECRET` is set: the event goes to `WEBHOOK_URL`.
-//! So does one of the card `late`, which fails at first.
+//! So does one of the card `late`, which fails at first. One of the card `abandoned` stays pending until it is cancelled.
 
 use std::{
     env,
@@ -43,12 +43,12 @@ async fn create(
     let id = format!("{}_{:.8}", if what == "charges" { "ch" } else { "re" }, key);
     println!("{id}: {} cents", body["cents"]);
     let status = match body["card"].as_str() {
-        Some("pending") => "pending",
+        Some("pending" | "abandoned") => "pending",
         Some("late") => "failed",
         _ => "succeeded",
     };
     let created = json!({ "id": id, "status": status });
-    if status != "succeeded" {
+    if matches!(body["card"].as_str(), Some("pending" | "late")) {
         tokio::spawn(notify(id));
     }
     ledger.push((key.to_owned(), created.clone()));
@@ -72,6 +72,16 @@ async fn notify(charge: String) -> Option<()> {
     None
 }
 
+async fn cancel(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, StatusCode> {
+    let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
+    let (_, charge) = ledger.iter_mut().find(|(_, it)| it["id"] == *id).ok_or(StatusCode::NOT_FOUND)?;
+    if charge["status"] == "pending" {
+        println!("{id}: cancelled");
+        charge["status"] = "canceled".into();
+    }
+    Ok(Json(charge.clone()))
+}
+
 async fn find(Path((_, key)): Path<(String, String)>, ledger: Ledger) -> Json<Value> {
     let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     Json(ledger.iter().filter(|(known, _)| *known == key).map(|(_, created)| created.clone()).collect())
@@ -82,6 +92,7 @@ async fn main() -> std::io::Result<()> {
     let app = Router::new()
         .route("/{what}", post(create))
         .route("/{what}/{key}", get(find))
+        .route("/charges/{id}/cancel", post(cancel))
         .route(
             "/events/{topic}",
             post(async |Path(topic): Path<String>, body: String| println!("{topic}: {body}")),
