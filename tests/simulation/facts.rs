@@ -152,6 +152,8 @@ pub(crate) struct Facts {
     pub(crate) published: BTreeMap<String, Row>,
     /// The service's table, unless a transaction has run since it was read.
     pub(crate) rows: Option<Vec<Row>>,
+    /// The messages of delayed jobs by their id, each with its key and its time.
+    pub(crate) delayed: BTreeMap<String, (Key, Duration)>,
     pub(crate) keys: BTreeMap<Key, History>,
     pub(crate) lines: Vec<String>,
 }

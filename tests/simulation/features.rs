@@ -88,6 +88,7 @@ features! {
     SlowJobs 0,
     SpawnedRelays 0,
     LackingRelays 0,
+    DelayedJobs 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

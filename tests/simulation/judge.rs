@@ -57,6 +57,7 @@ pub(crate) enum Symptom {
     EndlessDeaths,
     StaleFirstCall,
     CalledAfterStop,
+    TriedBeforeItsTime,
     // 5. An operation waits only for a cause in its story, and in the end each client gets its response.
     WaitsWithoutCause,
     NeverEnds,

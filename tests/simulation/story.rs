@@ -168,6 +168,7 @@ impl Story {
     }
 
     /// Gives the relays of the jobs fewer places and slow calls, or a task of their own, or takes the job from one.
+    /// It may also delay the jobs.
     fn with_other_relays(mut self, random: &mut Rng) -> Self {
         for feature in [F::SlowJobs, F::SpawnedRelays, F::LackingRelays] {
             if random.u8(0..3) == 0 {
@@ -183,6 +184,9 @@ impl Story {
                 fault,
                 is_after: random.bool(),
             });
+        }
+        if random.u8(0..3) == 0 {
+            self.on = self.on | F::DelayedJobs;
         }
         self
     }

@@ -28,6 +28,7 @@ const FAILURES: [F; 15] = [
 
 /// The message of a queued job that has not ended.
 pub(crate) struct JobMessage {
+    pub(crate) id: String,
     pub(crate) key: Key,
     pub(crate) is_dead: bool,
     pub(crate) tries: u32,

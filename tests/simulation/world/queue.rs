@@ -1,6 +1,10 @@
 //! Jobs that a transaction queues, and the relay that is their caller.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use idem::{MemoryStore, worker::Worker};
 use tokio::time::sleep;
@@ -8,7 +12,7 @@ use tokio::time::sleep;
 use super::{World, calm::ROUND};
 use crate::{
     client::Sent,
-    database::on_either,
+    database::{Store, on_either},
     facts::Told,
     features::Feature as F,
     handler::Order,
@@ -17,11 +21,23 @@ use crate::{
     story::{Event, PROCESSES, What},
 };
 
-/// Each message has an order key of its own, which names its key and holds nothing up.
-const OPEN: &str = "SELECT order_key, dead_at IS NOT NULL, CAST(tries AS bigint) FROM idempotency_key_outbox
-    WHERE order_key LIKE 'job %' AND published_at IS NULL ORDER BY order_key";
+/// Unless it is delayed, each message has an order key of its own, which names its key and holds nothing up.
+const OPEN: &str = "SELECT CAST(id AS text), order_key, dead_at IS NOT NULL, CAST(tries AS bigint)
+    FROM idempotency_key_outbox WHERE topic LIKE 'idem.job.%' AND published_at IS NULL ORDER BY order_key";
+/// Those that a relay holds have a try that it may take back.
+const TRIED: &str = "SELECT CAST(id AS text) FROM idempotency_key_outbox WHERE tries > 0 AND token IS NULL";
 const IN_PROGRESS: &str = "SELECT scope, key FROM idempotency_key WHERE ended_at IS NULL";
-const DISCARD: &str = "DELETE FROM idempotency_key_outbox WHERE order_key LIKE 'job ' || $1 || ' %'";
+const DISCARD: &str = "DELETE FROM idempotency_key_outbox WHERE CAST(id AS text) = $1";
+
+/// A payload with the real time would change the jitter of each run. So the message gets its time afterwards.
+const DELAY_ON_SQLITE: &str = "UPDATE idempotency_key_outbox SET created_at = created_at + $2 * 1000000,
+    due_at = due_at + $3 * 1000000 WHERE id = $1";
+const DELAY_ON_POSTGRES: &str =
+    "UPDATE idempotency_key_outbox SET created_at = created_at + $2 * interval '1 s',
+    due_at = due_at + $3 * interval '1 s' WHERE CAST(id AS text) = $1";
+const DELAYS: [Duration; 2] = [Duration::from_mins(2), Duration::from_mins(10)];
+/// The real time of a story passes for the store too.
+const SLACK: Duration = Duration::from_mins(1);
 
 /// How long a spawned relay runs, and how long its stop may take. A slow job outlasts both.
 const SPAWNED_FOR: Duration = Duration::from_secs(3);
@@ -42,11 +58,31 @@ impl World<'_> {
                 let _transaction = app.host.transaction(key).await;
                 let order_key = format!("job {key} {}", outside.facts().of(key).queued);
                 let input = Order { key, cents: key.cents() }.body();
-                let message = service.job.message(app.story.id(key).key().as_str(), input).unwrap();
+                let id = app.story.id(key);
+                let is_delayed = app.story.on.has(F::DelayedJobs);
+                let message = if is_delayed {
+                    service.job.message_at(id.key().as_str(), input, SystemTime::UNIX_EPOCH).unwrap()
+                } else {
+                    service.job.message(id.key().as_str(), input).unwrap().ordered_by(order_key).unwrap()
+                };
+                let delay = DELAYS[key.purchase % DELAYS.len()];
+                // Such a message is due at once, as after `emit_again`.
+                let due_in = if app.story.seed.is_multiple_of(2) { Duration::ZERO } else { delay };
+                let update = if matches!(app.store, Store::Sqlite(_)) { DELAY_ON_SQLITE } else { DELAY_ON_POSTGRES };
                 on_either!(&app.store, store => {
                     let mut tx = store.pool().begin().await.unwrap();
-                    store.outbox().add(&mut tx, message.ordered_by(order_key).unwrap()).await.unwrap();
+                    let message = store.outbox().add(&mut tx, message).await.unwrap().to_string();
+                    if is_delayed {
+                        let [delay, due_in] = [delay, due_in].map(|it| it.as_secs().cast_signed());
+                        sqlx::query(update).bind(&message).bind(delay).bind(due_in).execute(&mut *tx).await.unwrap();
+                    }
                     tx.commit().await.unwrap();
+                    if is_delayed {
+                        let mut facts = outside.facts();
+                        let time = facts.now + delay;
+                        facts.delayed.insert(message, (key, time));
+                        facts.meet(key, F::DelayedJobs);
+                    }
                 });
                 outside.facts().of(key).queued += 1;
                 drop(sent);
@@ -93,6 +129,9 @@ impl World<'_> {
 
     /// Lets the relays work until each job has ended, is a dead letter, or is left to the worker.
     pub(super) fn empty_queue(&mut self) {
+        let last_time = self.outside.facts().delayed.values().map(|(_, time)| *time).max();
+        let now = self.outside.facts().now;
+        self.wait(last_time.unwrap_or_default().saturating_sub(now));
         // One process may lack the job, a lease or a freeze may cost a round, and the longest pause costs three.
         for round in 0..2 * PROCESSES * (JOB_TRIES as usize + 3) {
             if self.waiting_jobs().iter().all(JobMessage::is_held) {
@@ -115,6 +154,7 @@ impl World<'_> {
         if self.outside.facts().keys.values().all(|history| history.queued == 0) {
             return;
         }
+        self.note_early_tries();
         let open = self.open_jobs();
         self.judge.of_dead_letters(&mut self.outside.facts(), &open);
         for (key, history) in &mut self.outside.facts().keys {
@@ -123,6 +163,25 @@ impl World<'_> {
             if has_ended && !history.met.has(F::Cancels) && !history.told.contains(&Told::Acknowledged) {
                 history.told.push(Told::Acknowledged);
             }
+        }
+    }
+
+    fn note_early_tries(&self) {
+        if self.outside.facts().delayed.is_empty() {
+            return;
+        }
+        let tried: Vec<String> = self.lab.runtime.block_on(async {
+            on_either!(self.store(), store => sqlx::query_scalar(TRIED).fetch_all(store.pool()).await.unwrap())
+        });
+        let mut facts = self.outside.facts();
+        let early =
+            tried.iter().filter_map(|id| facts.delayed.get(id)).filter(|(_, time)| *time > facts.now + SLACK);
+        for key in early.map(|(key, _)| *key).collect::<Vec<_>>() {
+            facts.wrong(
+                key,
+                Symptom::TriedBeforeItsTime,
+                "is a delayed job, and has had a try before its time",
+            );
         }
     }
 
@@ -135,7 +194,7 @@ impl World<'_> {
                 self.outside.facts().of(key).queued = 0;
                 self.lab.runtime.block_on(async {
                     on_either!(self.store(), store => {
-                        sqlx::query(DISCARD).bind(key.to_string()).execute(store.pool()).await.unwrap();
+                        sqlx::query(DISCARD).bind(&message.id).execute(store.pool()).await.unwrap();
                     });
                 });
             } else if !message.is_dead {
@@ -147,7 +206,7 @@ impl World<'_> {
 
     fn open_jobs(&self) -> Vec<JobMessage> {
         let runtime = &self.lab.runtime;
-        let rows: Vec<(String, bool, i64)> = runtime.block_on(async {
+        let rows: Vec<(String, Option<String>, bool, i64)> = runtime.block_on(async {
             on_either!(self.store(), store => sqlx::query_as(OPEN).fetch_all(store.pool()).await.unwrap())
         });
         if rows.is_empty() {
@@ -156,12 +215,15 @@ impl World<'_> {
         let in_progress: Vec<(String, String)> = runtime.block_on(async {
             on_either!(self.store(), store => sqlx::query_as(IN_PROGRESS).fetch_all(store.pool()).await.unwrap())
         });
-        let message = |(text, is_dead, tries): (String, bool, i64)| {
-            let key = text.split(' ').nth(1).unwrap().parse().unwrap();
+        let message = |(message, order_key, is_dead, tries): (String, Option<String>, bool, i64)| {
+            let key = match order_key {
+                Some(text) => text.split(' ').nth(1).unwrap().parse().unwrap(),
+                None => self.outside.facts().delayed[&message].0,
+            };
             let id = self.story.id(key);
             let is_open =
                 in_progress.iter().any(|it| it.0 == id.scope().as_str() && it.1 == id.key().as_str());
-            JobMessage { key, is_dead, tries: tries.try_into().unwrap(), is_open }
+            JobMessage { id: message, key, is_dead, tries: tries.try_into().unwrap(), is_open }
         };
         rows.into_iter().map(message).collect()
     }
