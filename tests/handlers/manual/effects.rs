@@ -231,8 +231,6 @@ mod charge {
         .await;
     }
 
-    const HOLDS: &str = "CREATE TABLE holds (id text PRIMARY KEY, auth text, taken_by text)";
-
     fn release_job(engine: &Engine, store: SqliteStore) -> Job<String, ()> {
         Job::new(engine, "release hold", |op, id| release_hold(op, store, id))
     }

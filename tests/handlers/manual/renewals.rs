@@ -80,7 +80,7 @@ macro_rules! on_this_store {
                     // The longest pause of a message, or the time between two attempts.
                     let pause = if waiting > 0 { Duration::from_mins(16) } else { Duration::from_hours(72) };
                     elapse(&store, pause).await;
-                    let shift = sqlx::query("UPDATE subscriptions SET paid_until = paid_until - $1");
+                    let shift = sqlx::query("UPDATE subscriptions SET due_at = due_at - $1, active = active AND period < 12");
                     shift.bind(pause.as_secs().cast_signed()).execute(store.pool()).await.unwrap();
                 }
 

@@ -173,8 +173,7 @@ mod jobs {
         let relay = Relay::without_publisher(store.clone()).job(&job);
         DECLINES.set(true);
         for attempts in [1, 1, 1, 2, 2, 2, 3, 3, 3, 4, 4, 4, 4, 4] {
-            let active =
-                sqlx::query_as("SELECT id, period, attempt, paid_until FROM subscriptions WHERE active");
+            let active = sqlx::query_as("SELECT id, period, attempt, due_at FROM subscriptions WHERE active");
             for row in active.fetch_all(store.pool()).await.unwrap() {
                 let mut tx = store.pool().begin().await.unwrap();
                 store.outbox().add(&mut tx, next_renewal(&job, row).unwrap()).await.unwrap();
@@ -183,7 +182,7 @@ mod jobs {
             relay.clone().concurrency(1).pass().await.unwrap();
             assert_eq!(count(&store, "SELECT sum(attempt) FROM subscriptions").await, 2 * attempts);
             harness.elapse(Duration::from_hours(24)).await;
-            sqlx::raw_sql("UPDATE subscriptions SET paid_until = paid_until - 86400")
+            sqlx::raw_sql("UPDATE subscriptions SET due_at = due_at - 86400")
                 .execute(store.pool())
                 .await
                 .unwrap();
