@@ -3,6 +3,7 @@
 pub mod copy;
 mod doubt;
 mod erased;
+mod jobs;
 mod list;
 mod notes;
 mod orders;
@@ -27,6 +28,7 @@ use crate::{
 use copy::{Row, Table};
 pub use doubt::{Doubt, Recorded};
 pub use erased::Erased;
+pub use jobs::{JobFilter, JobListing};
 pub use list::{Counts, Filter, Listing};
 pub use notes::Notes;
 pub use orders::{retry, stop};

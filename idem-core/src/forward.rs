@@ -37,10 +37,10 @@ macro_rules! __forward {
                 impl KeyStore for $store { $crate::__forward!(self, calls(self) => KeyStore); }
                 impl Admin for $store { $crate::__forward!(self, calls(self) => Admin); }
                 impl Search for $store { $crate::__forward!(self, calls(self) => search latest_decisions place
-                    list_records count_begun count_states messages_of); }
+                    list_records count_begun count_states messages_of list_jobs find_messages); }
                 impl OutboxStore for $store { $crate::__forward!(self, calls(self) => claim_messages mark_published
                     mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth
-                    dead_letters emit_again retry_dead_letters discard_dead_letters); }
+                    dead_letters emit_again retry_dead_letters discard_dead_letters discard_messages); }
             };
         };
     };
@@ -92,6 +92,9 @@ macro_rules! __forward {
     (@count_states $to:tt) => { $crate::__forward!($to count_states<>(newest: u32) -> Counts); };
     (@messages_of $to:tt) => { $crate::__forward!($to
         messages_of<>(operation: OperationId) -> Vec<StoredMessage>); };
+    (@list_jobs $to:tt) => { $crate::__forward!($to list_jobs<'a>(filter: &'a JobFilter) -> JobListing); };
+    (@find_messages $to:tt) => { $crate::__forward!($to
+        find_messages<'a>(ids: &'a [Uuid]) -> Vec<StoredMessage>); };
 
     (@claim_messages $to:tt) => { $crate::__forward!($to
         claim_messages<'a, 'b>(request: &'a BatchRequest, cursor: &'b mut Cursor) -> Option<Vec<ClaimedMessage>>); };
@@ -111,6 +114,7 @@ macro_rules! __forward {
         retry_dead_letters<'a>(ids: &'a [MessageId]) -> u64); };
     (@discard_dead_letters $to:tt) => { $crate::__forward!($to
         discard_dead_letters<'a>(ids: &'a [MessageId]) -> u64); };
+    (@discard_messages $to:tt) => { $crate::__forward!($to discard_messages<'a>(ids: &'a [MessageId]) -> u64); };
 
     (answer) => { () };
     (answer $ok:ty) => { Result<$ok, StoreError> };

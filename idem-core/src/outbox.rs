@@ -11,6 +11,7 @@ mod publisher;
 pub(crate) mod queued;
 mod relay;
 mod store;
+mod stored;
 
 pub use delivery::{INBOX_RETENTION, check_delivery};
 #[doc(hidden)]

@@ -78,6 +78,10 @@ impl OutboxStore for Unencrypted {
         Ok(self.find(id).await?.is_some_and(|record| record.state == State::InProgress))
     }
 
+    async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change(Statement::OutboxDelete, Kind::DiscardMessages, ids).await
+    }
+
     idem_core::__forward!(self, self.0 => outbox_depth dead_letters emit_again retry_dead_letters
         discard_dead_letters);
 }

@@ -70,9 +70,10 @@ statements! {
     ImportRecords ImportDecisions ImportEvents ImportMessages
     InboxOnce InboxSweep
     OutboxAdd OutboxClaim OutboxBacklog OutboxMark OutboxRemove OutboxFail OutboxGiveBack
-    DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDepth OutboxSweep
+    DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDelete OutboxDepth OutboxSweep
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
     ListNewest ListInScope ListInProgress ListWindow CountScope CountBegun CountStates MessagesOf
+    WaitingJobs DeadJobs FindMessages
     Identity Outcome BeforeCommit RoleOfStore RoleOfApplication
 }
 

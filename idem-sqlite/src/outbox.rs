@@ -1,5 +1,6 @@
 //! The outbox: messages that are committed together with the rows that they report.
 
+mod jobs;
 mod store;
 
 use idem_core::{Error, error::StoreError, store::OperationId};

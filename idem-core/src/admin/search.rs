@@ -8,8 +8,9 @@ use std::{
 
 use async_trait::async_trait;
 use serde_json::Value;
+use uuid::Uuid;
 
-use super::{Admin, Counts, Filter, Listing, LoggedDecision, copy::StoredMessage};
+use super::{Admin, Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, copy::StoredMessage};
 use crate::{
     KeyId,
     error::StoreError,
@@ -19,7 +20,7 @@ use crate::{
 /// A store that operators can search. `search!` of `idem-conformance` checks its contract.
 ///
 /// The methods with a default are optional, and their default returns `Invalid`. The console needs them for its
-/// list and its chart, and `listing!` checks them.
+/// lists and its chart, and `listing!` checks those about records.
 ///
 /// # Errors
 /// Each method has the errors of [`Admin::find`].
@@ -57,6 +58,17 @@ pub trait Search: Admin {
     /// A store may read only its newest [`Filter::WINDOW`] waiting, dead and published messages.
     async fn messages_of(&self, _operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
         Err(StoreError::unsupported("messages_of"))
+    }
+
+    /// Returns the next messages that queue a job, in the order of [`JobFilter::after`]. Their content type begins with
+    /// `application/vnd.idem.job.`. A store may stop once it has read [`Filter::WINDOW`] messages.
+    async fn list_jobs(&self, _filter: &JobFilter) -> Result<JobListing, StoreError> {
+        Err(StoreError::unsupported("list_jobs"))
+    }
+
+    /// Returns those of these messages that exist, with their content, in any order.
+    async fn find_messages(&self, _ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        Err(StoreError::unsupported("find_messages"))
     }
 }
 

@@ -27,5 +27,6 @@ impl<S: OutboxStore> OutboxStore for Encrypted<S> {
     }
 
     crate::__forward!(self, self.store => mark_published mark_failed release_messages wait_for_messages
-        wait_for_jobs is_in_progress outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters);
+        wait_for_jobs is_in_progress outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters
+        discard_messages);
 }

@@ -3,12 +3,13 @@
 use std::{cmp::Reverse, ops::Range, time::SystemTime};
 
 use async_trait::async_trait;
+use uuid::Uuid;
 
 use super::Encrypted;
 use crate::{
     KeyId,
     admin::{
-        Counts, Filter, Listing, LoggedDecision, Search, Wanted,
+        Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Search, Wanted,
         copy::{Row, StoredMessage, Table},
     },
     error::{StoreError, StoreErrorKind},
@@ -104,5 +105,9 @@ impl<S: Search> Search for Encrypted<S> {
         Ok(Listing { records: records.into_iter().map(|record| self.shown(record)).collect(), next })
     }
 
-    crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of);
+    async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        Ok(self.store.find_messages(ids).await?.into_iter().map(|it| it.opened(&self.keyring)).collect())
+    }
+
+    crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of list_jobs);
 }

@@ -177,7 +177,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         permits: Permits,
         suspects: Arc<Mutex<()>>,
     ) -> Result<(), Miss> {
-        let dead = |invalid: Invalid| Miss::Dead(invalid.to_string());
+        let dead = |invalid: Invalid| Miss::Dead(self.named(queued, &invalid.to_string()));
         let id = self.id_of(queued).map_err(dead)?;
         let request = StoredRequest::new(&*self.name, queued.input.get().to_owned()).map_err(dead)?;
         let named = |cause: &str| self.named(queued, cause);

@@ -90,6 +90,12 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Deletes dead letters, so that the later messages of their order keys are published. Returns their
     /// number.
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
+
+    /// Deletes unpublished messages, even if a relay holds them, and returns their number. An operator needs it to end
+    /// a queued job. The default returns `Invalid`.
+    async fn discard_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
+        Err(StoreError::unsupported("discard_messages"))
+    }
 }
 
 /// The messages that a relay asks for.

@@ -68,6 +68,7 @@ kinds! {
     EmitAgain          "emit_again"           Other true
     RetryDeadLetters   "retry_dead_letters"   Other true
     DiscardDeadLetters "discard_dead_letters" Other true
+    DiscardMessages    "discard_messages"     Other true
     Check              "check"                Other false
     Distribute         "distribute"           Other true
 }

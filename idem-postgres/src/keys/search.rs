@@ -5,7 +5,9 @@ use std::{ops::Range, time::SystemTime};
 use async_trait::async_trait;
 use idem_core::{
     KeyId,
-    admin::{Counts, Filter, Listing, LoggedDecision, Search, Wanted, copy::StoredMessage},
+    admin::{
+        Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Search, Wanted, copy::StoredMessage,
+    },
     error::{StoreError, StoreErrorKind},
     store::{OperationId, Record},
 };
@@ -76,6 +78,31 @@ impl Search for Unencrypted {
         let operation = Uuid::from_bytes(operation.to_bytes());
         let bind = |query: Bound<'static>| query.bind(operation).bind(i64::from(Filter::WINDOW));
         let rows = self.call(Kind::Search).answer(Statement::MessagesOf, bind).await?;
+        rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
+    }
+
+    async fn list_jobs(&self, filter: &JobFilter) -> Result<JobListing, StoreError> {
+        let statement = if filter.is_dead { Statement::DeadJobs } else { Statement::WaitingJobs };
+        let (time, position, id) = filter.after;
+        let bind = |query: Bound<'static>| {
+            let query = query.bind(stamp(time)).bind(position).bind(id).bind(filter.topic.clone());
+            query.bind(i64::from(Filter::WINDOW)).bind(i64::from(filter.limit))
+        };
+        let rows = self.call(Kind::Search).answer(statement, bind).await?;
+        let is_full = rows.len() >= filter.limit as usize;
+        let mut listing = JobListing::default();
+        for row in &rows {
+            let row = Columns::of(row, "search");
+            let message = copy::message(&row)?;
+            listing.next = (is_full || row.value("is_last")?).then(|| message.place_in_list());
+            listing.messages.extend(row.value::<bool>("is_wanted")?.then_some(message));
+        }
+        Ok(listing)
+    }
+
+    async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        let rows =
+            self.call(Kind::Search).answer(Statement::FindMessages, |query| query.bind(ids.to_vec())).await?;
         rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
     }
 }

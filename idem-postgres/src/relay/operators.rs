@@ -81,7 +81,12 @@ impl PostgresStore {
         self.change(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
     }
 
-    async fn change(&self, statement: Statement, kind: Kind, ids: &[MessageId]) -> Result<u64, StoreError> {
+    pub(super) async fn change(
+        &self,
+        statement: Statement,
+        kind: Kind,
+        ids: &[MessageId],
+    ) -> Result<u64, StoreError> {
         let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
         let rows = self.call(kind).answer(statement, |query| query.bind(ids.clone())).await?;
         counted(&rows, kind, "messages")

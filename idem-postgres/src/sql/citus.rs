@@ -45,7 +45,8 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::InboxSweep | S::OutboxAdd | S::OutboxClaim | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove
         | S::OutboxFail | S::OutboxGiveBack | S::DeadLetters | S::OutboxAgain | S::OutboxRetry
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep | S::ExportEvents | S::ExportQueues
-        | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf
+        | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf | S::OutboxDelete | S::WaitingJobs
+        | S::DeadJobs | S::FindMessages
         // These are not sent there.
         | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.

@@ -51,6 +51,10 @@ pub(super) fn queues(outbox: &str) -> String {
     page(&messages_where(outbox, after), "order_key, seq, id", ["$4", "$5"])
 }
 
+pub(super) fn these_messages(outbox: &str) -> String {
+    messages_where(outbox, "id = ANY ($1::uuid[])")
+}
+
 /// `$1` is the lowest id.
 pub(super) fn messages(outbox: &str) -> String {
     page(&messages_where(outbox, "id >= $1"), "id", ["$2", "$3"])

@@ -98,3 +98,22 @@ FROM {outbox} WHERE id = ANY (ARRAY(SELECT id FROM ({newest}) m WHERE operation 
 ORDER BY seq LIMIT 100"
     )
 }
+
+/// Lists at most `$6` jobs among the next `$5` messages of this state, after the time `$1`, the position `$2` and the id `$3`.
+/// Unless `$4` is null, they have that topic. The last message of the window is returned even if it is not wanted, since the
+/// next page begins there.
+pub(super) fn jobs(outbox: &str, state: &str, column: &str) -> String {
+    let times = ["created_at", "due_at", "published_at", "expires_at", "dead_at"].map(micros).join(",\n  ");
+    let after = time("$1::bigint");
+    format!(
+        "
+SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
+  {times}, is_wanted, is_last
+FROM (
+  SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
+    row_number() OVER (ORDER BY {column}, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
+  FROM {outbox} WHERE {state} AND ({column}, seq, id) > ({after}, $2, $3)
+  ORDER BY {column}, seq, id LIMIT $5) w
+WHERE is_wanted OR is_last ORDER BY w.{column}, w.seq, w.id LIMIT $6"
+    )
+}

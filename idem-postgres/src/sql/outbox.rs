@@ -158,6 +158,11 @@ SELECT count(*) AS messages FROM u"
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND dead_at IS NOT NULL RETURNING 1)
 SELECT count(*) AS messages FROM d"
 
+    /// Deletes those of the messages `$1` that are not published. A relay that holds one then marks nothing.
+    delete(outbox) "
+WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND published_at IS NULL RETURNING 1)
+SELECT count(*) AS messages FROM d"
+
     /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest waiting message.
     /// A delayed job waits only from its time on. The order makes the planner use the index, which ends before those.
     depth(outbox) "

@@ -5,13 +5,16 @@ use std::{ops::Range, time::SystemTime};
 use async_trait::async_trait;
 use idem_core::{
     KeyId,
-    admin::{Counts, Filter, Listing, LoggedDecision, Search, Wanted, copy::StoredMessage},
+    admin::{
+        Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Search, Wanted, copy::StoredMessage,
+    },
     error::StoreError,
     store::{OperationId, Record},
 };
 use serde_json::json;
 use sqlx::{Row as _, SqliteConnection};
 use tracing::error;
+use uuid::Uuid;
 
 use crate::{
     SqliteStore,
@@ -127,6 +130,14 @@ impl Search for Unencrypted {
 
     async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
         told("search", self.emitted_by(operation)).await
+    }
+
+    async fn list_jobs(&self, filter: &JobFilter) -> Result<JobListing, StoreError> {
+        told("search", self.jobs(filter)).await
+    }
+
+    async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        told("search", self.messages(ids)).await
     }
 }
 

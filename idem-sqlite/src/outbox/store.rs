@@ -226,10 +226,15 @@ WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1";
         let sql = about!(delete where "dead_at IS NOT NULL");
         told("discard_dead_letters", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
     }
+
+    async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let sql = about!(delete where "published_at IS NULL");
+        told("discard_messages", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
+    }
 }
 
 /// SQLite takes a list as JSON.
-fn list(items: &[impl ToString]) -> String {
+pub(super) fn list(items: &[impl ToString]) -> String {
     items.iter().map(ToString::to_string).collect::<serde_json::Value>().to_string()
 }
 

@@ -59,7 +59,9 @@ impl JobTry {
             let operation = if may_wait { self.operation(relay).await } else { Operation::Closed };
             match operation {
                 Operation::Open => return Err(Miss::Open(self.job.named(&self.queued, STILL_OPEN))),
-                Operation::Closed if self.was_abandoned => return Err(Miss::abandoned(message)),
+                Operation::Closed if self.was_abandoned => {
+                    return Err(Miss::Dead(self.job.named(&self.queued, Miss::abandoned(message).cause())));
+                }
                 // The claim of an ended job runs nothing, and compares the input.
                 Operation::Closed | Operation::Ended => {}
             }
@@ -101,9 +103,10 @@ async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Pe
     match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
         Ok(Ok(ended)) => ended,
         // The engine catches a panic of the work.
-        Ok(Err(_)) => Err(Miss::Failed("reading the job's input panicked".to_owned())),
+        Ok(Err(_)) => Err(Miss::Failed(job.named(queued, "reading the job's input panicked"))),
         Err(_) => {
-            Err(Miss::Failed(format!("the job did not end within {within:?}, and may still be running")))
+            let cause = format!("the job did not end within {within:?}, and may still be running");
+            Err(Miss::Failed(job.named(queued, &cause)))
         }
     }
 }

@@ -728,6 +728,21 @@ SELECT count(*) AS newest,
 FROM (SELECT status FROM "public"."idempotency_key" WHERE created_at > 'epoch' ORDER BY created_at DESC LIMIT $1) n
 ;
 
+-- dead_jobs
+SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
+  (extract(epoch FROM created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
+  (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
+  (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
+  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last
+FROM (
+  SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
+    row_number() OVER (ORDER BY dead_at, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
+  FROM "public"."idempotency_key_outbox" WHERE dead_at IS NOT NULL AND (dead_at, seq, id) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2, $3)
+  ORDER BY dead_at, seq, id LIMIT $5) w
+WHERE is_wanted OR is_last ORDER BY w.dead_at, w.seq, w.id LIMIT $6
+;
+
 -- dead_letters
 SELECT id, topic, operation, tries, coalesce(error, '') AS error,
   (extract(epoch FROM clock_timestamp() - dead_at) * 1000000)::bigint AS dead_for
@@ -942,6 +957,16 @@ SELECT
   (extract(epoch FROM k.created_at) * 1000000)::bigint AS created_at,
   (extract(epoch FROM k.ended_at) * 1000000)::bigint AS ended_at,
   (extract(epoch FROM k.expires_at) * 1000000)::bigint AS expires_at FROM "public"."idempotency_key" k WHERE k.scope = $1 AND k.key = $2
+;
+
+-- find_messages
+SELECT id, seq, operation, topic, order_key, content_type, headers, payload, token, tries, error,
+    (extract(epoch FROM created_at) * 1000000)::bigint AS created_at,
+    (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
+    (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
+    (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
+    (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, length(headers) + length(payload) AS size
+    FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[])
 ;
 
 -- find_parts
@@ -1430,6 +1455,11 @@ SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000):
 FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
 ;
 
+-- outbox_delete
+WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND published_at IS NULL RETURNING 1)
+SELECT count(*) AS messages FROM d
+;
+
 -- outbox_depth
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
 SELECT count(*) AS waiting,
@@ -1872,6 +1902,21 @@ u AS (
   FROM j WHERE k.scope = $1 AND k.key = $2
   RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
 SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u
+;
+
+-- waiting_jobs
+SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
+  (extract(epoch FROM created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
+  (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
+  (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
+  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last
+FROM (
+  SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
+    row_number() OVER (ORDER BY due_at, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
+  FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL AND (due_at, seq, id) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2, $3)
+  ORDER BY due_at, seq, id LIMIT $5) w
+WHERE is_wanted OR is_last ORDER BY w.due_at, w.seq, w.id LIMIT $6
 ;
 
 -- wipe

@@ -116,3 +116,55 @@ INSERT INTO outbox (id, operation) SELECT id(n), id(3) FROM generate_series(10, 
 BEGIN; CREATE TEMP TABLE found AS EXECUTE it (id(3), 999); SELECT count(*) FROM found;
 --> count
 --> 100
+
+PREPARE it (bigint, bigint, uuid, text, bigint, bigint) AS waiting_jobs;
+CALL without_indexes();
+INSERT INTO outbox (id, seq, topic, content_type, due_at) SELECT id(n), n, topic, type, in_hours(hours) FROM (VALUES
+  (5, 'a', 'application/vnd.idem.job.v2+json', -1), (4, 'a', 'application/json', -2),
+  (3, 'b', 'application/vnd.idem.job.v1+json', -3), (2, 'a', 'application/json', -4),
+  (6, 'a', 'application/vnd.idem.job.v1+json', -5)) m (n, topic, type, hours);
+INSERT INTO outbox (id, content_type, due_at, dead_at, published_at, expires_at) VALUES
+  (id(7), 'application/vnd.idem.job.v1+json', in_hours(-9), NULL, now(), now()),
+  (id(8), 'application/vnd.idem.job.v1+json', in_hours(-9), now(), NULL, NULL);
+EXECUTE it (0, 0, id(1), NULL, 9, 9);
+--> seq | is_wanted | is_last
+--> 6   | t         | f
+--> 3   | t         | f
+--> 5   | t         | f
+-- The end of the window is returned although it is no job.
+EXECUTE it (0, 0, id(1), 'a', 4, 9);
+--> seq | is_wanted | is_last
+--> 6   | t         | f
+--> 4   | f         | t
+EXECUTE it ((extract(epoch FROM in_hours(-4)) * 1e6)::bigint, 0, id(1), NULL, 9, 1);
+--> seq
+--> 3
+
+PREPARE it (bigint, bigint, uuid, text, bigint, bigint) AS dead_jobs;
+CALL without_indexes();
+INSERT INTO outbox (id, seq, topic, content_type, dead_at) SELECT id(n), n, topic, type, in_hours(hours) FROM (VALUES
+  (5, 'a', 'application/vnd.idem.job.v2+json', -1), (4, 'a', 'application/json', -2),
+  (3, 'b', 'application/vnd.idem.job.v1+json', -3), (2, 'a', 'application/json', -4),
+  (6, 'a', 'application/vnd.idem.job.v1+json', -5)) m (n, topic, type, hours);
+INSERT INTO outbox (id, content_type, due_at, dead_at, published_at, expires_at) VALUES
+  (id(7), 'application/vnd.idem.job.v1+json', in_hours(-9), NULL, now(), now()),
+  (id(8), 'application/vnd.idem.job.v1+json', in_hours(-9), NULL, NULL, NULL);
+EXECUTE it (0, 0, id(1), NULL, 9, 9);
+--> seq | is_wanted | is_last
+--> 6   | t         | f
+--> 3   | t         | f
+--> 5   | t         | f
+-- The end of the window is returned although it is no job.
+EXECUTE it (0, 0, id(1), 'a', 4, 9);
+--> seq | is_wanted | is_last
+--> 6   | t         | f
+--> 4   | f         | t
+EXECUTE it ((extract(epoch FROM in_hours(-4)) * 1e6)::bigint, 0, id(1), NULL, 9, 1);
+--> seq
+--> 3
+
+PREPARE it (uuid[]) AS find_messages;
+INSERT INTO outbox (id, payload) VALUES (id(1), 'wanted'), (id(2), 'other');
+EXECUTE it (ids(1, 3));
+--> payload
+--> wanted

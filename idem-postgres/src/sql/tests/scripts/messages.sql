@@ -221,6 +221,13 @@ SELECT n(id) AS n FROM outbox ORDER BY id;
 --> 2
 --> 3
 
+PREPARE it (uuid[]) AS outbox_delete;
+INSERT INTO outbox (id, token, dead_at, published_at, expires_at) VALUES (id(1), id(9), NULL, NULL, NULL),
+  (id(2), NULL, now(), NULL, NULL), (id(3), NULL, NULL, now(), now()), (id(4), NULL, NULL, NULL, NULL);
+EXECUTE it (ids(1, 2, 3));
+--> messages
+--> 2
+
 PREPARE it (bigint) AS outbox_depth;
 -- A delayed job does not wait before its time.
 CALL without_indexes();
