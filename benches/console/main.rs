@@ -5,6 +5,7 @@
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
 mod index;
+mod jobs;
 mod shop;
 
 use axum::{
@@ -26,8 +27,10 @@ fn main() {
     figures::run("console", 1_000_000, 2_000, async |records| {
         let file = SqliteHarness::new().await.expect("a file");
         let shop = Shop::fill(&file.sqlite(), records).await;
-        measure("SQLite", file.sqlite(), &shop).await;
+        measure(&format!("SQLite, {records} records"), file.sqlite(), pages(&shop)).await;
         index::measure(&file.sqlite(), records).await;
+        jobs::fill(&file.sqlite(), records).await;
+        measure(&format!("SQLite, {records} unpublished messages"), file.sqlite(), pages_of_jobs()).await;
         drop(file);
 
         let server = Postgres::builder().start().await;
@@ -42,14 +45,17 @@ fn main() {
         for sql in [swept, "VACUUM ANALYZE"] {
             sqlx::raw_sql(sql).execute(store.pool()).await.expect("maintenance");
         }
-        measure("Postgres", store, &shop).await;
+        measure(&format!("Postgres, {records} records"), store.clone(), pages(&shop)).await;
+        jobs::fill(&store, records).await;
+        sqlx::raw_sql("VACUUM ANALYZE").execute(store.pool()).await.expect("maintenance");
+        measure(&format!("Postgres, {records} unpublished messages"), store, pages_of_jobs()).await;
     });
 }
 
-async fn measure(name: &str, store: impl Search + OutboxStore, shop: &Shop) {
+async fn measure(name: &str, store: impl Search + OutboxStore, pages: Vec<Page>) {
     let app = Console::new(Desk::new(store), |_| Some(Person::new("bench").decides(true))).router();
-    println!("\n{name}, {} records: ms of the first view, and the median of {TIMES} more", shop.records);
-    for (what, path, form, expected) in pages(shop) {
+    println!("\n{name}: ms of the first view, and the median of {TIMES} more");
+    for (what, path, form, expected) in pages {
         let mut times = Vec::new();
         for _ in 0..=TIMES {
             let began = Instant::now();
@@ -62,8 +68,21 @@ async fn measure(name: &str, store: impl Search + OutboxStore, shop: &Shop) {
     }
 }
 
-/// Each with its path, its form if it has one, and a text that it shows.
-fn pages(shop: &Shop) -> Vec<(&'static str, String, String, &'static str)> {
+/// Its name, its path, its form if it has one, and a text that it shows.
+type Page = (&'static str, String, String, &'static str);
+
+fn pages_of_jobs() -> Vec<Page> {
+    let get = |what, path: &str, expected| (what, path.to_owned(), String::new(), expected);
+    vec![
+        get("jobs", "/jobs", "dead</span>"),
+        get("jobs: scheduled", "/jobs?state=scheduled", "Jobs"),
+        get("jobs: failing", "/jobs?state=failing", "Jobs"),
+        get("jobs: a name that none has", "/jobs?name=none", "Jobs"),
+        get("dead letters", "/letters", "429"),
+    ]
+}
+
+fn pages(shop: &Shop) -> Vec<Page> {
     let Shop { old, recent, doubt, letter, export, .. } = shop;
     let get = |what, path: &str, expected| (what, path.to_owned(), String::new(), expected);
     let find = |what, text: &str, expected| (what, "/find".to_owned(), format!("text={text}"), expected);

@@ -7,14 +7,14 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use clap_complete::Shell;
-use idem_console::__command::Query;
+use idem_console::__command::{JobAction, JobQuery, Query};
 use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
 ///
 /// Without a command, it says what waits and which command comes next.
 ///
-/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, erase, reconcile, stop, retry).
+/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, erase, reconcile, stop, retry, jobs).
 #[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     #[arg(long)]
     pub(crate) check: bool,
-    /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, such as 1h
+    /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, or a queued job is not done so long after its time, such as 1h
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) waiting: Option<humantime::Duration>,
 }
@@ -88,6 +88,8 @@ pub(crate) enum Command {
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
     Retry(Order),
+    /// Count and list the queued jobs, or retry, cancel or discard some
+    Jobs(Jobs),
     /// Group the dead letters of the outbox, send them again, or discard them
     Outbox {
         #[arg(value_enum)]
@@ -203,6 +205,36 @@ pub(crate) struct List {
 }
 
 #[derive(Args)]
+pub(crate) struct Jobs {
+    /// `retry` a failing or dead job; `cancel` one that has done nothing; `discard` one that is dead or cannot be read
+    #[arg(value_parser = job_action())]
+    pub(crate) action: Option<JobAction>,
+    /// One job: its name in the list, the id of its message, or its key
+    #[arg(conflicts_with_all = ["name", "state", "error", "cursor"])]
+    pub(crate) job: Option<String>,
+    /// Only the jobs that the code calls so, such as `payout`
+    #[arg(long, allow_hyphen_values = true)]
+    pub(crate) name: Option<String>,
+    /// Only jobs in this state
+    #[arg(long, value_parser = JobQuery::STATES)]
+    pub(crate) state: Option<String>,
+    /// Only jobs whose error contains this text
+    #[arg(long)]
+    pub(crate) error: Option<String>,
+    /// The most jobs in the list
+    #[arg(long, default_value = "50", conflicts_with = "action", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    pub(crate) limit: u32,
+    /// Go on where an earlier list with the same filters has stopped
+    #[arg(long, conflicts_with = "action")]
+    pub(crate) cursor: Option<String>,
+    /// Also print keys and inputs
+    #[arg(long, conflicts_with = "action")]
+    pub(crate) reveal: bool,
+    #[command(flatten)]
+    pub(crate) ask: Ask,
+}
+
+#[derive(Args)]
 pub(crate) struct Show {
     /// The name in the logs, the operation or the client's key
     pub(crate) operation: String,
@@ -251,7 +283,7 @@ pub(crate) struct Reconcile {
     /// for the cell of that column, as in `paid={"id":"<Charge ID>"}`; by default it is the column `result` or `id`
     #[arg(long, value_name = "STATUS[=RESULT]")]
     pub(crate) happened: Vec<String>,
-    /// Rows with this status did not happen, so the next request calls the provider again
+    /// Rows with this status did not happen, so the worker or the next request calls the provider again
     #[arg(long, value_name = "STATUS")]
     pub(crate) not_done: Vec<String>,
     /// Leave out the rows with this status, so that the other rows of their calls decide
@@ -366,6 +398,14 @@ pub(crate) struct Decision {
     pub(crate) by: String,
     #[command(flatten)]
     pub(crate) ask: Ask,
+}
+
+fn job_action() -> impl TypedValueParser<Value = JobAction> {
+    PossibleValuesParser::new(["retry", "cancel", "discard"]).map(|name| match &*name {
+        "retry" => JobAction::Retry,
+        "cancel" => JobAction::Cancel,
+        _ => JobAction::Discard,
+    })
 }
 
 fn column() -> impl TypedValueParser<Value = Distribution> {

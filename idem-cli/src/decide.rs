@@ -1,5 +1,7 @@
 //! The commands that decide about an operation.
 
+use std::fmt::Write as _;
+
 use idem_console::{Case, Desk, Ruling};
 use idem_core::admin::Notes;
 
@@ -54,7 +56,10 @@ async fn decide(desk: &Desk, case: &Case, ruling: &Ruling, decision: &Decision) 
     let signed = ruling.signed(&decision.by, &decision.why)?;
     let place = desk.place().await?;
     let route = case.record.route().map_or_else(String::new, |route| format!(", {route}"));
-    let words = format!("{place}{route}: {}.", ruling.words);
+    let mut words = format!("{place}{route}: {}.", ruling.words);
+    for warning in Ruling::twin_warnings(desk, &[(case, ruling)]).await {
+        write!(words, "\nWarning: {warning}.")?;
+    }
     if decision.ask.dry_run {
         return Ok((format!("{words}\nNothing was written.\n"), 0));
     }

@@ -67,7 +67,11 @@ fn report(place: &str, erased: &Erased, dry_run: bool) -> Result<String, BoxErro
         writeln!(text, "Open operations are left ({}): {names}. See `idem show NAME`.", erased.open)?;
     }
     if erased.unpublished > 0 {
-        writeln!(text, "Unpublished messages are left ({}). See `idem outbox`.", erased.unpublished)?;
+        writeln!(
+            text,
+            "Unpublished messages are left ({}). See `idem outbox` and `idem jobs`.",
+            erased.unpublished
+        )?;
     }
     if dry_run {
         text.push_str("Nothing was written.\n");

@@ -27,6 +27,13 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
         query.route.insert_str(0, "idem:job ");
         (lines, next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
     }
+    // The scope of a job is its name, after this prefix.
+    let of_job =
+        query.scope.as_ref().and_then(|scope| Scope::new(format!("idem:job {}", scope.as_str())).ok());
+    if lines.is_empty() && of_job.is_some() {
+        query.scope = of_job;
+        (lines, next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
+    }
     let next = next.map(|(cursor, _)| cursor);
     if json {
         return json_lines(&json!({ "operations": lines, "next_cursor": next }));

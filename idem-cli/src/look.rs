@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use idem_console::{__command::Query, Backlog, Case, Condition, Desk, Listed, Waiting, utc};
+use idem_console::{
+    __command::{JobLine, Query},
+    Backlog, Case, Condition, Desk, Listed, Waiting, utc,
+};
 use idem_core::admin::Notes;
 use serde::Serialize;
 use serde_json::json;
@@ -30,7 +33,7 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// `idem` is the start of each suggested command. A stored request may wait for `patience`.
+/// `idem` is the start of each suggested command. A stored request or a job may wait for `patience`.
 pub(crate) async fn overview(
     desk: &Desk,
     idem: &str,
@@ -42,22 +45,34 @@ pub(crate) async fn overview(
     let is_late =
         |it: &Listed| it.stored && patience.is_some_and(|most| it.waiting.for_seconds >= most.as_secs());
     let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0;
-    let code = if check && (needs_person || abandoned.iter().any(is_late)) { 5 } else { 0 };
+    // No job is older than the oldest message.
+    let has_late_job = match patience.filter(|most| outbox.waiting > 0 && outbox.oldest >= *most) {
+        Some(most) => JobLine::is_any_overdue(desk, most).await?,
+        None => false,
+    };
+    let code = if check && (needs_person || has_late_job || abandoned.iter().any(is_late)) { 5 } else { 0 };
     let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
-    // They have ended, so only a search finds them. One that fails must not hide the rest.
-    let query = Query { state: "needs_retry".to_owned(), ..Query::default() };
-    let retries = desk.list(&query, 1000, Duration::from_secs(1)).await.ok().map(|(lines, _)| lines.len());
+    // The count does not change the exit code, and its search is most of the work.
+    let retries = if check && !json { None } else { count_retries(desk).await };
     if json {
         let (text, _) = json_lines(&json!({
             "database": place, "in_doubt": in_doubt.len(), "abandoned": abandoned.len() + blocked.len(),
             "blocked": blocked.len(), "dead_letters": outbox.dead, "waiting_messages": outbox.waiting,
             "oldest_message_seconds": outbox.oldest.as_secs(), "stopped": stopped.len(),
-            "needs_retry": retries,
+            "needs_retry": retries.as_ref().map(|(count, _)| count),
+            "needs_retry_is_partial": retries.as_ref().is_none_or(|(_, since)| since.is_some()),
         }))?;
         return Ok((text, code));
     }
     let since = |listed: &[Listed]| match listed.iter().map(|it| it.waiting.for_seconds).max() {
-        Some(longest) => format!(", the longest for {}", ago(longest)),
+        Some(longest) => {
+            let age = listed.iter().filter_map(|it| it.age_seconds).max().unwrap_or(0).max(longest);
+            format!(
+                ", the longest for {} since its last run, the oldest began {} ago",
+                ago(longest),
+                ago(age)
+            )
+        }
         None => String::new(),
     };
     let mark = |acts| if acts { "!" } else { " " };
@@ -81,11 +96,19 @@ pub(crate) async fn overview(
         urgent(&failing, "blocked"),
         [format!("  {clients}{}", since(&abandoned)), format!("{idem} doubts --all")],
         [format!("{} {dead}", mark(outbox.dead > 0)), format!("{idem} outbox")],
-        [format!("  {}{oldest}", counted(outbox.waiting, "message waits", "messages wait")), String::new()],
+        [
+            format!(
+                "{} {}{oldest}",
+                mark(has_late_job),
+                counted(outbox.waiting, "message waits", "messages wait")
+            ),
+            if outbox.waiting > 0 { format!("{idem} jobs") } else { String::new() },
+        ],
     ];
-    if let Some(count @ 1..) = retries {
+    if let Some((count, since)) = retries.filter(|(count, since)| *count > 0 || since.is_some()) {
         let retries = counted(count as u64, "needs a retry", "need a retry");
-        rows.insert(3, [format!("  {retries}"), format!("{idem} list --state needs_retry")]);
+        let part = since.map(|since| format!(", counted only back to {since}")).unwrap_or_default();
+        rows.insert(3, [format!("  {retries}{part}"), format!("{idem} list --state needs_retry")]);
     }
     for (listed, what) in [(jobs, "job"), (stored, "request")] {
         if !listed.is_empty() {
@@ -98,6 +121,14 @@ pub(crate) async fn overview(
         rows.insert(2, urgent(&stopped, "stopped"));
     }
     Ok((table([&place, ""], rows), code))
+}
+
+/// They have ended, so only a search finds them. Returns their number, and the time that the search has reached if it
+/// has stopped early. A search that fails must not hide the rest of the overview.
+async fn count_retries(desk: &Desk) -> Option<(usize, Option<String>)> {
+    let query = Query { state: "needs_retry".to_owned(), ..Query::default() };
+    let (lines, next) = desk.list(&query, 1000, Duration::from_secs(1)).await.ok()?;
+    Some((lines.len(), next.map(|(_, time)| utc(&time))))
 }
 
 fn is_job(waiting: &Waiting) -> bool {
@@ -117,13 +148,14 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
         return Ok(("No operation waits for a decision.\n".to_owned(), 0));
     }
     let rows = listed.into_iter().map(|listed| {
+        let age = none(listed.age_seconds.map(ago));
         let Listed { waiting, blocked, stopped, stored, order, failure, first_open, reference, .. } = listed;
         let also = if stopped { ", and stopped" } else { "" };
         let failure = match (failure, order.filter(|_| stopped)) {
             (Some(failure), Some(order)) => Some(format!("{failure} ({order})")),
             (failure, order) => failure.or(order),
         };
-        let since = waiting.since();
+        let since = format!("{} ago", waiting.since());
         let decide = match (waiting.state, waiting.decide_in_seconds) {
             (Condition::InDoubt, 0) => format!("now{also}"),
             (Condition::InDoubt, _) => format!("in {}{also}", waiting.decide_in()),
@@ -133,10 +165,22 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
             _ if stored => "resumes with the worker or the next request".to_owned(),
             _ => "resumes with the next request".to_owned(),
         };
-        [waiting.name, none(waiting.route), none(first_open), since, decide, none(reference), none(failure)]
+        [
+            waiting.name,
+            none(waiting.route),
+            none(first_open),
+            since,
+            age,
+            decide,
+            none(reference),
+            none(failure),
+        ]
     });
     Ok((
-        table(["NAME", "ROUTE", "FIRST OPEN EFFECT", "SINCE", "DECIDE", "REFERENCE", "LAST FAILURE"], rows),
+        table(
+            ["NAME", "ROUTE", "FIRST OPEN EFFECT", "LAST RUN", "AGE", "DECIDE", "REFERENCE", "LAST FAILURE"],
+            rows,
+        ),
         0,
     ))
 }

@@ -1,12 +1,13 @@
 //! The command `idem`, for people on call. `idem --help` describes it.
 //!
-//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem erase`, `idem reconcile`, `idem stop`, `idem retry`).
+//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem erase`, `idem reconcile`, `idem stop`, `idem retry`, `idem jobs`).
 
 mod arguments;
 mod copy;
 mod decide;
 mod erase;
 mod input;
+mod jobs;
 mod keyring;
 mod list;
 mod look;
@@ -30,7 +31,10 @@ use std::{
 };
 
 use clap::CommandFactory as _;
-use idem_console::{__command::escape_directions, Demo, Desk, Refused};
+use idem_console::{
+    __command::{JobAction, escape_directions},
+    Demo, Desk, Refused,
+};
 use idem_core::{BoxError, admin::Search, error::Invalid};
 use idem_postgres::{Hosts, PostgresStore, Settings};
 use idem_sqlite::SqliteStore;
@@ -163,6 +167,10 @@ async fn run(arguments: Arguments) -> Output {
             let (desk, case) = as_seen(arguments.seen.clone()).await?;
             decide::answer(&desk, &case, arguments).await
         }
+        Some(Command::Jobs(arguments)) if arguments.action == Some(JobAction::Cancel) => {
+            jobs::run(&deciding().await?, arguments, json).await
+        }
+        Some(Command::Jobs(arguments)) => jobs::run(&desk().await?, arguments, json).await,
         Some(Command::Outbox { action, which }) => outbox::run(&desk().await?, action, &which, json).await,
         Some(Command::Check { .. }) if is_sqlite => sqlite::check(&database).await,
         Some(Command::Migrate { distribute: Some(_), .. }) if is_sqlite => Err(only_postgres()),

@@ -1,6 +1,6 @@
 //! The dead letters of the outbox.
 
-use idem_console::Desk;
+use idem_console::{__command::LetterGroup, Desk};
 
 use crate::{
     Output,
@@ -11,7 +11,7 @@ use crate::{
 };
 
 pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json: bool) -> Output {
-    let groups = desk.letters(which.topic.as_deref(), &which.error).await?;
+    let groups = LetterGroup::all(desk, which.topic.as_deref(), &which.error).await?;
     let Some(action) = action else {
         if json {
             return json_lines(&groups);
@@ -19,23 +19,23 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
         if groups.is_empty() {
             return Ok(("No dead letters.\n".to_owned(), 0));
         }
-        let rows = groups.into_iter().map(|group| {
-            let oldest = group.oldest();
-            [group.ids.len().to_string(), group.topic, group.error, oldest]
-        });
-        return Ok((table(["COUNT", "TOPIC", "ERROR", "OLDEST"], rows), 0));
+        return Ok((table_of(&groups), 0));
     };
-    let ids = groups.into_iter().flat_map(|group| group.ids).take(which.limit.unwrap_or(usize::MAX));
+    let warning =
+        if matches!(action, Action::Retry) { LetterGroup::retry_warning(&groups) } else { String::new() };
+    let warning = warning.strip_prefix(". ").map(|it| format!("{it}.\n")).unwrap_or_default();
+    let ids = groups.into_iter().flat_map(|group| group.letters.ids).take(which.limit.unwrap_or(usize::MAX));
     let ids: Vec<_> = ids.collect();
     let (verb, done) = match action {
         Action::Retry => ("Send again", "will be sent again"),
         Action::Discard => ("Delete for good", "deleted"),
     };
     let place = desk.place().await?;
-    let question = format!("{place}: {verb} {}?", counted(ids.len() as u64, "dead letter", "dead letters"));
+    let question =
+        format!("{warning}{place}: {verb} {}?", counted(ids.len() as u64, "dead letter", "dead letters"));
     if ids.is_empty() || which.ask.dry_run {
         let matching = counted(ids.len() as u64, "dead letter matches", "dead letters match");
-        return Ok((format!("{place}: {matching}. Nothing was written.\n"), 0));
+        return Ok((format!("{warning}{place}: {matching}. Nothing was written.\n"), 0));
     }
     if !confirm(&question, which.ask.yes)? {
         return Ok(("Nothing was written.\n".to_owned(), 3));
@@ -44,5 +44,31 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
         Action::Retry => desk.retry(&ids).await?,
         Action::Discard => desk.discard(&ids).await?,
     };
-    Ok((format!("{} {done}.\n", counted(changed, "message", "messages")), 0))
+    Ok((
+        format!(
+            "{}{} {done}.\n",
+            if which.ask.yes { &*warning } else { "" },
+            counted(changed, "message", "messages")
+        ),
+        0,
+    ))
+}
+
+/// The names of jobs follow the line of their group.
+pub(crate) fn table_of(groups: &[LetterGroup]) -> String {
+    const NAMES: usize = 8;
+    let rows = groups.iter().map(|LetterGroup { letters, .. }| {
+        [letters.ids.len().to_string(), letters.topic.clone(), letters.error.clone(), letters.oldest()]
+    });
+    let names = groups.iter().map(|group| match group.names.split_at_checked(NAMES) {
+        _ if group.names.is_empty() => String::new(),
+        Some((first, rest @ [_, ..])) => format!("    {} and {} more\n", first.join(" "), rest.len()),
+        _ => format!("    {}\n", group.names.join(" ")),
+    });
+    let table = table(["COUNT", "TOPIC", "ERROR", "OLDEST"], rows);
+    table
+        .lines()
+        .zip([String::new()].into_iter().chain(names))
+        .flat_map(|(row, names)| [format!("{row}\n"), names])
+        .collect()
 }

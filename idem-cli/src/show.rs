@@ -2,20 +2,23 @@
 
 use std::fmt::{self, Write as _};
 
-use idem_console::{Case, Choice, Condition, Desk, Details, Note, Report, utc};
+use idem_console::{__command::JobLine, Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc};
 
 use crate::{
     Output,
     arguments::Show,
-    keyring,
+    jobs, keyring,
     look::{json_lines, none},
     shell::{blank, quote},
-    table::table,
+    table::{line, table},
 };
 
 /// `idem` is the start of each suggested command.
 pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) -> Output {
-    let case = desk.find_one(&arguments.operation).await?;
+    let case = match desk.find_one(&arguments.operation).await {
+        Err(Refused::NotFound(text)) => return queued(desk, idem, text, arguments.reveal, json).await,
+        found => found?,
+    };
     let report = desk.report(&case, arguments.reveal).await?;
     if json {
         return json_lines(&report);
@@ -50,9 +53,13 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
     Ok((text + &steps, 0))
 }
 
-/// A line break in recorded text could pass for a suggested command.
-fn line(text: &str) -> String {
-    text.replace(char::is_control, " ")
+/// A queued job has a record only while it runs, and once it has done something.
+async fn queued(desk: &Desk, idem: &str, text: String, reveal: bool, json: bool) -> Output {
+    match &*JobLine::find(desk, &text, reveal).await? {
+        [] => Err(Refused::NotFound(text).into()),
+        lines if json => json_lines(&serde_json::json!({ "jobs": lines })),
+        lines => Ok((jobs::describe(lines, idem)?, 0)),
+    }
 }
 
 fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {

@@ -18,3 +18,8 @@ pub(crate) fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Ite
     };
     rows.iter().map(line).collect()
 }
+
+/// A line break in recorded text could pass for a suggested command.
+pub(crate) fn line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

@@ -1,6 +1,10 @@
 //! The operations that wait, with the reason why they do.
 
-use std::{cmp::Reverse, fmt, time::Duration};
+use std::{
+    cmp::Reverse,
+    fmt,
+    time::{Duration, SystemTime},
+};
 
 use idem_core::{
     admin::{Notes, Recorded, Stuck},
@@ -54,6 +58,8 @@ pub struct Listed {
     pub first_open: Option<String>,
     /// The handler's reference for that effect, or the last reference if no effect is open.
     pub reference: Option<String>,
+    /// The seconds since the operation began. Unlike `for_seconds`, no retry resets them.
+    pub age_seconds: Option<u64>,
 }
 
 /// The first thing that a person on call wants to know.
@@ -121,6 +127,7 @@ impl Desk {
             warn!("more operations may wait: these are {STUCK} of each kind");
         }
         self.remember(stuck.iter().map(|stuck| (stuck.operation, stuck.id.clone())));
+        let (place, now) = self.store.place().await?;
         let (mut in_doubt, mut blocked, mut abandoned) = (Vec::new(), Vec::new(), Vec::new());
         for stuck in stuck {
             let list = match (stuck.in_doubt, stuck.is_blocked()) {
@@ -134,9 +141,9 @@ impl Desk {
             } else {
                 None
             };
-            list.push(self.listed(&stuck, record.as_ref()));
+            list.push(self.listed(&stuck, record.as_ref(), now));
         }
-        let (place, outbox) = (self.place().await?, self.store.outbox_depth().await?);
+        let outbox = self.store.outbox_depth().await?;
         Ok(Backlog { place, in_doubt, blocked, abandoned, outbox })
     }
 
@@ -162,7 +169,7 @@ impl Desk {
         Ok((self.cases(records).await?, stuck.len()))
     }
 
-    fn listed(&self, stuck: &Stuck, record: Option<&Record>) -> Listed {
+    fn listed(&self, stuck: &Stuck, record: Option<&Record>, now: SystemTime) -> Listed {
         let notes = record.map(Notes::of);
         let effects = record.and_then(|record| Recorded::of(record).ok()).unwrap_or_default();
         let open = effects.iter().find(|effect| effect.result.is_none());
@@ -178,6 +185,7 @@ impl Desk {
             failure: notes.as_ref().and_then(failure),
             first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),
             reference: open.map_or_else(|| effects.iter().rev().find_map(reference), reference),
+            age_seconds: record.map(|it| now.duration_since(it.created_at).unwrap_or_default().as_secs()),
             waiting: Waiting {
                 name: stuck.id.name(),
                 operation: stuck.operation.to_string(),

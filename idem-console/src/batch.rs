@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use idem_core::{admin::Decided, error::Invalid};
+use idem_core::{
+    admin::{Decided, Notes},
+    error::Invalid,
+};
 
-use crate::{Case, Desk, Refused, Ruling, shape::Known};
+use crate::{Case, Desk, Refused, Ruling, decide::resumes, shape::Known};
 
 /// The cells of a row that decide, each for a column of the preview.
 pub(crate) struct Excerpt {
@@ -56,6 +59,12 @@ impl Desk {
         (proposals, problems.iter().map(|(why, names)| format!("{}: {why}", names.join(", "))).collect())
     }
 
+    /// As [`Ruling::twin_warnings`].
+    pub(crate) async fn twins_of(&self, proposals: &[Proposal]) -> Vec<String> {
+        Ruling::twin_warnings(self, &proposals.iter().map(|it| (&it.case, &it.ruling)).collect::<Vec<_>>())
+            .await
+    }
+
     /// Writes the decisions one by one. Returns how many are written, and a sentence for each of the others. After a
     /// failure of the database it tries no more. Not a stable interface.
     ///
@@ -94,7 +103,13 @@ impl Proposal {
     pub fn finding(&self) -> &str {
         let words = &self.ruling.words;
         let words = words.split_once(": ").map_or(&**words, |(_, rest)| rest);
-        words.strip_suffix(". The next request resumes from there").unwrap_or(words)
+        words.strip_suffix(&resumes(&self.case)).unwrap_or(words)
+    }
+
+    /// The reference of its first open effect that has one.
+    pub(crate) fn reference(&self) -> Option<String> {
+        let notes = Notes::of(&self.case.record);
+        self.case.open().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
     }
 
     /// Signs the decision, with its source behind the reason if that fits.

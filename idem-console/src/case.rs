@@ -140,6 +140,14 @@ impl Case {
         self.record.id.scope().as_str().starts_with("idem:job ")
     }
 
+    /// A relay tries a job again that has failed and left nothing open. Returns nothing, or a sentence after a full stop.
+    pub(crate) fn hint_of_queue(&self) -> String {
+        if !self.is_job() || self.condition() != Condition::Free {
+            return String::new();
+        }
+        format!(". If the job is queued, its relay tries it again: see `idem jobs cancel {}`", self.name())
+    }
+
     pub(crate) fn is_blocked(&self) -> bool {
         self.condition() == Condition::Abandoned && Stuck::of(&self.record, self.now).is_blocked()
     }

@@ -40,6 +40,8 @@ pub struct Ruling {
     facts: String,
     /// The label of each effect that happened, and its result as JSON.
     pub(crate) results: Vec<(String, String)>,
+    /// The effects that will be called again.
+    pub(crate) not_done: Vec<String>,
     /// The finding of the person, and its meaning for the next request.
     pub words: String,
 }
@@ -62,6 +64,22 @@ impl fmt::Debug for Ruling {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Ruling").field("facts", &self.facts).finish_non_exhaustive()
     }
+}
+
+/// Says who may continue the operation after a finding.
+fn next_caller(case: &Case) -> &'static str {
+    let has_worker = case.record.request.is_some() && !case.is_held();
+    match (has_worker, case.is_job()) {
+        (true, true) => "worker or the next run",
+        (true, false) => "worker or the next request",
+        (false, true) => "next run",
+        (false, false) => "next request",
+    }
+}
+
+/// The last sentence of a finding.
+pub(crate) fn resumes(case: &Case) -> String {
+    format!(". The {} resumes from there", next_caller(case))
 }
 
 /// Says why an operation in doubt has no effect to settle.
@@ -154,7 +172,8 @@ impl Desk {
                         decision: Decision::NotDone,
                         facts: "the handler did nothing".to_owned(),
                         results: Vec::new(),
-                        words: format!("{name}: the handler did nothing. The next request runs it"),
+                        not_done: vec![HANDLER.to_owned()],
+                        words: format!("{name}: the handler did nothing. The {} runs it", next_caller(case)),
                     }),
                     _ => refused(
                         "the whole handler runs at most once. If it did nothing, say that `handler` is not done. \
@@ -190,7 +209,8 @@ impl Desk {
                 };
                 facts.push(format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" }));
                 words.push(format!(
-                    "{label}{reference} did not happen, and the next request calls it{caveat}"
+                    "{label}{reference} did not happen, and the {} calls it{caveat}",
+                    next_caller(case)
                 ));
                 doubt =
                     if has_new_keys { doubt.needs_new_key(effect) } else { doubt.did_not_happen(effect) }?;
@@ -219,8 +239,13 @@ impl Desk {
             doubt = doubt.happened(effect, &result)?;
             results.push((label, result.get().to_owned()));
         }
-        let words = format!("{name}: {}. The next request resumes from there", words.join("; "));
-        Ok(Ruling { decision: doubt.resume()?, facts: facts.join(", "), results, words })
+        let words = format!("{name}: {}{}", words.join("; "), resumes(case));
+        let not_done = findings
+            .iter()
+            .filter(|(_, result)| result.is_none())
+            .map(|(effect, _)| effect.clone())
+            .collect();
+        Ok(Ruling { decision: doubt.resume()?, facts: facts.join(", "), results, not_done, words })
     }
 
     /// Ends an operation with the response that every retry gets. An empty body has no content type.
@@ -274,7 +299,7 @@ impl Desk {
         let point = case.record.point.clone().filter(|_| !case.is_sealed("journal"));
         check_resolve(&Record { point, ..case.record.clone() }, &decision, Policy::RETENTION)
             .map_err(|error| Refused::Decision(error.to_string()))?;
-        Ok(Ruling { decision, facts, results: Vec::new(), words })
+        Ok(Ruling { decision, facts, results: Vec::new(), not_done: Vec::new(), words })
     }
 
     /// Writes a decision that was [signed](Ruling::signed). Sends it again while its outcome is unknown, which has no further effect.
@@ -347,10 +372,11 @@ fn not_now(case: &Case) -> Refused {
             rough(early + Duration::from_secs(1))
         ),
         Choice::Nothing | Choice::Handler | Choice::Effects(_) | Choice::Answer => format!(
-            "{} needs no decision: it is {}, and the next request {}",
+            "{} needs no decision: it is {}, and the next request {}{}",
             case.name(),
             case.words(),
-            case.next_request()
+            case.next_request(),
+            case.hint_of_queue()
         ),
     })
 }

@@ -1,5 +1,6 @@
 //! Made-up trouble, to try the tool without a database.
 
+mod jobs;
 mod stories;
 
 use std::{
@@ -11,8 +12,10 @@ use std::{
 
 use async_trait::async_trait;
 use idem_core::{
-    BoxError, KeyId,
-    admin::{Admin, Counts, Filter, Listing, LoggedDecision, Wanted, copy::StoredMessage},
+    BoxError, Engine, KeyId,
+    admin::{
+        Admin, Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Wanted, copy::StoredMessage,
+    },
     error::StoreError,
     outbox::{DeadLetter, Depth, MessageId},
     store::{OperationId, Record, State},
@@ -21,16 +24,17 @@ use idem_memory::{ManualClock, MemoryStore};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::ConsoleStore;
+use crate::{ConsoleStore, jobs::dead_letter};
 
 /// A store in memory with half a day of a made-up shop, and its trouble: charges in doubt, abandoned requests,
-/// and dead letters.
+/// queued jobs, and dead letters.
 #[derive(Clone, Debug)]
 pub struct Demo {
     store: MemoryStore,
     clock: ManualClock,
     ids: Arc<[KeyId]>,
     letters: Arc<Mutex<Vec<DeadLetter>>>,
+    jobs: Arc<Mutex<Vec<StoredMessage>>>,
     /// When the clock was moved last.
     moved_at: Arc<Mutex<Instant>>,
 }
@@ -47,8 +51,10 @@ impl Demo {
         let store = MemoryStore::with_clock(clock.clone());
         let ids = stories::tell(&store, &clock).await?;
         let moved_at = Arc::new(Mutex::new(Instant::now()));
-        let demo = Self { store, clock, ids: ids.into(), letters: Arc::default(), moved_at };
-        let refused = (1..=104).map(|number| format!("connection refused: 10.0.0.{}:4222", number % 3));
+        let demo =
+            Self { store, clock, ids: ids.into(), letters: Arc::default(), jobs: Arc::default(), moved_at };
+        let refused =
+            (1..=104 - jobs::DEAD).map(|number| format!("connection refused: 10.0.0.{}:4222", number % 3));
         let large = (201..=203).map(|number| format!("message too large: {} bytes", 1_048_576 + number));
         let mut errors = refused.chain(large);
         for (record, topic, at) in demo.all().await?.iter().rev().skip(100).filter_map(emitted) {
@@ -62,6 +68,9 @@ impl Demo {
                 dead_for: demo.clock.now().duration_since(at + Duration::from_mins(20))?,
             });
         }
+        let all = demo.all().await?;
+        let orders: Vec<_> = all.iter().skip(40).filter_map(emitted).map(|(record, ..)| record).collect();
+        *demo.jobs() = jobs::queued(&Engine::new(demo.store.clone()), &orders, demo.now())?;
         Ok(demo)
     }
 
@@ -81,6 +90,15 @@ impl Demo {
         self.clock.advance(moved_at.elapsed());
         *moved_at = Instant::now();
         self.clock.now()
+    }
+
+    fn jobs(&self) -> MutexGuard<'_, Vec<StoredMessage>> {
+        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// No relay runs, so a job that is tried again counts as done.
+    fn remove_jobs(&self, ids: &[MessageId]) -> u64 {
+        self.jobs().extract_if(.., |job| ids.contains(&job.id.into())).count() as u64
     }
 
     fn letters(&self) -> MutexGuard<'_, Vec<DeadLetter>> {
@@ -127,11 +145,20 @@ impl ConsoleStore for Demo {
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        Ok(Depth { waiting: 4, dead: self.letters().len() as u64, oldest: Duration::from_secs(1) })
+        let now = self.now();
+        let dead = self.dead_letters(u32::MAX).await?.len() as u64;
+        let jobs = self.jobs();
+        let ages = jobs
+            .iter()
+            .filter(|it| it.dead_at.is_none())
+            .filter_map(|it| now.duration_since(it.created_at).ok());
+        Ok(Depth { waiting: ages.clone().count() as u64, dead, oldest: ages.max().unwrap_or_default() })
     }
 
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        Ok(self.letters().iter().take(limit as usize).cloned().collect())
+        let now = self.now();
+        let jobs = self.jobs().clone().into_iter().filter_map(|job| dead_letter(job, now));
+        Ok(self.letters().iter().cloned().chain(jobs).take(limit as usize).collect())
     }
 
     async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
@@ -139,7 +166,35 @@ impl ConsoleStore for Demo {
     }
 
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        Ok(self.letters().extract_if(.., |letter| ids.contains(&letter.id)).count() as u64)
+        Ok(self.letters().extract_if(.., |letter| ids.contains(&letter.id)).count() as u64
+            + self.remove_jobs(ids))
+    }
+
+    async fn retry_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        Ok(self.remove_jobs(ids))
+    }
+
+    async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        Ok(self.remove_jobs(ids))
+    }
+
+    async fn list_jobs(&self, filter: &JobFilter) -> Result<JobListing, StoreError> {
+        let mut listing = JobListing::default();
+        listing.messages.clone_from(&self.jobs());
+        listing.messages.retain(|it| {
+            it.dead_at.is_some() == filter.is_dead
+                && it.place_in_list() > filter.after
+                && filter.topic.as_ref().is_none_or(|topic| *topic == it.topic)
+        });
+        listing.messages.sort_by_key(StoredMessage::place_in_list);
+        listing.messages.truncate(filter.limit as usize);
+        listing.next =
+            listing.messages.get((filter.limit as usize).saturating_sub(1)).map(StoredMessage::place_in_list);
+        Ok(listing)
+    }
+
+    async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        Ok(self.jobs().iter().filter(|job| ids.contains(&job.id)).cloned().collect())
     }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
@@ -180,6 +235,9 @@ impl ConsoleStore for Demo {
             }
             None => it.published_at = Some(at + Duration::from_secs(1)),
         }
-        Ok(vec![it])
+        Ok([it]
+            .into_iter()
+            .chain(self.jobs().iter().filter(|job| job.operation == Some(operation)).cloned())
+            .collect())
     }
 }

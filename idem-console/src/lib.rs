@@ -28,6 +28,7 @@ mod details;
 #[cfg(test)]
 mod fuzz;
 mod ids;
+mod jobs;
 mod label;
 mod letters;
 mod list;
@@ -42,6 +43,7 @@ mod sheet;
 mod sought;
 mod store;
 mod timeline;
+mod twins;
 mod web;
 
 pub use backlog::{Backlog, Listed, Overview, Waiting};
@@ -61,7 +63,9 @@ pub use web::{Console, Person};
 pub mod __command {
     pub use crate::{
         batch::Proposal,
+        jobs::{JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery},
         label::escape_directions,
+        letters::LetterGroup,
         list::{Line, Query},
         orders::{Given, Orders},
         reconcile::{Meaning, Plan, Reading},

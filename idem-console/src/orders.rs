@@ -1,7 +1,7 @@
 //! Stops the worker for one operation or for those of an account, or lets it try again.
 
 use idem_core::{
-    Scope,
+    KeyId, Scope,
     admin::{self, Decided, Filter},
     error::ErrorKind,
 };
@@ -18,6 +18,10 @@ pub struct Orders {
     without_request: usize,
     /// Stopped after a person had seen the list.
     unseen: usize,
+    /// The keys of all open operations of the scope.
+    open: Vec<KeyId>,
+    /// The queued jobs that have no open operation, and whether there may be more.
+    waiting_jobs: (usize, bool),
 }
 
 /// What has become of the orders. Operations are given by their names.
@@ -29,6 +33,7 @@ pub struct Given {
     pub changed: Vec<String>,
     pub skipped: usize,
     pub without_request: usize,
+    pub waiting_jobs: usize,
     pub running: Vec<String>,
     pub problems: Vec<String>,
 }
@@ -40,7 +45,9 @@ impl Orders {
     /// `Decision` if it has ended, runs, has no stored request, or is sealed.
     pub fn for_one(case: Case, stop: bool) -> Result<Self, Refused> {
         let why = match case.condition() {
-            Condition::Completed | Condition::Free => "has ended, so no worker runs it".to_owned(),
+            Condition::Completed | Condition::Free => {
+                format!("has ended, so no worker runs it{}", case.hint_of_queue())
+            }
             _ if case.record.request.is_none() => "has no stored request, so no worker runs it".to_owned(),
             _ if case.is_sealed("journal") => format!("needs its keyring: {}", case.sealed().join(", and ")),
             Condition::Running => "is running: try again when this run is over".to_owned(),
@@ -58,12 +65,16 @@ impl Orders {
     /// `Store`.
     pub async fn for_account(desk: &Desk, scope: Scope, stop: bool) -> Result<Self, Refused> {
         let job = Scope::new(format!("idem:job {}", scope.as_str()));
-        match (Self::for_scope(desk, scope, stop).await?, job) {
-            (it, Ok(job)) if it.cases.len() + it.skipped + it.without_request == 0 => {
-                Self::for_scope(desk, job, stop).await
+        let (mut orders, scope) = match (Self::for_scope(desk, scope.clone(), stop).await?, job) {
+            (it, Ok(job)) if it.open.is_empty() && !scope.as_str().starts_with("idem:job ") => {
+                (Self::for_scope(desk, job.clone(), stop).await?, job)
             }
-            (orders, _) => Ok(orders),
+            (orders, _) => (orders, scope),
+        };
+        if let Some(name) = scope.as_str().strip_prefix("idem:job ").filter(|_| stop) {
+            orders.waiting_jobs = desk.count_other_jobs(name, &orders.open).await?;
         }
+        Ok(orders)
     }
 
     async fn for_scope(desk: &Desk, scope: Scope, stop: bool) -> Result<Self, Refused> {
@@ -73,6 +84,7 @@ impl Orders {
         loop {
             let page = desk.store.list_records(&filter).await?;
             for case in desk.cases(page.records).await? {
+                orders.open.push(case.record.id.clone());
                 // A later run can lift a stop that came from a limit, so that one still gets the order.
                 let is_done = if stop { case.is_held() } else { !case.is_held() && !case.is_stopped() };
                 match (&case.record.request, is_done) {
@@ -108,7 +120,7 @@ impl Orders {
 
     /// Says what the orders mean.
     pub fn words(&self) -> &'static str {
-        if self.stop && self.cases.iter().any(Case::is_job) {
+        if self.stop && (self.waiting_jobs.0 > 0 || self.cases.iter().any(Case::is_job)) {
             "A stop only holds back the worker and the relay. The next scheduled run of the job, or a message \
              that a broker delivers again, still does the work and pays. End a job before you pay it by hand. \
              `idem show` has the line that ends a stopped job"
@@ -125,7 +137,13 @@ impl Orders {
     /// Writes the orders one by one, and goes on after a failure.
     pub async fn give(&self, desk: &Desk, decided: &Decided, dry_run: bool) -> Given {
         let Self { skipped, without_request, .. } = *self;
-        let mut given = Given { dry_run, skipped, without_request, ..Given::default() };
+        let mut given = Given {
+            dry_run,
+            skipped,
+            without_request,
+            waiting_jobs: self.waiting_jobs.0,
+            ..Given::default()
+        };
         for case in &self.cases {
             if case.is_sealed("journal") {
                 given.problems.push(format!("{}: {}", case.name(), case.sealed().join(", and ")));
@@ -151,7 +169,7 @@ impl Orders {
 
     /// Tells a person what has become of them, one sentence in a line.
     pub fn report(&self, given: &Given) -> Vec<String> {
-        let Given { dry_run, changed, skipped, without_request, running, problems } = given;
+        let Given { dry_run, changed, skipped, without_request, waiting_jobs, running, problems } = given;
         let done = match (self.stop, *dry_run) {
             (true, false) => "Stopped",
             (true, true) => "Would stop",
@@ -174,6 +192,13 @@ impl Orders {
         lines.extend(problems.iter().map(|problem| format!("Failed: {problem}.")));
         if lines.is_empty() {
             lines.push("No operation of exactly this account or job is open.".to_owned());
+        }
+        if *waiting_jobs > 0 {
+            let least = if self.waiting_jobs.1 { "at least " } else { "" };
+            lines.push(format!(
+                "Not covered ({least}{waiting_jobs}): queued jobs without an open operation, which still run. \
+                 `idem jobs cancel --name` ends them."
+            ));
         }
         if given.is_partial() {
             lines.push("Not all of it is done: run it again in half a minute.".to_owned());

@@ -188,6 +188,7 @@ impl Desk {
         let findings = findings(&calls, &said, &columns, reading, &mut plan.problems);
         let (proposals, refused) = self.propose(findings, reading.any_shape, &mut known).await;
         plan.problems.extend(refused);
+        plan.warnings.splice(..0, self.twins_of(&proposals).await);
         Ok(Plan { proposals, ..plan })
     }
 }

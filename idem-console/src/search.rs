@@ -26,6 +26,8 @@ use crate::{
 const TWINS: usize = 10;
 /// The most records that a search returns.
 const FOUND: usize = 100;
+/// How long a thorough search looks for a key among the references.
+const THOROUGH: Duration = Duration::from_secs(30);
 /// The longest text in which names are looked for.
 const TEXT: usize = 100_000;
 /// The longest text that is looked for as a whole.
@@ -88,21 +90,41 @@ impl Desk {
         self.cases(found).await
     }
 
-    /// Finds operations as [`find`](Self::find) does, and adds other records of the same requests. A text that names none may be a
-    /// provider key, a reference, or a text in a result or a response, such as the id of a charge. It is looked for
-    /// in the operations that wait, and in the 300,000 newest records.
+    /// Finds operations as [`find`](Self::find) does, and adds other records of the same requests. Unless it is the name or the id of
+    /// an operation, the text may also be a provider key, a reference, or a text in a result or a response, such as the id
+    /// of a charge. It is looked for in the operations that wait, and in the 300,000 newest records. If it is a key too,
+    /// that search gets 30 seconds, and its failure is only logged.
     ///
     /// # Errors
     /// As for `find`.
     pub async fn find_all(&self, text: &str) -> Result<Vec<Case>, Refused> {
-        self.find_with_twins(text, true).await
+        Ok(self.find_with_twins(text, true).await?.0)
     }
 
-    /// Unless it is thorough, it adds only [near twins](Self::near_twins).
-    pub(crate) async fn find_with_twins(&self, text: &str, is_thorough: bool) -> Result<Vec<Case>, Refused> {
+    /// Unless it is thorough, it adds only [near twins](Self::near_twins). Also returns whether references were
+    /// searched where they might match.
+    pub(crate) async fn find_with_twins(
+        &self,
+        text: &str,
+        is_thorough: bool,
+    ) -> Result<(Vec<Case>, bool), Refused> {
         let mut found = self.find(text).await?;
+        let lower = text.to_ascii_lowercase();
+        let is_named =
+            |case: &Case| lower.contains(&case.name()) || lower.contains(&case.record.operation.to_string());
+        let mut is_complete = true;
         if found.is_empty() {
             found = self.find_content(text).await?;
+        } else if !found.iter().any(is_named) {
+            // The id of an order is often the key of its jobs, and the reference of its payments.
+            let patience = if is_thorough { THOROUGH } else { PATIENCE };
+            if let Ok(Ok(mut others)) = timeout(patience, self.find_content(text)).await {
+                others.retain(|other| found.iter().all(|case| case.record.id != other.record.id));
+                found.extend(others);
+            } else {
+                warn!("references, results and responses could not be searched, so payments may be missing");
+                is_complete = false;
+            }
         }
         for case in found.clone().iter().take(TWINS) {
             let twins =
@@ -114,7 +136,7 @@ impl Desk {
                 }
             }
         }
-        Ok(found)
+        Ok((found, is_complete))
     }
 
     /// Finds the only operation that this text names.
@@ -197,7 +219,7 @@ impl Desk {
         Ok(Vec::new())
     }
 
-    /// Finds a text that names no record: a provider key, a reference, or a text in a result or a response.
+    /// Finds a provider key, a reference, or a text in a result or a response.
     async fn find_content(&self, text: &str) -> Result<Vec<Case>, Refused> {
         let whole = whole(text);
         if bare(&whole).is_empty() || whole.len() > LINE || whole.contains('\n') {

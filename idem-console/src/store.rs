@@ -5,11 +5,15 @@ use std::{fmt::Debug, ops::Range, time::SystemTime};
 use async_trait::async_trait;
 use idem_core::{
     KeyId,
-    admin::{Admin, Counts, Filter, Listing, LoggedDecision, Search, Wanted, copy::StoredMessage},
+    admin::{
+        Admin, Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Search, Wanted,
+        copy::StoredMessage,
+    },
     error::{StoreError, StoreErrorKind},
     outbox::{DeadLetter, Depth, MessageId, OutboxStore},
     store::{OperationId, Record},
 };
+use uuid::Uuid;
 
 /// A store that people on call can work with: each with [`Search`] and [`OutboxStore`], such as Postgres
 /// and SQLite, or the [`Demo`](crate::Demo) in memory.
@@ -17,7 +21,7 @@ use idem_core::{
 /// On Postgres, give the console a store of its own, with a small pool and a longer `call_timeout`, such
 /// as a minute. A search in a large table takes seconds, and must not hold up the service's requests.
 ///
-/// Without the methods that have a default, the console has no list, no counts and no chart.
+/// Without the methods that have a default, the console has no list, no counts, no chart and no page of jobs.
 #[async_trait]
 pub trait ConsoleStore: Debug + Send + Sync + 'static {
     /// The records and the decisions about them.
@@ -63,6 +67,26 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
     async fn messages_of(&self, _operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
         Err(unsupported("messages_of"))
     }
+
+    /// As [`Search::list_jobs`].
+    async fn list_jobs(&self, _filter: &JobFilter) -> Result<JobListing, StoreError> {
+        Err(unsupported("list_jobs"))
+    }
+
+    /// As [`Search::find_messages`].
+    async fn find_messages(&self, _ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
+        Err(unsupported("find_messages"))
+    }
+
+    /// As [`OutboxStore::emit_again`]. It has another name, since a store has both traits.
+    async fn retry_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
+        Err(unsupported("retry_messages"))
+    }
+
+    /// As [`OutboxStore::discard_messages`].
+    async fn discard_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
+        Err(unsupported("discard_messages"))
+    }
 }
 
 fn unsupported(method: &'static str) -> StoreError {
@@ -85,7 +109,11 @@ impl<S: Search + OutboxStore> ConsoleStore for S {
 
     // Without the casts, each name would also mean the method of this trait.
     idem_core::__forward!(self, self as &dyn Search => place search latest_decisions list_records count_begun
-        count_states messages_of);
+        count_states messages_of list_jobs find_messages);
     idem_core::__forward!(self, self as &dyn OutboxStore => outbox_depth dead_letters retry_dead_letters
-        discard_dead_letters);
+        discard_dead_letters discard_messages);
+
+    async fn retry_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.emit_again(ids).await
+    }
 }

@@ -1,16 +1,26 @@
 //! What has happened to an operation, in the order of time.
 
-use std::time::SystemTime;
+use std::{slice, time::SystemTime};
 
 use idem_core::admin::{Notes, copy::StoredMessage};
 
-use crate::{Case, Desk, Refused, store::optional};
+use crate::{Case, Desk, Refused, jobs::JobState, letters::job_of_topic, store::optional};
 
 pub(crate) struct Event {
     pub(crate) at: SystemTime,
     pub(crate) text: String,
     /// The id of the dead letter that it is about.
     pub(crate) letter: Option<String>,
+    /// The id of the job's message that it is about.
+    pub(crate) job: Option<String>,
+    pub(crate) is_bad: bool,
+}
+
+impl Event {
+    fn new(at: SystemTime, text: &str) -> Self {
+        // A line break would look like another event.
+        Self { at, text: text.replace(char::is_control, " "), letter: None, job: None, is_bad: false }
+    }
 }
 
 impl Desk {
@@ -19,8 +29,7 @@ impl Desk {
         let record = &case.record;
         let decisions = self.decisions(case).await?;
         let messages = optional(self.store.messages_of(record.operation).await)?.unwrap_or_default();
-        // A line break would look like another event.
-        let event = |at, text: &str| Event { at, text: text.replace(char::is_control, " "), letter: None };
+        let event = Event::new;
         // An order takes the key like a run, and a sealed journal may have one.
         let has_order =
             Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
@@ -46,12 +55,17 @@ impl Desk {
             None => {}
         }
         for message in &messages {
+            if let Some(job) = job_of_topic(&message.topic) {
+                events.push(self.event_of_job(job, message, case.now).await);
+                continue;
+            }
             let StoredMessage { topic, tries, .. } = message;
             let error = message.error.as_deref().unwrap_or_default();
             events.push(match (message.published_at, message.dead_at) {
                 (Some(at), _) => event(at, &format!("the message {topic} was published")),
                 (None, Some(at)) => Event {
                     letter: Some(message.id.to_string()),
+                    is_bad: true,
                     ..event(at, &format!("the message {topic} became a dead letter: {error}"))
                 },
                 (None, None) if error.is_empty() => {
@@ -69,5 +83,30 @@ impl Desk {
         }
         events.sort_by_key(|event| event.at);
         Ok(events)
+    }
+
+    async fn event_of_job(&self, job: &str, message: &StoredMessage, now: SystemTime) -> Event {
+        let error = message.error.as_deref().unwrap_or_default();
+        let state = JobState::of(message, now);
+        let has_ended = matches!(state, JobState::Failing | JobState::Dead)
+            && self
+                .job_lines(slice::from_ref(message), now, false)
+                .await
+                .is_ok_and(|it| it.iter().any(|line| line.has_ended));
+        let text = match state {
+            _ if has_ended => "has ended, although the last try of its message failed".to_owned(),
+            JobState::Scheduled => "is scheduled for this time".to_owned(),
+            JobState::Waiting => "waits for a relay".to_owned(),
+            JobState::Failing => format!("waits after try {}: {error}", message.tries),
+            JobState::Dead => format!("became a dead letter: {error}"),
+            JobState::Done => "has ended".to_owned(),
+        };
+        let at = message.published_at.or(message.dead_at).unwrap_or(message.created_at);
+        let is_bad = state == JobState::Dead && !has_ended;
+        Event {
+            job: Some(message.id.to_string()),
+            is_bad,
+            ..Event::new(at, &format!("the job {job} {text}"))
+        }
     }
 }

@@ -17,6 +17,7 @@ use crate::{Desk, desk::PATIENCE, sheet::Sheet};
 
 mod doubts;
 mod file;
+mod jobs;
 mod letters;
 mod lists;
 mod operation;
@@ -108,6 +109,8 @@ impl Console {
             .route("/doubts.csv", get(file::download))
             .route("/doubts/file", post(file::preview).layer(large))
             .route("/doubts/decide", post(doubts::decide).layer(large))
+            .route("/jobs", get(jobs::list))
+            .route("/job/{id}", get(jobs::job).post(jobs::act))
             .route("/letter/{id}", get(letters::letter))
             .route("/find", post(lists::find))
             .route("/operation/{id}", get(operation::operation).post(operation::decide))
@@ -174,7 +177,7 @@ async fn guard(
         place,
         person,
         nonce: Uuid::new_v4().simple().to_string(),
-        here: if section == "letter" { "letters" } else { section }.to_owned(),
+        here: if matches!(section, "letter" | "job") { format!("{section}s") } else { section.to_owned() },
     };
     let policy = format!(
         "default-src 'none'; style-src 'nonce-{0}'; script-src 'nonce-{0}'; connect-src 'self'; img-src data:; \

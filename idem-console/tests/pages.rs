@@ -4,6 +4,8 @@
 
 #[path = "pages/failed.rs"]
 mod failed;
+#[path = "pages/jobs.rs"]
+mod jobs;
 #[path = "pages/lists.rs"]
 mod lists;
 #[path = "pages/many.rs"]

@@ -10,6 +10,8 @@ mod files;
 mod lists;
 #[path = "incident/mixed.rs"]
 mod mixed;
+#[path = "incident/queued.rs"]
+mod queued;
 #[path = "incident/slips.rs"]
 mod slips;
 

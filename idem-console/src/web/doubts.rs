@@ -160,6 +160,7 @@ impl Preview {
 struct PreviewPage {
     frame: Frame,
     preview: Preview,
+    warnings: Vec<String>,
 }
 
 #[derive(Template)]
@@ -208,8 +209,10 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
     let (proposals, refused) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
     problems.extend(refused);
     if !is_confirmed {
+        let warnings = frame.desk.twins_of(&proposals).await;
         return Ok(page(&PreviewPage {
             frame,
+            warnings,
             preview: Preview { proposals, problems, why: get("why").to_owned() },
         }));
     }

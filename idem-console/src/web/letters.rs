@@ -1,5 +1,7 @@
 //! The page of the dead letters.
 
+use std::collections::HashSet;
+
 use askama::Template;
 use axum::{
     Extension, Form,
@@ -14,8 +16,8 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
 };
 use crate::{
-    Letters,
-    letters::{LETTERS, without_digits},
+    jobs::JobLine,
+    letters::{LETTERS, LetterGroup, common_error, groups, job_of_topic},
     refused::refused,
 };
 
@@ -23,11 +25,11 @@ use crate::{
 #[template(path = "letters.html")]
 struct LettersPage {
     frame: Frame,
-    groups: Vec<Letters>,
+    groups: Vec<LetterGroup>,
 }
 
 pub(super) async fn letters(Extension(frame): Extension<Frame>) -> Page {
-    let groups = frame.desk.letters(None, "").await.or_page(&frame)?;
+    let groups = LetterGroup::all(&frame.desk, None, "").await.or_page(&frame)?;
     Ok(page(&LettersPage { frame, groups }))
 }
 
@@ -49,8 +51,12 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
         let notice = Notice { frame, title: "Not found", text: text.to_owned() };
         return Ok((StatusCode::NOT_FOUND, page(&notice)).into_response());
     };
-    let error = without_digits(&letter.error);
-    group.retain(|other| other.topic == letter.topic && without_digits(&other.error) == error);
+    let is_job = job_of_topic(&letter.topic).is_some();
+    if is_job && !JobLine::find(&frame.desk, &id, false).await.or_page(&frame)?.is_empty() {
+        return Ok(Redirect::to(&format!("{}/job/{id}", frame.base)).into_response());
+    }
+    let error = common_error(&letter.topic, &letter.error);
+    group.retain(|other| other.topic == letter.topic && common_error(&other.topic, &other.error) == error);
     let at = group.iter().position(|other| other.id == letter.id).unwrap_or(0);
     Ok(page(&LetterPage { frame, letter, group, at }))
 }
@@ -72,26 +78,13 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         return refused("These messages are no dead letters any more.").or_page(&frame);
     }
     if field(&fields, "confirmed").is_none() {
-        let messages =
-            if ids.len() == 1 { "1 message".to_owned() } else { format!("{} messages", ids.len()) };
-        let (question, words, button) = if is_discarded {
-            let words =
-                "They are deleted and never published. Later messages of their order keys can be published";
-            (format!("Discard {messages}?"), words, "Discard")
-        } else {
-            let words = "Consumers recognise a message that they have seen by its id";
-            (format!("Send {messages} again?"), words, "Send again")
-        };
+        let mut letters = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
+        let chosen: HashSet<_> = ids.iter().collect();
+        letters.retain(|letter| chosen.contains(&letter.id.to_string()));
+        let (question, words, button) = confirmation(&groups(letters), ids.len(), is_discarded);
         fields.retain(|(name, _)| name != "ids");
         fields.push(("ids".to_owned(), ids.join(" ")));
-        return Ok(page(&Confirm {
-            frame,
-            question,
-            words: words.to_owned(),
-            facts: Vec::new(),
-            fields,
-            button,
-        }));
+        return Ok(page(&Confirm { frame, question, words, facts: Vec::new(), fields, button }));
     }
     let done = if is_discarded { frame.desk.discard(&ids).await } else { frame.desk.retry(&ids).await };
     tracing::info!(
@@ -101,5 +94,37 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         "a person acted on dead letters"
     );
     done.or_page(&frame)?;
+    for id in ids.iter().filter(|_| is_discarded) {
+        tracing::info!(by = frame.person.name, message_id = id, "a person discarded a dead letter");
+    }
     Ok(Redirect::to(&format!("{}/letters", frame.base)).into_response())
+}
+
+/// Returns the question, its explanation and its button.
+fn confirmation(groups: &[LetterGroup], count: usize, is_discarded: bool) -> (String, String, &'static str) {
+    let are_jobs = groups.iter().any(|group| group.job().is_some());
+    let what =
+        format!("{count} {}{}", if are_jobs { "job" } else { "message" }, if count == 1 { "" } else { "s" });
+    match (is_discarded, are_jobs) {
+        (true, true) => {
+            let words = "No relay runs them, and later messages of their order keys can go on. The log of decisions gets no entry";
+            (format!("Discard {what}?"), words.to_owned(), "Discard")
+        }
+        (true, false) => {
+            let words =
+                "They are deleted and never published. Later messages of their order keys can be published";
+            (format!("Discard {what}?"), words.to_owned(), "Discard")
+        }
+        (false, true) => {
+            let words = format!(
+                "A relay tries them again, and counts their tries anew{}",
+                LetterGroup::retry_warning(groups)
+            );
+            (format!("Retry {what}?"), words, "Retry")
+        }
+        (false, false) => {
+            let words = "Consumers recognise a message that they have seen by its id";
+            (format!("Send {what} again?"), words.to_owned(), "Send again")
+        }
+    }
 }

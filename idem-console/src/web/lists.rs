@@ -19,18 +19,19 @@ struct FoundPage {
     frame: Frame,
     /// Each with the name of another record of the same request.
     found: Vec<(Line, Option<String>)>,
+    is_complete: bool,
 }
 
 pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let text = field(&fields, "text").unwrap_or_default();
     let is_thorough = field(&fields, "thorough").is_some();
-    let cases = frame.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
-    if let ([only], false) = (&cases[..], is_thorough) {
+    let (cases, is_complete) = frame.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
+    if let ([only], false) = (&cases[..], is_thorough || !is_complete) {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
     let found = cases.iter().map(|case| (Line::of(case), case.twin_among(&cases))).collect();
-    Ok(page(&FoundPage { frame, found }))
+    Ok(page(&FoundPage { frame, found, is_complete }))
 }
 
 #[derive(Template)]

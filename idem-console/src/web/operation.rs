@@ -12,7 +12,8 @@ use super::{
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
 use crate::{
-    Case, Choice, Desk, Details, Refused, Report, Ruling, label::label, refused::refused, timeline::Event,
+    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling, label::label, refused::refused,
+    timeline::Event,
 };
 
 #[derive(Template)]
@@ -30,6 +31,8 @@ struct OperationPage<'a> {
     has_all_twins: bool,
     /// Whether it is open, and has the stored request that a worker needs.
     takes_orders: bool,
+    /// Whether it is a job without a result, which may still have its message.
+    may_be_queued: bool,
 }
 
 impl OperationPage<'_> {
@@ -58,6 +61,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         failed,
         has_all_twins,
         takes_orders: case.record.state.ended_at().is_none() && case.record.request.is_some(),
+        may_be_queued: case.is_job() && case.condition() != Condition::Completed,
         it: &report.details,
         report: &report,
         state: case.words(),
@@ -100,6 +104,8 @@ pub(super) async fn decide(
         let question = format!("Decide about {}?", case.name());
         let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route)));
         facts.push(("Reason", decided.reason().to_owned()));
+        let warnings = Ruling::twin_warnings(&frame.desk, &[(&case, &ruling)]).await;
+        facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         return Ok(page(&Confirm { frame, question, words: ruling.words, facts, fields, button: "Decide" }));
     }
     frame.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;

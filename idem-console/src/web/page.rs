@@ -105,10 +105,10 @@ pub(super) fn when(utc: &str) -> String {
 /// The class of a state's badge.
 pub(super) fn tone(words: &str) -> &'static str {
     match words {
-        "in doubt" | "blocked" | "stopped" => "bad",
-        "completed" => "good",
-        "running" => "busy",
-        "free" | "not done" => "plain",
+        "in doubt" | "blocked" | "stopped" | "dead" => "bad",
+        "completed" | "done" => "good",
+        "running" | "waiting" => "busy",
+        "free" | "not done" | "scheduled" => "plain",
         _ => "warn",
     }
 }

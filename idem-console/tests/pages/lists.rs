@@ -14,7 +14,7 @@ use idem_core::{
 use super::*;
 
 /// The paths of the links that begin with this text, below the console.
-fn links(page: &Page, start: &str) -> Vec<String> {
+pub(super) fn links(page: &Page, start: &str) -> Vec<String> {
     let all = page.text.split(r#"href="/admin/idem"#).skip(1).filter_map(|rest| rest.split('"').next());
     all.filter(|path| path.starts_with(start)).map(|path| path.replace("&#38;", "&")).collect()
 }
@@ -128,6 +128,8 @@ async fn a_store_without_the_optional_methods_shows_all_that_waits() {
         ("/doubts", "12 in doubt"),
         (&format!("/operation/{twin}"), "came with another key"),
         ("/operations", "does not implement"),
+        ("/jobs", "does not implement"),
+        ("/letters", "the template is missing"),
         ("/operations?state=blocked", "blocked</span>"),
         ("/operations?state=abandoned", "unfinished</span>"),
     ] {

@@ -1,6 +1,7 @@
 """Clicks through the web console in a headless Chromium, and checks each page at 390 and 1,200 px.
 
 It opens the demo, or with --export the incident of idem-cli/tests/stories/incident.rs in DATABASE_URL.
+With --dead-jobs it opens the bad deploy of incident/queued.rs there.
 The pictures go to IDEM_PICTURES, or to a temporary folder. Needs Debian's chromium and chromium-driver.
 """
 
@@ -77,6 +78,37 @@ def tell_the_demo(it: Browser) -> None:
     it.see("Send 1 message again?")
     it.click("Send again")
     it.see("connection refused", "message too large", picture="letters")
+
+    # A customer has left before the renewal.
+    it.click("Jobs")
+    it.see("scheduled", "waiting", "failing", "the template is missing", picture="jobs")
+    it.press('//tr[contains(., "scheduled")]//a')
+    it.click("Show key and input")
+    it.see("renewal for order-", picture="job")
+    it.click("Cancel the job")
+    it.see("This cannot be taken back", picture="job-cancel")
+    it.click("Cancel the job")
+    it.see("Dead jobs by cause")
+
+
+def retry_dead_jobs(it: Browser) -> None:
+    rows = "return document.querySelectorAll('section.bad tbody tr').length"
+    it.click("Jobs")
+    it.see("Dead jobs by cause", "<b>shipping_label", "<script>x()</script> \\u202eRUE #", picture="jobs")
+    assert "order-" not in it.text(), "the keys are hidden"
+    it.press('//tr[contains(., "<script>")]//a[code]')
+    it.click("Show key and input")
+    it.see("<i>order-", "none is recorded", picture="job")
+    it.click("Dead letters")
+    it.see("and 65 more", picture="job-letters")
+    for left, count in (3, 70), (2, 40), (1, 20):
+        it.click("Jobs")
+        it.see("Dead jobs by cause")
+        assert it.script(rows) == left
+        it.click("Retry all")
+        it.see(f"Retry {count} jobs?", picture="jobs-retry")
+        it.click("Retry")
+        it.see("These events and jobs" if left > 1 else "There are no dead letters")
 
 
 def look_around(it: Browser) -> None:
@@ -175,13 +207,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("idem", help="the command")
     parser.add_argument("--export", type=Path, help="the provider's file for the incident")
+    parser.add_argument("--dead-jobs", action="store_true", help="retry the jobs of the bad deploy")
     arguments = parser.parse_args()
-    store = os.environ["DATABASE_URL"].partition(":")[0] if arguments.export else "demo"
+    has_database = arguments.export or arguments.dead_jobs
+    store = os.environ["DATABASE_URL"].partition(":")[0] if has_database else "demo"
     pictures = Path(os.environ.get("IDEM_PICTURES") or tempfile.mkdtemp()) / store
     pictures.mkdir(parents=True, exist_ok=True)
     command = [
         arguments.idem,
-        "--longest-call=0s" if arguments.export else "--demo",
+        "--longest-call=0s" if has_database else "--demo",
         "console",
         "--decide=anna",
     ]
@@ -195,6 +229,8 @@ def main() -> None:
                 watch_the_refresh(it, arguments.idem)
                 console.kill()
                 it.see("The last refresh failed")
+            elif arguments.dead_jobs:
+                retry_dead_jobs(it)
             else:
                 tell_the_demo(it)
         finally:

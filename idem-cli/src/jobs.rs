@@ -1,0 +1,160 @@
+//! The command that lists, retries, cancels and discards queued jobs.
+
+use std::fmt::{self, Write as _};
+
+use idem_console::{
+    __command::{JobAction, JobCounts, JobLine, JobPlan, JobQuery},
+    Desk,
+};
+use idem_core::error::Invalid;
+use serde_json::json;
+
+use crate::{
+    Output,
+    arguments::Jobs,
+    confirm,
+    look::{counted, json_lines, none},
+    outbox, refusal,
+    table::{line, table},
+};
+
+pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
+    let [name, state, error, cursor] =
+        [&arguments.name, &arguments.state, &arguments.error, &arguments.cursor]
+            .map(|it| it.clone().unwrap_or_default());
+    let query = JobQuery { name, state, error, cursor };
+    let Some(action) = arguments.action else { return list(desk, &query, &arguments, json).await };
+    let plan = match &arguments.job {
+        Some(job) => JobPlan::for_one(desk, action, job).await?,
+        None if query.name.is_empty() => {
+            return Err(Invalid::new("an action", "given one job, or --name").into());
+        }
+        None => JobPlan::for_all(desk, action, &query).await?,
+    };
+    act(desk, action, plan, &arguments, json).await
+}
+
+async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Output {
+    let counts = JobCounts::of(desk, &query.name).await?;
+    let (lines, next) = query.list(desk, arguments.limit as usize, usize::MAX, arguments.reveal).await?;
+    if json {
+        let JobCounts { counts, counts_are_partial, dead_groups } = counts;
+        return json_lines(&json!({
+            "counts": counts, "counts_are_partial": counts_are_partial, "dead_groups": dead_groups, "jobs": lines,
+            "next_cursor": next,
+        }));
+    }
+    if counts.counts.is_empty() && lines.is_empty() {
+        return Ok(("No queued job is scheduled, waiting, failing or dead.\n".to_owned(), 0));
+    }
+    let rows = counts.counts.iter().map(|it| {
+        let [scheduled, waiting, failing, dead] =
+            [it.scheduled, it.waiting, it.failing, it.dead].map(|it| it.to_string());
+        [it.job.clone(), scheduled, waiting, failing, dead, none(it.oldest())]
+    });
+    let mut text = table(["JOB", "SCHEDULED", "WAITING", "FAILING", "DEAD", "OLDEST"], rows);
+    if counts.counts_are_partial {
+        text.push_str("There are more messages than were counted, so these are lower bounds.\n");
+    }
+    if !counts.dead_groups.is_empty() {
+        write!(text, "\n{}", outbox::table_of(&counts.dead_groups))?;
+    }
+    write!(text, "\n{}", table_of(&lines))?;
+    if let Some(cursor) = next {
+        writeln!(text, "For further ones, add --cursor {cursor}")?;
+    }
+    Ok((text, 0))
+}
+
+fn table_of(lines: &[JobLine]) -> String {
+    if lines.is_empty() {
+        return "No job matches.\n".to_owned();
+    }
+    let rows = lines.iter().map(|it| {
+        let cause = [it.note(), it.cause.clone()]
+            .into_iter()
+            .flatten()
+            .reduce(|note, cause| format!("{note}. {cause}"));
+        let tries = it.tries.to_string();
+        [
+            it.label().to_owned(),
+            it.job.clone(),
+            it.state.to_owned(),
+            tries,
+            none(it.next_try.clone()),
+            none(cause),
+        ]
+    });
+    let table = table(["NAME", "JOB", "STATE", "TRIES", "NEXT TRY", "CAUSE"], rows);
+    let contents = [None].into_iter().chain(lines.iter().map(|it| it.key.as_ref().zip(it.input.as_ref())));
+    let row = |(row, content): (&str, Option<(&String, &String)>)| match content {
+        Some((key, input)) => format!("{row}\n    key {}, input {}\n", line(key), line(input)),
+        None => format!("{row}\n"),
+    };
+    table.lines().zip(contents).map(row).collect()
+}
+
+/// Describes queued jobs. `idem` is the start of each suggested command.
+pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Error> {
+    let mut text = String::new();
+    for it in lines {
+        writeln!(text, "{} is a queued job that is {}.", it.label(), it.state)?;
+        let facts = [
+            ("Job", Some(it.job.clone())),
+            ("Message", Some(it.id.clone())),
+            ("Queued for", Some(it.time.clone())),
+            ("Queued by", it.queued_by.clone()),
+            ("Operation", Some(it.operation.clone().unwrap_or_else(|| "none is recorded".to_owned()))),
+            ("Tries", Some(it.tries.to_string())),
+            ("Next try", it.next_try.clone()),
+            ("Last failure", it.cause.clone()),
+            ("Note", it.note()),
+            ("Key", it.key.clone()),
+            ("Input", it.input.clone()),
+        ];
+        for (name, fact) in facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))) {
+            writeln!(text, "  {name:<13} {}", line(&fact))?;
+        }
+        if matches!(it.state, "failing" | "dead") {
+            writeln!(text, "To try it again:  {idem} jobs retry {}", it.id)?;
+        }
+        if it.state != "done" {
+            let action = if it.unreadable.is_some() { "discard" } else { "cancel" };
+            writeln!(text, "To end it:        {idem} jobs {action} {}", it.id)?;
+        }
+    }
+    Ok(text)
+}
+
+async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs, json: bool) -> Output {
+    let ask = &arguments.ask;
+    let words = format!("{}: {}.", desk.place().await?, plan.words());
+    let changed = if ask.dry_run || plan.jobs.is_empty() {
+        plan.jobs.iter().map(|it| it.id.clone()).collect()
+    } else if confirm(&format!("{words}\n{}", line(&plan.question())), ask.yes)? {
+        plan.apply(desk).await
+    } else {
+        return Ok(("Nothing was written.\n".to_owned(), 3));
+    };
+    let code = match plan.problems.first() {
+        Some(problem) if changed.is_empty() && arguments.job.is_some() => return Err(refusal(problem)),
+        Some(_) => 5,
+        None => 0,
+    };
+    if json {
+        let report = json!({ "dry_run": ask.dry_run, "words": plan.words(), "changed": changed, "problems": plan.problems });
+        return Ok((json_lines(&report)?.0, code));
+    }
+    let mut text = format!("{words}\n");
+    for problem in &plan.problems {
+        writeln!(text, "{}.", line(problem))?;
+    }
+    let jobs = counted(changed.len() as u64, "job", "jobs");
+    match action {
+        _ if ask.dry_run => writeln!(text, "{jobs} would be changed. Nothing was written.")?,
+        JobAction::Retry => writeln!(text, "{jobs} will be tried again.")?,
+        JobAction::Cancel => writeln!(text, "{jobs} cancelled.")?,
+        JobAction::Discard => writeln!(text, "{jobs} discarded.")?,
+    }
+    Ok((text, code))
+}

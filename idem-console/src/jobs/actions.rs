@@ -1,0 +1,198 @@
+//! Retries, cancels or discards queued jobs. None of this is written to the table of decisions.
+
+use std::time::{Duration, SystemTime};
+
+use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
+
+use super::{JobLine, JobQuery, scan::MOST};
+use crate::{Desk, Refused, letters::expiry_warning, refused::refused};
+
+/// How long a cancelled key is kept after the job's time: the default retention of a job.
+const CANCELLED_FOR: Duration = Duration::from_hours(30 * 24);
+
+/// What an operator does with a queued job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobAction {
+    /// Makes a failing or dead job due, with its tries counted anew.
+    Retry,
+    /// Cancels its key, and then deletes its message.
+    Cancel,
+    /// Deletes the message of a job that is dead or cannot be read.
+    Discard,
+}
+
+/// An action that has passed its checks, and is not written yet.
+#[expect(missing_debug_implementations, reason = "as for its lines")]
+pub struct JobPlan {
+    action: JobAction,
+    now: SystemTime,
+    /// The jobs that it will change.
+    pub jobs: Vec<JobLine>,
+    /// A sentence for each job that it leaves as it is.
+    pub problems: Vec<String>,
+}
+
+impl JobPlan {
+    /// Checks the action for the job that a text names.
+    ///
+    /// # Errors
+    /// `NotFound`. `Decision` if it names several jobs, or the action is not possible. `Store`.
+    pub async fn for_one(desk: &Desk, action: JobAction, text: &str) -> Result<Self, Refused> {
+        let (_, now) = desk.store.place().await?;
+        let plan = Self::of(desk, action, &desk.jobs_named(text, now).await?, now, true).await?;
+        match (plan.jobs.is_empty(), plan.problems.first()) {
+            (true, Some(problem)) => refused(problem),
+            (true, None) => Err(Refused::NotFound(text.to_owned())),
+            (false, _) => Ok(plan),
+        }
+    }
+
+    /// Checks the action for the first 10,000 jobs of a list. A retry takes only the failing and dead ones.
+    ///
+    /// # Errors
+    /// As for [`JobQuery::list`].
+    pub async fn for_all(desk: &Desk, action: JobAction, query: &JobQuery) -> Result<Self, Refused> {
+        let (_, now) = desk.store.place().await?;
+        let states = match (action, &*query.state) {
+            (JobAction::Retry, "") => vec!["dead", "failing"],
+            (_, state) => vec![state],
+        };
+        let mut messages = Vec::new();
+        let mut has_more = false;
+        for state in states {
+            let query = JobQuery { state: state.to_owned(), ..query.clone() };
+            let (found, next) = query.messages(desk, MOST, usize::MAX, now).await?;
+            messages.extend(found);
+            has_more |= next.is_some();
+        }
+        let mut plan = Self::of(desk, action, &messages, now, false).await?;
+        plan.problems
+            .extend(has_more.then(|| format!("More jobs may match: these are the first {}", messages.len())));
+        Ok(plan)
+    }
+
+    async fn of(
+        desk: &Desk,
+        action: JobAction,
+        messages: &[StoredMessage],
+        now: SystemTime,
+        is_one: bool,
+    ) -> Result<Self, Refused> {
+        let lines = desk.job_lines(messages, now, false).await?;
+        if is_one && lines.windows(2).any(|pair| matches!(pair, [a, b] if a.record != b.record)) {
+            let ids: Vec<_> = lines.iter().map(|line| format!("{} ({})", line.id, line.job)).collect();
+            return refused(format!("several jobs match; name one by its message: {}", ids.join(", ")));
+        }
+        let mut plan = Self { action, now, jobs: Vec::new(), problems: Vec::new() };
+        for line in lines {
+            match obstacle(desk, action, &line).await? {
+                Some(why) => plan.problems.push(format!("{} {why}", line.label())),
+                None => plan.jobs.push(line),
+            }
+        }
+        Ok(plan)
+    }
+
+    /// The verb of the action.
+    pub const fn verb(&self) -> &'static str {
+        match self.action {
+            JobAction::Retry => "Retry",
+            JobAction::Cancel => "Cancel",
+            JobAction::Discard => "Discard",
+        }
+    }
+
+    /// Asks whether to write it.
+    pub fn question(&self) -> String {
+        match &*self.jobs {
+            [only] => format!("{} the job {} ({})?", self.verb(), only.label(), only.job),
+            jobs => format!("{} {} jobs?", self.verb(), jobs.len()),
+        }
+    }
+
+    /// Says what the action means.
+    pub fn words(&self) -> String {
+        let oldest = self.jobs.iter().filter_map(|line| line.dead_at).min();
+        let dead_for = oldest.and_then(|at| self.now.duration_since(at).ok()).unwrap_or_default();
+        match self.action {
+            JobAction::Retry => format!("A relay tries the job again, and counts its tries anew{}", expiry_warning(dead_for)),
+            JobAction::Cancel => "The key is cancelled until 30 days after the job's time, and the message is deleted. \
+                A job that queues its successor then queues none. The log of decisions gets no entry"
+                .to_owned(),
+            JobAction::Discard => "The message is deleted, and no relay runs it. Its key is not cancelled, so the worker \
+                still finishes an open operation. If you only lack the keyring, a relay can read the job: use the \
+                keyring, and cancel it. The log of decisions gets no entry"
+                .to_owned(),
+        }
+    }
+
+    /// Writes the action, and returns the ids of the messages that it has changed. It adds a problem for each of the
+    /// others, and tries no more after a failure of the store.
+    pub async fn apply(&mut self, desk: &Desk) -> Vec<String> {
+        let mut changed = Vec::new();
+        for (done, line) in self.jobs.iter().enumerate() {
+            match self.change(desk, line).await {
+                Ok(()) => changed.push(line.id.clone()),
+                Err(Refused::Decision(why)) => self.problems.push(format!("{} {why}", line.label())),
+                Err(error) => {
+                    let left = self.jobs.len() - done;
+                    self.problems.push(format!("{}: {error}. Jobs that are left: {left}", line.label()));
+                    break;
+                }
+            }
+        }
+        changed
+    }
+
+    async fn change(&self, desk: &Desk, line: &JobLine) -> Result<(), Refused> {
+        let ids: &[MessageId] = &[line.message];
+        let changed = match (self.action, &line.record) {
+            (JobAction::Retry, _) if line.dead_at.is_some() => desk.store.retry_dead_letters(ids).await?,
+            (JobAction::Retry, _) => desk.store.retry_messages(ids).await?,
+            (JobAction::Cancel, Some(id)) => {
+                let delay = line.starts_at.duration_since(self.now).unwrap_or_default();
+                let status = desk.store.records().cancel_key(id, CANCELLED_FOR + delay).await?;
+                if status != KeyStatus::Cancelled {
+                    return refused(not_cancelled(id, &status));
+                }
+                // A relay may have ended the message meanwhile.
+                desk.store.discard_messages(ids).await?;
+                return Ok(());
+            }
+            (JobAction::Discard, Some(_)) => desk.store.discard_dead_letters(ids).await?,
+            (JobAction::Cancel | JobAction::Discard, None) => desk.store.discard_messages(ids).await?,
+        };
+        if changed == 0 { refused("has changed since you saw it") } else { Ok(()) }
+    }
+}
+
+/// Says why the action is not possible, as the rest of a sentence that begins with the job.
+async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Option<String>, Refused> {
+    Ok(match (action, &line.record, line.state) {
+        (_, _, "done") => Some("is done".to_owned()),
+        (JobAction::Retry, _, "failing" | "dead")
+        | (JobAction::Discard, None, _)
+        | (JobAction::Discard, _, "dead") => None,
+        (JobAction::Retry, _, state) => Some(format!("is {state}, and has not failed")),
+        (JobAction::Discard, Some(_), _) => Some("can be read and is not dead, so cancel it".to_owned()),
+        (JobAction::Cancel, None, _) => {
+            let why = line.unreadable.as_deref().unwrap_or_default();
+            Some(format!("cannot be cancelled, because {why}. If no relay can read it either, discard it"))
+        }
+        (JobAction::Cancel, Some(id), _) => {
+            let status = desk.store.records().key_status(id).await?;
+            (!matches!(status, KeyStatus::Unknown | KeyStatus::Cancelled)).then(|| not_cancelled(id, &status))
+        }
+    })
+}
+
+fn not_cancelled(id: &KeyId, status: &KeyStatus) -> String {
+    if matches!(status, KeyStatus::Done(_) | KeyStatus::Expired) {
+        return "has ended, so nothing was changed".to_owned();
+    }
+    format!(
+        "has begun and may have done something, so nothing was changed. Look at `idem show {}`, and end an open \
+         operation with `idem answer`. One that has failed is retried until it is dead, and can then be discarded",
+        id.name()
+    )
+}

@@ -1,0 +1,174 @@
+//! One queued job as a person sees it: its message, and the record of its key.
+
+use std::time::SystemTime;
+
+use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
+use serde::Serialize;
+
+use crate::{
+    Condition, Desk, Refused,
+    letters::{job_of_topic, split_name},
+    utc,
+};
+
+/// How many messages are read with their content at once. Each has up to 1 MiB.
+pub(super) const WITH_CONTENT: usize = 100;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JobState {
+    /// Its time has not come.
+    Scheduled,
+    /// It waits for a relay, or runs for the first time.
+    Waiting,
+    Failing,
+    Dead,
+    Done,
+}
+
+impl JobState {
+    pub(crate) fn of(message: &StoredMessage, now: SystemTime) -> Self {
+        // A job that was deferred has an error without a try.
+        let tries = message.tries - i32::from(message.token.is_some());
+        match message {
+            StoredMessage { published_at: Some(_), .. } => Self::Done,
+            StoredMessage { dead_at: Some(_), .. } => Self::Dead,
+            StoredMessage { error: Some(_), .. } if tries > 0 => Self::Failing,
+            _ if message.created_at > now => Self::Scheduled,
+            _ => Self::Waiting,
+        }
+    }
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Scheduled => "scheduled",
+            Self::Waiting => "waiting",
+            Self::Failing => "failing",
+            Self::Dead => "dead",
+            Self::Done => "done",
+        }
+    }
+}
+
+/// A queued job.
+#[derive(Serialize)]
+#[expect(missing_docs, reason = "the fields of `idem jobs --json`")]
+#[expect(missing_debug_implementations, reason = "keys and inputs must not reach a log")]
+pub struct JobLine {
+    /// The id of its message.
+    pub id: String,
+    pub job: String,
+    /// The name of its operation in the logs.
+    pub name: Option<String>,
+    pub state: &'static str,
+    /// When it was queued, or the time of a delayed job.
+    pub time: String,
+    pub next_try: Option<String>,
+    pub tries: u32,
+    pub cause: Option<String>,
+    /// The operation that has queued it.
+    pub queued_by: Option<String>,
+    /// Its own operation, if that has a record.
+    pub operation: Option<String>,
+    /// Whether its key has a result or is cancelled, so that a further try does nothing.
+    pub has_ended: bool,
+    /// Why its content cannot be read.
+    pub unreadable: Option<String>,
+    pub key: Option<String>,
+    pub input: Option<String>,
+    #[serde(skip)]
+    pub(super) record: Option<KeyId>,
+    #[serde(skip)]
+    pub(super) message: MessageId,
+    #[serde(skip)]
+    pub(super) dead_at: Option<SystemTime>,
+    #[serde(skip)]
+    pub(super) starts_at: SystemTime,
+}
+
+impl JobLine {
+    fn of(message: &StoredMessage, now: SystemTime, reveal: bool) -> Self {
+        let state = JobState::of(message, now);
+        let error = message.error.as_deref().filter(|_| matches!(state, JobState::Failing | JobState::Dead));
+        let (name, cause) = error.map(split_name).unzip();
+        let content = message.job();
+        let record = content.as_ref().ok().map(|(id, _)| id.clone());
+        let job = record.as_ref().and_then(|id| id.scope().as_str().strip_prefix("idem:job "));
+        let revealed = content.as_ref().ok().filter(|_| reveal);
+        let next_try = message.due_at.max(message.created_at);
+        Self {
+            id: message.id.to_string(),
+            job: job.or(job_of_topic(&message.topic)).unwrap_or(&message.topic).to_owned(),
+            name: record.as_ref().map(KeyId::name).or(name.flatten().map(ToOwned::to_owned)),
+            state: state.name(),
+            time: utc(&message.created_at),
+            next_try: (!matches!(state, JobState::Dead | JobState::Done)).then(|| utc(&next_try)),
+            tries: message.tries.unsigned_abs(),
+            cause: cause.map(ToOwned::to_owned),
+            queued_by: message.operation.map(|it| it.to_string()),
+            operation: None,
+            has_ended: false,
+            key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
+            input: revealed.map(|(_, input)| input.clone()),
+            unreadable: content.err(),
+            record,
+            message: message.id.into(),
+            dead_at: message.dead_at,
+            starts_at: message.created_at,
+        }
+    }
+
+    /// What a person should know besides its state.
+    pub fn note(&self) -> Option<String> {
+        match &self.unreadable {
+            Some(why) => Some(format!("It cannot be read: {why}")),
+            None if self.has_ended && self.state != "done" => {
+                Some("The job has ended or is cancelled, so a further try does nothing".to_owned())
+            }
+            None => None,
+        }
+    }
+
+    /// The name of its operation, or else the id of its message.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.id)
+    }
+}
+
+impl Desk {
+    /// Reads the content and the record of each job. One whose message is gone meanwhile is left out.
+    pub(crate) async fn job_lines(
+        &self,
+        messages: &[StoredMessage],
+        now: SystemTime,
+        reveal: bool,
+    ) -> Result<Vec<JobLine>, Refused> {
+        let mut lines = Vec::new();
+        for chunk in messages.chunks(WITH_CONTENT) {
+            let whole = self.with_content(chunk).await?;
+            lines.extend(whole.iter().map(|message| JobLine::of(message, now, reveal)));
+        }
+        for line in &mut lines {
+            let Some(id) = &line.record else { continue };
+            let record = match self.store.records().find(id).await {
+                // A damaged record must not hide the others.
+                Err(error) if error.kind() == StoreErrorKind::Corrupt => None,
+                found => found?,
+            };
+            let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
+            line.operation = Some(case.record.operation.to_string());
+            line.has_ended = case.condition() == Condition::Completed && !case.record.is_expired(now);
+        }
+        Ok(lines)
+    }
+
+    /// Keeps their order.
+    pub(super) async fn with_content(
+        &self,
+        messages: &[StoredMessage],
+    ) -> Result<Vec<StoredMessage>, Refused> {
+        let ids: Vec<_> = messages.iter().map(|it| it.id).collect();
+        let mut whole = self.store.find_messages(&ids).await?;
+        whole.sort_by_key(|it| ids.iter().position(|id| *id == it.id));
+        Ok(whole)
+    }
+}

@@ -1,0 +1,121 @@
+//! The pages of the queued jobs.
+
+use askama::Template;
+use axum::{
+    Extension, Form,
+    extract::{Path, Query},
+    http::StatusCode,
+    response::{IntoResponse as _, Redirect},
+};
+
+use super::{
+    Frame,
+    page::{Confirm, Fields, Notice, OrPage as _, Page, field, page, query},
+};
+use crate::{
+    jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery},
+    refused::refused,
+};
+
+const LINES: usize = 50;
+/// How often a page reads the store for its list.
+const READS: usize = 3;
+
+#[derive(Template)]
+#[template(path = "jobs.html")]
+struct JobsPage {
+    frame: Frame,
+    filters: JobQuery,
+    counts: JobCounts,
+    lines: Vec<JobLine>,
+    next: Option<String>,
+}
+
+impl JobsPage {
+    fn link(&self, name: &str, state: &str, cursor: &str) -> String {
+        format!("{}/jobs{}", self.frame.base, query([("name", name), ("state", state), ("cursor", cursor)]))
+    }
+}
+
+pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    let [name, state, cursor] =
+        ["name", "state", "cursor"].map(|it| field(&fields, it).unwrap_or_default().to_owned());
+    let filters = JobQuery { name, state, cursor, ..JobQuery::default() };
+    let counts = JobCounts::of(&frame.desk, &filters.name);
+    let (counts, (lines, next)) =
+        tokio::try_join!(counts, filters.list(&frame.desk, LINES, READS, false)).or_page(&frame)?;
+    Ok(page(&JobsPage { frame, filters, counts, lines, next }))
+}
+
+#[derive(Template)]
+#[template(path = "job.html")]
+struct JobPage {
+    frame: Frame,
+    /// One key may be queued several times.
+    lines: Vec<JobLine>,
+}
+
+pub(super) async fn job(Extension(frame): Extension<Frame>, Path(id): Path<String>) -> Page {
+    show(frame, &id, false).await
+}
+
+async fn show(frame: Frame, id: &str, reveal: bool) -> Page {
+    let lines = JobLine::find(&frame.desk, id, reveal).await.or_page(&frame)?;
+    if lines.is_empty() {
+        let text = "No such job is among the first that wait, fail or are dead. It may be done, cancelled or discarded, \
+                    or it was run without a queue.";
+        let notice = Notice { frame, title: "Not found", text: text.to_owned() };
+        return Ok((StatusCode::NOT_FOUND, page(&notice)).into_response());
+    }
+    for line in lines.iter().filter(|_| reveal) {
+        tracing::warn!(
+            by = frame.person.name,
+            message_id = line.id,
+            "a person looked at the contents of a job"
+        );
+    }
+    Ok(page(&JobPage { frame, lines }))
+}
+
+pub(super) async fn act(
+    Extension(frame): Extension<Frame>,
+    Path(id): Path<String>,
+    Form(fields): Form<Fields>,
+) -> Page {
+    let action = match field(&fields, "action") {
+        Some("reveal") if frame.person.reveals => return show(frame, &id, true).await,
+        Some("reveal") => return refused("You may not see these contents.").or_page(&frame),
+        Some("retry") => JobAction::Retry,
+        Some("cancel") => JobAction::Cancel,
+        Some("discard") => JobAction::Discard,
+        _ => return refused("The form names no action.").or_page(&frame),
+    };
+    frame.may_decide()?;
+    let mut plan = JobPlan::for_one(&frame.desk, action, &id).await.or_page(&frame)?;
+    if field(&fields, "confirmed").is_none() {
+        let facts = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
+        let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };
+        return Ok(page(&Confirm {
+            frame,
+            question: plan.question(),
+            words: plan.words(),
+            facts,
+            fields,
+            button,
+        }));
+    }
+    let changed = plan.apply(&frame.desk).await;
+    for id in &changed {
+        tracing::info!(
+            by = frame.person.name,
+            action = plan.verb(),
+            message_id = id,
+            "a person acted on a job"
+        );
+    }
+    if let Some(problem) = plan.problems.first() {
+        let notice = Notice { frame, title: "Not all of it is done", text: problem.clone() };
+        return Ok((StatusCode::CONFLICT, page(&notice)).into_response());
+    }
+    Ok(Redirect::to(&format!("{}/jobs", frame.base)).into_response())
+}

@@ -1,0 +1,60 @@
+//! The pages of the queued jobs.
+
+use super::{lists::links, *};
+
+const ANNA: [(&str, &str); 2] = [("person", "anna"), OWN];
+
+async fn first_job(app: &Router, state: &str) -> String {
+    let page = see(app, "anna", &format!("/jobs?state={state}")).await;
+    links(&page, "/job/").into_iter().find(|link| link.len() > 20).expect("a job")
+}
+
+#[tokio::test]
+async fn a_job_and_the_request_that_queued_it_link_to_each_other() {
+    let (app, _) = console().await;
+    for state in ["scheduled", "waiting", "failing", "dead"] {
+        let job = first_job(&app, state).await;
+        let page = see(&app, "anna", &job).await;
+        assert!(page.text.contains(&format!(">{state}</span>")), "{page:?}");
+        let request = see(&app, "anna", &links(&page, "/operation/")[0]).await;
+        assert_eq!(links(&request, "/job/"), [&*job]);
+        assert!(request.text.contains("the job "), "{request:?}");
+    }
+}
+
+#[tokio::test]
+async fn key_and_input_are_shown_only_on_request_and_with_the_privilege() {
+    let (app, _) = console().await;
+    let job = first_job(&app, "dead").await;
+    for page in [see(&app, "support", "/jobs").await, see(&app, "support", &job).await] {
+        assert!(page.status == StatusCode::OK && !page.text.contains("for order-"), "{page:?}");
+    }
+    assert_eq!(send(&app, &ANNA, &job, "action=reveal").await.status, StatusCode::CONFLICT);
+    let revealed = send(&app, &[("person", "support"), OWN], &job, "action=reveal").await;
+    assert!(revealed.text.contains("receipt for order-"), "{revealed:?}");
+}
+
+#[tokio::test]
+async fn a_cancellation_is_confirmed_first() {
+    let (app, _) = console().await;
+    let job = first_job(&app, "scheduled").await;
+    let refused = send(&app, &[("person", "viewer"), OWN], &job, "action=cancel&confirmed=yes").await;
+    assert_eq!(refused.status, StatusCode::CONFLICT);
+    assert!(send(&app, &ANNA, &job, "action=cancel").await.text.contains("Cancel the job "));
+    assert_eq!(see(&app, "anna", &job).await.status, StatusCode::OK);
+    assert_eq!(send(&app, &ANNA, &job, "action=cancel&confirmed=yes").await.status, StatusCode::SEE_OTHER);
+    assert_eq!(see(&app, "anna", &job).await.status, StatusCode::NOT_FOUND);
+}
+
+#[tokio::test]
+async fn dead_jobs_are_no_events() {
+    let (app, _) = console().await;
+    let page = see(&app, "anna", "/letters").await;
+    assert!(page.text.matches("Retry all").count() == 2 && !page.text.contains("broker"), "{page:?}");
+    let error = "the+template+is+missing";
+    let asked =
+        send(&app, &ANNA, "/letters", &format!("topic=idem.job.receipt&error={error}&action=all")).await;
+    assert!(asked.text.contains("Retry 4 jobs?") && !asked.text.contains("Consumers"), "{asked:?}");
+    let job = first_job(&app, "dead").await;
+    assert!(see(&app, "anna", &job.replace("/job/", "/letter/")).await.location.ends_with(&job));
+}
