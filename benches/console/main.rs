@@ -78,7 +78,7 @@ fn pages_of_jobs() -> Vec<Page> {
         get("jobs: scheduled", "/jobs?state=scheduled", "Jobs"),
         get("jobs: failing", "/jobs?state=failing", "Jobs"),
         get("jobs: a name that none has", "/jobs?name=none", "Jobs"),
-        get("dead letters", "/letters", "429"),
+        get("dead letters", "/letters", "the bank"),
     ]
 }
 

@@ -210,9 +210,9 @@ pub(crate) struct Jobs {
     #[arg(value_parser = job_action())]
     pub(crate) action: Option<JobAction>,
     /// One job: its name in the list, the id of its message, or its key
-    #[arg(conflicts_with_all = ["name", "state", "error", "cursor"])]
+    #[arg(conflicts_with_all = ["state", "error", "cursor"])]
     pub(crate) job: Option<String>,
-    /// Only the jobs that the code calls so, such as `payout`
+    /// Only the jobs that the code calls so, such as `payout`; with one job, it searches all of that name
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) name: Option<String>,
     /// Only jobs in this state

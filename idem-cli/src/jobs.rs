@@ -13,7 +13,7 @@ use crate::{
     Output,
     arguments::Jobs,
     confirm,
-    look::{counted, json_lines, none},
+    look::{counted, json_lines, none, table_of_jobs},
     outbox, refusal,
     table::{line, table},
 };
@@ -25,7 +25,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
     let query = JobQuery { name, state, error, cursor };
     let Some(action) = arguments.action else { return list(desk, &query, &arguments, json).await };
     let plan = match &arguments.job {
-        Some(job) => JobPlan::for_one(desk, action, job).await?,
+        Some(job) => JobPlan::for_one(desk, action, job, &query.name).await?,
         None if query.name.is_empty() => {
             return Err(Invalid::new("an action", "given one job, or --name").into());
         }
@@ -59,39 +59,11 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
     if !counts.dead_groups.is_empty() {
         write!(text, "\n{}", outbox::table_of(&counts.dead_groups))?;
     }
-    write!(text, "\n{}", table_of(&lines))?;
+    write!(text, "\n{}", table_of_jobs(&lines))?;
     if let Some(cursor) = next {
         writeln!(text, "For further ones, add --cursor {cursor}")?;
     }
     Ok((text, 0))
-}
-
-fn table_of(lines: &[JobLine]) -> String {
-    if lines.is_empty() {
-        return "No job matches.\n".to_owned();
-    }
-    let rows = lines.iter().map(|it| {
-        let cause = [it.note(), it.cause.clone()]
-            .into_iter()
-            .flatten()
-            .reduce(|note, cause| format!("{note}. {cause}"));
-        let tries = it.tries.to_string();
-        [
-            it.label().to_owned(),
-            it.job.clone(),
-            it.state.to_owned(),
-            tries,
-            none(it.next_try.clone()),
-            none(cause),
-        ]
-    });
-    let table = table(["NAME", "JOB", "STATE", "TRIES", "NEXT TRY", "CAUSE"], rows);
-    let contents = [None].into_iter().chain(lines.iter().map(|it| it.key.as_ref().zip(it.input.as_ref())));
-    let row = |(row, content): (&str, Option<(&String, &String)>)| match content {
-        Some((key, input)) => format!("{row}\n    key {}, input {}\n", line(key), line(input)),
-        None => format!("{row}\n"),
-    };
-    table.lines().zip(contents).map(row).collect()
 }
 
 /// Describes queued jobs. `idem` is the start of each suggested command.
@@ -148,6 +120,10 @@ async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs
     let mut text = format!("{words}\n");
     for problem in &plan.problems {
         writeln!(text, "{}.", line(problem))?;
+    }
+    if action != JobAction::Retry {
+        let ended = plan.jobs.iter().filter(|it| changed.contains(&it.id));
+        writeln!(text, "{}", Vec::from_iter(ended.map(JobLine::label)).join(" "))?;
     }
     let jobs = counted(changed.len() as u64, "job", "jobs");
     match action {

@@ -10,7 +10,10 @@ use idem_core::admin::Notes;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::{Output, input, table::table};
+use crate::{
+    Output, input,
+    table::{line, table},
+};
 
 const WHOLE_REFERENCE: &str =
     "An operation that has ended is found only by its whole reference, and not by a part.\n";
@@ -188,11 +191,14 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
 pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
     let lines = if text == "-" { input::log()? } else { text.to_owned() };
     let cases = desk.find_all(&lines).await?;
+    let jobs = if json { Vec::new() } else { JobLine::beside(desk, &lines, &cases).await };
+    let queued =
+        if jobs.is_empty() { String::new() } else { format!("\nQueued jobs:\n{}", table_of_jobs(&jobs)) };
     if cases.is_empty() {
         let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\
                     Their references, provider keys, results and responses are searched only in the 300,000 newest records.\n\
                     Encrypted ones are searched only with their keyring.\n";
-        return Ok((if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}") }, 4));
+        return Ok((if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}{queued}") }, 4));
     }
     if json {
         return json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>());
@@ -213,7 +219,35 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
     });
     let note =
         if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
-    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note, 0))
+    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note + &queued, 0))
+}
+
+pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
+    if lines.is_empty() {
+        return "No job matches.\n".to_owned();
+    }
+    let rows = lines.iter().map(|it| {
+        let cause = [it.note(), it.cause.clone()]
+            .into_iter()
+            .flatten()
+            .reduce(|note, cause| format!("{note}. {cause}"));
+        let tries = it.tries.to_string();
+        [
+            it.label().to_owned(),
+            it.job.clone(),
+            it.state.to_owned(),
+            tries,
+            none(it.next_try.clone()),
+            none(cause),
+        ]
+    });
+    let table = table(["NAME", "JOB", "STATE", "TRIES", "NEXT TRY", "CAUSE"], rows);
+    let contents = [None].into_iter().chain(lines.iter().map(|it| it.key.as_ref().zip(it.input.as_ref())));
+    let row = |(row, content): (&str, Option<(&String, &String)>)| match content {
+        Some((key, input)) => format!("{row}\n    key {}, input {}\n", line(key), line(input)),
+        None => format!("{row}\n"),
+    };
+    table.lines().zip(contents).map(row).collect()
 }
 
 fn has_as_part_of_reference(case: &Case, text: &str) -> bool {

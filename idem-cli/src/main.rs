@@ -167,7 +167,9 @@ async fn run(arguments: Arguments) -> Output {
             let (desk, case) = as_seen(arguments.seen.clone()).await?;
             decide::answer(&desk, &case, arguments).await
         }
-        Some(Command::Jobs(arguments)) if arguments.action == Some(JobAction::Cancel) => {
+        Some(Command::Jobs(arguments))
+            if matches!(arguments.action, Some(JobAction::Cancel | JobAction::Discard)) =>
+        {
             jobs::run(&deciding().await?, arguments, json).await
         }
         Some(Command::Jobs(arguments)) => jobs::run(&desk().await?, arguments, json).await,

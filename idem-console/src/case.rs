@@ -142,10 +142,16 @@ impl Case {
 
     /// A relay tries a job again that has failed and left nothing open. Returns nothing, or a sentence after a full stop.
     pub(crate) fn hint_of_queue(&self) -> String {
-        if !self.is_job() || self.condition() != Condition::Free {
+        if !self.is_job() || self.condition() != Condition::Free || self.needs_retry() {
             return String::new();
         }
         format!(". If the job is queued, its relay tries it again: see `idem jobs cancel {}`", self.name())
+    }
+
+    /// Whether the text has its name or the id of its operation.
+    pub(crate) fn is_named_in(&self, text: &str) -> bool {
+        let text = text.to_ascii_lowercase();
+        text.contains(&self.name()) || text.contains(&self.record.operation.to_string())
     }
 
     pub(crate) fn is_blocked(&self) -> bool {

@@ -29,6 +29,9 @@ use crate::{
     store::optional,
 };
 
+/// How many dead, due and later jobs are counted at most.
+const COUNTED: usize = 5_000;
+
 /// A relay holds or pauses a message for at most so long. A message that is due later is scheduled.
 const LONGEST_PAUSE: Duration = Duration::from_hours(1);
 
@@ -79,7 +82,7 @@ impl JobCounts {
     /// `Store`, also if it cannot list jobs.
     pub async fn of(desk: &Desk, name: &str) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
-        let (messages, counts_are_partial) = desk.first_jobs(name, now).await?;
+        let (messages, counts_are_partial) = desk.first_jobs(name, COUNTED, now).await?;
         let mut counts = BTreeMap::<&str, JobCount>::new();
         for message in &messages {
             let count = counts.entry(job_of_topic(&message.topic).unwrap_or(&message.topic)).or_default();

@@ -6,6 +6,7 @@ use idem_core::{
     error::ErrorKind,
 };
 use serde::Serialize;
+use tracing::warn;
 
 use crate::{Case, Condition, Desk, Refused};
 
@@ -72,7 +73,12 @@ impl Orders {
             (orders, _) => (orders, scope),
         };
         if let Some(name) = scope.as_str().strip_prefix("idem:job ").filter(|_| stop) {
-            orders.waiting_jobs = desk.count_other_jobs(name, &orders.open).await?;
+            // The count must not keep anybody from stopping.
+            let counted = desk.count_other_jobs(name, &orders.open).await;
+            orders.waiting_jobs = counted.unwrap_or_else(|error| {
+                warn!(%error, "the queued jobs, which a stop does not cover, could not be counted");
+                (0, true)
+            });
         }
         Ok(orders)
     }
@@ -197,7 +203,7 @@ impl Orders {
             let least = if self.waiting_jobs.1 { "at least " } else { "" };
             lines.push(format!(
                 "Not covered ({least}{waiting_jobs}): queued jobs without an open operation, which still run. \
-                 `idem jobs cancel --name` ends them."
+                 See `idem jobs`. To pause them, deploy a relay without the job."
             ));
         }
         if given.is_partial() {

@@ -109,13 +109,10 @@ impl Desk {
         is_thorough: bool,
     ) -> Result<(Vec<Case>, bool), Refused> {
         let mut found = self.find(text).await?;
-        let lower = text.to_ascii_lowercase();
-        let is_named =
-            |case: &Case| lower.contains(&case.name()) || lower.contains(&case.record.operation.to_string());
         let mut is_complete = true;
         if found.is_empty() {
             found = self.find_content(text).await?;
-        } else if !found.iter().any(is_named) {
+        } else if !found.iter().any(|case| case.is_named_in(text)) {
             // The id of an order is often the key of its jobs, and the reference of its payments.
             let patience = if is_thorough { THOROUGH } else { PATIENCE };
             if let Ok(Ok(mut others)) = timeout(patience, self.find_content(text)).await {

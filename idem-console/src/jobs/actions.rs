@@ -1,6 +1,9 @@
 //! Retries, cancels or discards queued jobs. None of this is written to the table of decisions.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, SystemTime},
+};
 
 use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
 
@@ -33,13 +36,13 @@ pub struct JobPlan {
 }
 
 impl JobPlan {
-    /// Checks the action for the job that a text names.
+    /// Checks the action for the job that a text names, among all jobs with this `name` unless that is empty.
     ///
     /// # Errors
     /// `NotFound`. `Decision` if it names several jobs, or the action is not possible. `Store`.
-    pub async fn for_one(desk: &Desk, action: JobAction, text: &str) -> Result<Self, Refused> {
+    pub async fn for_one(desk: &Desk, action: JobAction, text: &str, name: &str) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
-        let plan = Self::of(desk, action, &desk.jobs_named(text, now).await?, now, true).await?;
+        let plan = Self::of(desk, action, &desk.jobs_named(text, name, now).await?, now, true).await?;
         match (plan.jobs.is_empty(), plan.problems.first()) {
             (true, Some(problem)) => refused(problem),
             (true, None) => Err(Refused::NotFound(text.to_owned())),
@@ -47,7 +50,8 @@ impl JobPlan {
         }
     }
 
-    /// Checks the action for the first 10,000 jobs of a list. A retry takes only the failing and dead ones.
+    /// Checks the action for the first 10,000 jobs of a list. A retry takes only the failing and dead ones. The others
+    /// need a state, so that nobody ends next month's jobs by mistake.
     ///
     /// # Errors
     /// As for [`JobQuery::list`].
@@ -55,6 +59,9 @@ impl JobPlan {
         let (_, now) = desk.store.place().await?;
         let states = match (action, &*query.state) {
             (JobAction::Retry, "") => vec!["dead", "failing"],
+            (JobAction::Cancel | JobAction::Discard, "") => {
+                return refused("say with --state which of these jobs you mean, since this cannot be undone");
+            }
             (_, state) => vec![state],
         };
         let mut messages = Vec::new();
@@ -106,7 +113,10 @@ impl JobPlan {
     pub fn question(&self) -> String {
         match &*self.jobs {
             [only] => format!("{} the job {} ({})?", self.verb(), only.label(), only.job),
-            jobs => format!("{} {} jobs?", self.verb(), jobs.len()),
+            jobs => {
+                let states = BTreeSet::from_iter(jobs.iter().map(|line| line.state));
+                format!("{} {} {} jobs?", self.verb(), jobs.len(), Vec::from_iter(states).join(" or "))
+            }
         }
     }
 
@@ -117,7 +127,8 @@ impl JobPlan {
         match self.action {
             JobAction::Retry => format!("A relay tries the job again, and counts its tries anew{}", expiry_warning(dead_for)),
             JobAction::Cancel => "The key is cancelled until 30 days after the job's time, and the message is deleted. \
-                A job that queues its successor then queues none. The log of decisions gets no entry"
+                This cannot be undone: the job runs again only under a new key, and it queues no successor. \
+                The log of decisions gets no entry"
                 .to_owned(),
             JobAction::Discard => "The message is deleted, and no relay runs it. Its key is not cancelled, so the worker \
                 still finishes an open operation. If you only lack the keyring, a relay can read the job: use the \

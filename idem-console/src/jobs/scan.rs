@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::Desk;
 
-/// How many dead, due and later jobs are counted, searched or changed at most.
+/// How many dead, due and later jobs are searched or changed at most.
 pub(super) const MOST: usize = 10_000;
 
 /// The least number of messages in a read, since many of them may not be wanted.
@@ -57,13 +57,14 @@ impl Scan {
 }
 
 impl Desk {
-    /// Returns the first dead jobs, the first due ones and the first later ones, and whether there may be more.
+    /// Returns at most `most` each of the dead, the due and the later jobs, and whether there may be more.
     pub(super) async fn first_jobs(
         &self,
         name: &str,
+        most: usize,
         now: SystemTime,
     ) -> Result<(Vec<StoredMessage>, bool), StoreError> {
-        let first = |filter| Scan { filter, most: MOST, reads: 1, until: None }.run(self, |_| true);
+        let first = |filter| Scan { filter, most, reads: 1, until: None }.run(self, |_| true);
         let (dead, unpublished) =
             tokio::try_join!(first(filter_of(name, true)), first(filter_of(name, false)))?;
         let is_partial = dead.1.is_some() || unpublished.1.is_some();

@@ -19,7 +19,7 @@ use crate::{
 
 const LINES: usize = 50;
 /// How often a page reads the store for its list.
-const READS: usize = 3;
+const READS: usize = 2;
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
@@ -91,7 +91,7 @@ pub(super) async fn act(
         _ => return refused("The form names no action.").or_page(&frame),
     };
     frame.may_decide()?;
-    let mut plan = JobPlan::for_one(&frame.desk, action, &id).await.or_page(&frame)?;
+    let mut plan = JobPlan::for_one(&frame.desk, action, &id, "").await.or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
         let facts = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
         let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };

@@ -94,8 +94,8 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         "a person acted on dead letters"
     );
     done.or_page(&frame)?;
-    for id in ids.iter().filter(|_| is_discarded) {
-        tracing::info!(by = frame.person.name, message_id = id, "a person discarded a dead letter");
+    for id in &ids {
+        tracing::info!(by = frame.person.name, action, message_id = id, "a person acted on a dead letter");
     }
     Ok(Redirect::to(&format!("{}/letters", frame.base)).into_response())
 }

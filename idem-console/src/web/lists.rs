@@ -11,7 +11,7 @@ use super::{
     Frame,
     page::{Fields, OrPage as _, Page, field, page},
 };
-use crate::list::Line;
+use crate::{jobs::JobLine, list::Line};
 
 #[derive(Template)]
 #[template(path = "found.html")]
@@ -19,6 +19,7 @@ struct FoundPage {
     frame: Frame,
     /// Each with the name of another record of the same request.
     found: Vec<(Line, Option<String>)>,
+    jobs: Vec<JobLine>,
     is_complete: bool,
 }
 
@@ -26,12 +27,13 @@ pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<
     let text = field(&fields, "text").unwrap_or_default();
     let is_thorough = field(&fields, "thorough").is_some();
     let (cases, is_complete) = frame.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
-    if let ([only], false) = (&cases[..], is_thorough || !is_complete) {
+    let jobs = JobLine::beside(&frame.desk, text, &cases).await;
+    if let ([only], false) = (&cases[..], is_thorough || !is_complete || !jobs.is_empty()) {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
     let found = cases.iter().map(|case| (Line::of(case), case.twin_among(&cases))).collect();
-    Ok(page(&FoundPage { frame, found, is_complete }))
+    Ok(page(&FoundPage { frame, found, jobs, is_complete }))
 }
 
 #[derive(Template)]

@@ -21,6 +21,11 @@ pub struct JobFilter {
     pub limit: u32,
 }
 
+impl JobFilter {
+    /// A store may end a page once it has read so many messages, whether or not they match.
+    pub const WINDOW: u32 = 30_000;
+}
+
 impl Default for JobFilter {
     fn default() -> Self {
         Self {

@@ -61,7 +61,7 @@ pub trait Search: Admin {
     }
 
     /// Returns the next messages that queue a job, in the order of [`JobFilter::after`]. Their content type begins with
-    /// `application/vnd.idem.job.`. A store may stop once it has read [`Filter::WINDOW`] messages.
+    /// `application/vnd.idem.job.`. A store may stop once it has read [`JobFilter::WINDOW`] messages.
     async fn list_jobs(&self, _filter: &JobFilter) -> Result<JobListing, StoreError> {
         Err(StoreError::unsupported("list_jobs"))
     }

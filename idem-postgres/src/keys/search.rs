@@ -86,7 +86,7 @@ impl Search for Unencrypted {
         let (time, position, id) = filter.after;
         let bind = |query: Bound<'static>| {
             let query = query.bind(stamp(time)).bind(position).bind(id).bind(filter.topic.clone());
-            query.bind(i64::from(Filter::WINDOW)).bind(i64::from(filter.limit))
+            query.bind(i64::from(JobFilter::WINDOW)).bind(i64::from(filter.limit))
         };
         let rows = self.call(Kind::Search).answer(statement, bind).await?;
         let is_full = rows.len() >= filter.limit as usize;

@@ -1,6 +1,6 @@
 //! The queued jobs as operators see them.
 
-use idem_core::admin::{Filter, JobFilter, JobListing, copy::StoredMessage};
+use idem_core::admin::{JobFilter, JobListing, copy::StoredMessage};
 use uuid::Uuid;
 
 use super::store::list;
@@ -42,7 +42,7 @@ impl SqliteStore {
         let after = stored(filter.after.0);
         let position = filter.after.1;
         let mut snapshot = self.database.snapshot().await?;
-        let end = sqlx::query_as(end).bind(after).bind(position).bind(Filter::WINDOW);
+        let end = sqlx::query_as(end).bind(after).bind(position).bind(JobFilter::WINDOW);
         let end: Option<(i64, i64)> = end.fetch_optional(&mut *snapshot).await?;
         let (until, last) = end.unwrap_or((i64::MAX, i64::MAX));
         let jobs = sqlx::query(jobs).bind(after).bind(position).bind(until).bind(last);

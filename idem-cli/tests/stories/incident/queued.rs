@@ -17,6 +17,7 @@ on_both! {
     dead_jobs_are_grouped_by_cause_and_found_by_their_names
     the_list_has_each_state_in_pages_and_hides_keys_and_inputs
     a_cancelled_job_never_runs_and_one_that_has_begun_stays
+    a_job_behind_many_others_is_not_called_gone
     a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning
     a_sealed_job_needs_the_keyring_or_is_discarded
     a_check_fails_for_a_job_that_is_overdue
@@ -252,9 +253,10 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
     incident
         .tells(&["jobs", "cancel", &shop.name("payout", "refused"), "--yes"], 0, &["1 job cancelled"])
         .await;
-    incident
-        .tells(&["jobs", "cancel", "--name", "payout", "--yes"], 5, &["1 job cancelled", "idem answer"])
-        .await;
+    let of_state = |state| ["jobs", "cancel", "--name", "payout", "--yes", "--state", state];
+    incident.tells(&["jobs", "cancel", "--name", "payout", "--yes"], 3, &["--state"]).await;
+    incident.tells(&of_state("failing"), 5, &["0 jobs cancelled", "idem answer"]).await;
+    incident.tells(&of_state("scheduled"), 0, &["1 job cancelled", &shop.name("payout", "delayed")]).await;
     assert_eq!(incident.jobs(&["--reveal"], "key").await, ["begun"]);
     incident.tells(&["log"], 0, &["No decisions"]).await;
 
@@ -264,6 +266,19 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
     shop.elapse(43 * DAY).await;
     shop.queue("payout", "delayed", "late").await;
     assert!(shop.mend(&["payout"]).await.is_empty());
+}
+
+async fn a_job_behind_many_others_is_not_called_gone(incident: Incident) {
+    let shop = Shop::of(&incident).await;
+    let job = shop.job("renewal");
+    let tomorrow = SystemTime::now() + DAY;
+    let at = |key: u64| {
+        job.message_at(key, String::new(), tomorrow + Duration::from_secs(key)).expect("a message")
+    };
+    shop.emit((0..10_010).map(at)).await;
+    assert_eq!(incident.json(&["jobs"]).await["counts_are_partial"], true);
+    incident.tells(&["jobs", "cancel", "10005", "--yes"], 4, &["the job may exist"]).await;
+    incident.tells(&["jobs", "cancel", "10005", "--name", "renewal", "--yes"], 0, &["1 job cancelled"]).await;
 }
 
 async fn a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning(incident: Incident) {
@@ -358,6 +373,8 @@ async fn an_order_is_found_with_its_payment_and_its_jobs(incident: Incident) {
     let count = async |text: &str| incident.json(&["find", text]).await.as_array().map(Vec::len);
     let receipt = shop.name("receipt", "bk_7");
     assert_eq!([count("bk_7").await, count(&receipt).await], [Some(3), Some(1)]);
+    shop.queue("payout", "bk_7", "").await;
+    incident.tells(&["find", "bk_7"], 0, &[&receipt, "Queued jobs", &shop.name("payout", "bk_7")]).await;
     assert_eq!(incident.json(&["show", "bk_7"]).await["name"], receipt);
 }
 
