@@ -199,14 +199,24 @@ async fn the_renewal_of_the_guide_heeds_a_period_that_was_paid_meanwhile() {
     let store =
         SqliteStore::connect(&format!("sqlite://{}/a.db", folder.path().display())).await.expect("opened");
     // The loop has selected period 5, and bank transfers have since paid it and the next one.
-    let tables = "CREATE TABLE subscriptions (id, cents, active, next_period);
-        INSERT INTO subscriptions VALUES (1, 900, true, 7), (2, 900, true, 5)";
+    let tables = "CREATE TABLE subscriptions (id, cents, active, period, attempt, due_at);
+        INSERT INTO subscriptions VALUES (1, 900, true, 7, 0, 0), (2, 900, true, 5, 0, 0)";
     sqlx::raw_sql(tables).execute(store.pool()).await.expect("created");
     for (id, price, next) in [(1, None, 7), (2, Some(900), 6)] {
-        let read = sqlx::query_scalar(of_guide("SELECT cents")).bind(id).bind(5).fetch_optional(store.pool());
+        let read = sqlx::query_scalar(of_guide("SELECT cents"))
+            .bind(id)
+            .bind(5)
+            .bind(0)
+            .fetch_optional(store.pool());
         let read: Option<i64> = read.await.expect("read");
-        sqlx::query(of_guide("UPDATE")).bind(id).bind(5).execute(store.pool()).await.expect("written");
-        let period = sqlx::query_scalar("SELECT next_period FROM subscriptions WHERE id = $1").bind(id);
+        sqlx::query(of_guide("UPDATE"))
+            .bind(id)
+            .bind(5)
+            .bind(0)
+            .execute(store.pool())
+            .await
+            .expect("written");
+        let period = sqlx::query_scalar("SELECT period FROM subscriptions WHERE id = $1").bind(id);
         assert_eq!((read, period.fetch_one(store.pool()).await.ok()), (price, Some(next)));
     }
 }
