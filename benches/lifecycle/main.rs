@@ -16,7 +16,6 @@ use idem::{
         copy::{self, Row, StoredMessage},
     },
     conformance::SqliteHarness,
-    postgres::Settings,
     store::{ClaimOutcome, ClaimRequest, Key, OperationId, Record},
 };
 use idem_test_support::Postgres;
@@ -28,8 +27,9 @@ const STEPS: [(&str, &str, &[usize]); 5] = [
     ("copy from SQLite to Postgres", "copy", &[0, 1]),
     ("copy from Postgres to SQLite", "copy", &[1, 2]),
     ("erase all on Postgres", "bench", &[1]),
-    ("erase all on SQLite", "bench", &[2]),
-    ("erase another scope on SQLite", "other", &[0]),
+    // The first file has its rows in the order of time, and a copy in that of their keys.
+    ("erase all on SQLite", "bench", &[0]),
+    ("erase another scope on SQLite", "other", &[2]),
 ];
 
 fn main() {
@@ -76,12 +76,7 @@ async fn open(url: &str) -> Box<dyn Admin> {
     if url.starts_with("sqlite:") {
         return Box::new(SqliteStore::connect(url).await.expect("a store"));
     }
-    // As in the command: the last statement of an erase reads the whole scope and the whole outbox.
-    let settings = Settings::new().call_timeout(Duration::from_mins(2)).expect("a time limit");
-    let options = url.parse().expect("a URL");
-    Box::new(
-        PostgresStore::connect_with(options, PostgresStore::pool_options(), settings).await.expect("a store"),
-    )
+    Box::new(PostgresStore::connect(url).await.expect("a store"))
 }
 
 /// Prints the seconds, and the peak of the resident memory in MB, which is 0 except on Linux.
@@ -110,7 +105,7 @@ async fn take_step(step: &str) {
     println!("{} {}", began.elapsed().as_secs_f64(), peak.unwrap_or(0) / 1024);
 }
 
-/// One scope with random keys and answers of 200 bytes. Every tenth operation has a published message.
+/// One scope with random keys and answers of 200 bytes, stored over a day. Every tenth operation has a published message.
 async fn fill(store: &dyn Admin, records: usize) {
     let (memory, scope, day) =
         (MemoryStore::new(), Scope::new("bench").expect("a scope"), Duration::from_hours(24));
@@ -122,9 +117,14 @@ async fn fill(store: &dyn Admin, records: usize) {
         .await
         .expect("it ends");
     let model = memory.find(&request.id).await.expect("a read").expect("a record");
-    for _ in 0..records / 200 {
+    let pages = u32::try_from(records / 200).expect("a million");
+    for page in 0..pages {
         let operations: Vec<_> = (0..200).map(|_| OperationId::random()).collect();
-        let record = |&operation| Row::Record(Record { id: id(), operation, ..model.clone() }.into());
+        let later = day * page / pages;
+        let (created_at, expires_at) = (model.created_at + later, model.expires_at + later);
+        let record = |&operation| {
+            Row::Record(Record { id: id(), operation, created_at, expires_at, ..model.clone() }.into())
+        };
         let message = |&operation| {
             let mut it = StoredMessage::default();
             (it.id, it.operation, it.payload) = (Uuid::new_v4(), Some(operation), vec![b'x'; 200].into());

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::TryStreamExt as _;
 use idem_core::{
-    KeyStatus, Scope, StoredResponse,
+    KeyId, KeyStatus, Scope, StoredResponse,
     admin::Erased,
     error::StoreErrorKind,
     outbox::OutboxStore as _,
@@ -49,8 +49,12 @@ const INDEX: &str = "CREATE INDEX IF NOT EXISTS idempotency_key_answer ON idempo
 const OLD: &str = "SELECT id FROM idempotency_key INDEXED BY idempotency_key_answer
   WHERE ended_at IS NOT NULL AND created_at > 0 AND ended_at <= $1 ORDER BY ended_at LIMIT $2";
 
-const OF_SCOPE: &str = "SELECT id, scope, key, ended_at IS NULL AS is_open, fingerprint = $3 AS is_tombstone
-  FROM idempotency_key WHERE scope = $1 AND key > $2 ORDER BY key LIMIT $4";
+/// Reads only an index.
+const OF_SCOPE: &str = "SELECT id FROM idempotency_key WHERE scope = $1";
+
+/// A row may have been swept since, and its number given to another scope.
+const PAGE: &str = "SELECT id, scope, key, ended_at IS NULL AS is_open, fingerprint = $3 AS is_tombstone
+  FROM idempotency_key NOT INDEXED WHERE id IN (SELECT value FROM json_each($2)) AND scope = $1";
 
 /// The rows that name a scope, each with whether it goes, and the statement that deletes those that do.
 const DECISIONS: [&str; 2] = [
@@ -82,17 +86,25 @@ impl SqliteStore {
     }
 
     pub(super) async fn erase(&self, scope: &Scope, dry_run: bool) -> Result<Erased, Failure> {
-        let (database, mut erased, mut after) = (&self.database, Erased::default(), Some(String::new()));
-        while let Some(key) = after {
-            after = if dry_run {
-                page(scope, &key, &mut erased, &mut *database.read().await?).await?.1
+        let (database, mut erased) = (&self.database, Erased::default());
+        let of_scope = sqlx::query_scalar(OF_SCOPE).bind(scope.as_str());
+        let mut rows: Vec<i64> = of_scope.fetch_all(&mut *database.read().await?).await?;
+        // In their stored order, the rows of a transaction share pages, and so do their entries in the indexes of times.
+        rows.sort_unstable();
+        let mut open = Vec::new();
+        for rows in rows.chunks(AT_ONCE) {
+            if dry_run {
+                page(scope, rows, &mut erased, &mut open, &mut *database.read().await?).await?;
             } else {
                 let mut write = database.write().await?;
-                let (ids, last) = page(scope, &key, &mut erased, &mut write).await?;
+                let ids = page(scope, rows, &mut erased, &mut open, &mut write).await?;
                 entomb(&ids, state::erased_failure(scope), None, &mut write).await?;
                 write.end(database, !ids.is_empty()).await?;
-                last
-            };
+            }
+        }
+        open.sort_unstable_by(|a, b| a.key().as_str().cmp(b.key().as_str()));
+        for id in &open {
+            erased.leave_open(id);
         }
         (erased.decisions, _) = self.delete(DECISIONS, scope, dry_run).await?;
         (erased.messages, erased.unpublished) = self.delete(MESSAGES, scope, dry_run).await?;
@@ -144,24 +156,25 @@ impl SqliteStore {
     }
 }
 
-/// Counts the next records of a scope. Returns those with content that have ended, and the last key.
+/// Counts the records of a scope among these rows, and adds the open ones to `open`. Returns those with content that have ended.
 async fn page(
     scope: &Scope,
-    after: &str,
+    rows: &[i64],
     erased: &mut Erased,
+    open: &mut Vec<KeyId>,
     tx: &mut SqliteConnection,
-) -> Result<(Vec<i64>, Option<String>), Failure> {
-    let query = sqlx::query(OF_SCOPE).bind(scope.as_str()).bind(after).bind(&TOMBSTONE[..]);
-    let (rows, mut ids) = (query.bind(row::number(AT_ONCE)).fetch_all(tx).await?, Vec::new());
+) -> Result<Vec<i64>, Failure> {
+    let query = sqlx::query(PAGE).bind(scope.as_str()).bind(json!(rows).to_string()).bind(&TOMBSTONE[..]);
+    let (rows, mut ids) = (query.fetch_all(tx).await?, Vec::new());
     for row in &rows {
         if row.try_get("is_open")? {
-            erased.leave_open(&row::id(row)?);
+            open.push(row::id(row)?);
         } else if !row.try_get::<bool, _>("is_tombstone")? {
             ids.push(row.try_get("id")?);
         }
     }
     erased.records += ids.len() as u64;
-    Ok((ids, rows.last().map(|row| row.try_get("key")).transpose()?))
+    Ok(ids)
 }
 
 /// Only a failed record is read, and a damaged one may have done something. Those that have get the response
