@@ -9,11 +9,13 @@
 
 mod by_hand;
 mod full_stream;
+mod held;
 mod ours;
 
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use idem::{PostgresStore, SqliteStore};
 use idem_test_support::Postgres;
 use sqlx::{PgPool, postgres::PgPoolOptions};
 use tokio::time::Instant;
@@ -47,11 +49,12 @@ struct Plan {
     rounds: usize,
     transactions: usize,
     relayed: usize,
+    held: usize,
 }
 
 impl Plan {
-    const FULL: Self = Self { fsync: "on", rounds: 11, transactions: 1600, relayed: 10_000 };
-    const TINY: Self = Self { fsync: "off", rounds: 1, transactions: IN_FLIGHT, relayed: 200 };
+    const FULL: Self = Self { fsync: "on", rounds: 11, transactions: 1600, relayed: 10_000, held: 100_000 };
+    const TINY: Self = Self { fsync: "off", rounds: 1, transactions: IN_FLIGHT, relayed: 200, held: 1000 };
 }
 
 #[derive(Clone, Copy)]
@@ -116,6 +119,36 @@ async fn measure(plan: Plan) {
     line(&format!("behind {} for a full stream", plan.relayed), &Spread::of(behind.clone()), 1);
     line("  behind / alone", &Spread::of_ratios(&behind, &alone), 1);
     pool.close().await;
+    beside_held_messages(&plan, &server).await;
+}
+
+async fn beside_held_messages(plan: &Plan, server: &Postgres) {
+    /// The transactions of the two stores have no common trait.
+    macro_rules! measure_on {
+        ($name:literal, $store:ident, $urls:expr) => {
+            println!("\nhealthy events a second, on {}", $name);
+            let open = async |url: String| {
+                let store = $store::connect(&url).await.expect("a store");
+                store.migrate().await.expect("the tables");
+                store
+            };
+            let [first, second] = $urls;
+            let add = async |store: &$store, messages| {
+                let mut tx = store.pool().begin().await.expect("a transaction");
+                store.outbox().add_all(&mut tx, messages).await.expect("they are added");
+                tx.commit().await.expect("a commit");
+            };
+            held::measure(plan, [open(first).await, open(second).await], add).await;
+        };
+    }
+    let databases = [server.database().await, server.database().await];
+    measure_on!("Postgres", PostgresStore, databases.each_ref().map(idem_test_support::Database::url));
+    let folder = tempfile::tempdir().expect("a folder");
+    measure_on!(
+        "SQLite",
+        SqliteStore,
+        ["held", "empty"].map(|name| format!("sqlite://{}/{name}.db", folder.path().display()))
+    );
 }
 
 fn line(name: &str, spread: &Spread, digits: usize) {

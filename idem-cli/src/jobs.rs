@@ -123,7 +123,7 @@ async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs
     }
     if action != JobAction::Retry {
         let ended = plan.jobs.iter().filter(|it| changed.contains(&it.id));
-        writeln!(text, "{}", Vec::from_iter(ended.map(JobLine::label)).join(" "))?;
+        writeln!(text, "{}", ended.map(JobLine::label).collect::<Vec<_>>().join(" "))?;
     }
     let jobs = counted(changed.len() as u64, "job", "jobs");
     match action {

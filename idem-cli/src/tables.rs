@@ -108,6 +108,10 @@ fn advice(warning: Warning) -> &'static str {
             "the default isolation level is higher, but `begin` and `step` use READ COMMITTED; protect what they \
              read with a conditional UPDATE, or with SELECT ... FOR UPDATE"
         }
+        Warning::Subscribed => {
+            "a logical subscription writes these tables; start no process here until it has ended, or jobs and \
+             operations run on both servers"
+        }
         _ => "see the documentation of `idem_postgres::Warning`",
     }
 }

@@ -5,6 +5,7 @@
 //! Authors of stores start at [`OutboxStore`].
 
 mod delivery;
+mod floors;
 mod job_commits;
 pub(crate) mod message;
 mod publisher;
@@ -14,6 +15,8 @@ mod store;
 mod stored;
 
 pub use delivery::{INBOX_RETENTION, check_delivery};
+#[doc(hidden)]
+pub use floors::{DueTimes, Floors};
 #[doc(hidden)]
 pub use job_commits::JobCommits;
 pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};

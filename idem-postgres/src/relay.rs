@@ -2,6 +2,7 @@
 
 mod backlog;
 mod claim;
+mod due_times;
 mod operators;
 mod wake;
 
@@ -34,7 +35,8 @@ impl OutboxStore for Unencrypted {
         request: &BatchRequest,
         cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        cursor.state::<Place>().claim(self, request).await
+        let floors = cursor.floors();
+        cursor.state::<Place>().claim(self, request, &floors).await
     }
 
     async fn mark_published(

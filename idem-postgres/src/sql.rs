@@ -36,7 +36,7 @@ mod tombstones;
 mod write_sets;
 
 pub(crate) use catalogue::{Catalogue, Sql};
-pub(crate) use session::{BACKEND, STANDBYS, distributed};
+pub(crate) use session::{BACKEND, BACKEND_AS_TEXT, STANDBYS, distributed};
 
 /// The kind of tables for which a statement is written. Both forms have the same parameters and results.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,11 +65,12 @@ statements! {
     FastCheckpoint FastComplete FastFence
     Resolve Decisions Sweep Flag Stuck Find
     CheckpointParts ResolveParts FindParts SweepParts Privileges
-    KeyStatus Cancel Entomb EntombParts OfScope OldAnswers SweepDecisions EraseParts EraseDecisions EraseMessages
+    KeyStatus Cancel Entomb EntombParts OfScope OldAnswers SweepDecisions EraseParts EraseDecisions
+    EmittedMessages DeletePublished
     ExportRecords ExportDecided ExportEvents ExportQueues ExportMessages
     ImportRecords ImportDecisions ImportEvents ImportMessages
     InboxOnce InboxSweep
-    OutboxAdd OutboxClaim OutboxBacklog OutboxMark OutboxRemove OutboxFail OutboxGiveBack
+    OutboxAdd OutboxClaim OutboxBacklog OutboxFirstDue OutboxCountDue OutboxMark OutboxRemove OutboxFail OutboxGiveBack
     DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDelete OutboxDepth OutboxSweep
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
     ListNewest ListInScope ListInProgress ListWindow CountScope CountBegun CountStates MessagesOf

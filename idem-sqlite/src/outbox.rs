@@ -1,10 +1,12 @@
 //! The outbox: messages that are committed together with the rows that they report.
 
+mod claim;
 mod jobs;
 mod store;
 
 use idem_core::{Error, error::StoreError, store::OperationId};
-use sqlx::{Sqlite, SqliteConnection, Transaction};
+use sqlx::{Row as _, Sqlite, SqliteConnection, Transaction, sqlite::SqliteRow};
+use uuid::Uuid;
 
 use crate::{
     Message, MessageId, SqliteStore,
@@ -89,4 +91,13 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8) ON CONFLICT (id) DO NOTHING";
         .bind(&message.payload()[..])
         .bind(message.not_before().map_or(now, |time| clock::stored(time).max(now)));
     query.execute(tx).await.map(drop).map_err(|error| Failure::of_application(error).of(ADD))
+}
+
+/// SQLite takes a list as JSON.
+fn list(items: &[impl ToString]) -> String {
+    items.iter().map(ToString::to_string).collect::<serde_json::Value>().to_string()
+}
+
+fn id(row: &SqliteRow) -> Result<MessageId, Failure> {
+    Uuid::try_parse(row.try_get("id")?).map(MessageId::from).map_err(|_| Failure::column("id"))
 }

@@ -11,6 +11,7 @@ mod bank;
 
 #[path = "../queued"]
 mod sqlite {
+    mod backlog;
     mod delays;
     mod file;
     mod rules;
@@ -18,5 +19,5 @@ mod sqlite {
     mod shop;
     mod tries;
 
-    use file::{Place, Store, elapse, open};
+    use file::{FILL_OUTBOX, Place, Store, elapse, open};
 }

@@ -17,6 +17,7 @@ mod postgres {
 
     use idem_test_support::{Database, elapse_all, postgres};
 
+    mod backlog;
     mod delays;
     mod rules;
     mod schedule;
@@ -25,6 +26,11 @@ mod postgres {
 
     type Store = idem::PostgresStore;
     type Place = Database;
+
+    /// Adds `$1` messages with the order key `held`.
+    const FILL_OUTBOX: &str = "
+        INSERT INTO idempotency_key_outbox (id, seq, topic, order_key, content_type, headers, payload, created_at, due_at)
+        SELECT gen_random_uuid(), 5e15 + n, 'held', 'held', 'a/b', '\\x01', '', now(), now() FROM generate_series(1, $1) n";
 
     async fn open() -> (Store, Place) {
         let database = postgres().database().await;

@@ -114,7 +114,7 @@ impl JobPlan {
         match &*self.jobs {
             [only] => format!("{} the job {} ({})?", self.verb(), only.label(), only.job),
             jobs => {
-                let states = BTreeSet::from_iter(jobs.iter().map(|line| line.state));
+                let states: BTreeSet<_> = jobs.iter().map(|line| line.state).collect();
                 format!("{} {} {} jobs?", self.verb(), jobs.len(), Vec::from_iter(states).join(" or "))
             }
         }

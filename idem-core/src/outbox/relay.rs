@@ -74,6 +74,10 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 /// [`OutboxStore::retry_dead_letters`], unless the relay may [skip](Self::skip_dead_letters) it. A message that is published again,
 /// also after a crash, can arrive out of order.
 ///
+/// Beside a backlog of 2,000 or more due messages that it cannot take, a running relay reads that backlog only once in
+/// 1 to 60 s, depending on its size. A message that anything but this relay frees, or whose transaction commits more than 5 s after
+/// adding it, can then wait so long. What the relay frees itself, it finds at once, and so does a new [pass](Self::pass).
+///
 /// # Failures
 ///
 /// If publishing fails, panics or takes too long, it is tried again after 1 s, 2 s, 4 s and so on, up to 15 minutes, by the
@@ -261,7 +265,8 @@ impl Relay {
         self
     }
 
-    /// Publishes events and runs jobs until no message is due, or until it has claimed a thousand batches. It also
+    /// Publishes events and runs jobs until no message is due, or until it has claimed a thousand batches. It
+    /// may miss a message that others free or commit late while it runs. It
     /// tries the paused topics, and leaves the jobs for which no permit is free. It returns when all results are recorded.
     ///
     /// # Errors
@@ -271,7 +276,7 @@ impl Relay {
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
         self.health().resume();
-        let wakes = Wakes::default();
+        let wakes = Wakes::new();
         if self.own_jobs().next().is_none() {
             return self.publish_events(&|| false, &wakes).await;
         }
@@ -307,7 +312,7 @@ impl Relay {
                 break;
             }
             let began = Instant::now();
-            let published = batch::publish(self, &mut cursor, turn_until.is_some(), stops).await?;
+            let published = batch::publish(self, wakes, &mut cursor, turn_until.is_some(), stops).await?;
             let Some(Batch { report: batch, has_left_some, has_order_keys }) = published else {
                 wakes.note_empty_search(began);
                 if turn_until.is_some() || self.health().first_tries().is_empty() {
@@ -387,7 +392,7 @@ impl Task for Relay {
     /// Publishes messages until it has to stop, and then finishes the batch that has begun, but begins no further job.
     /// A failed pass is logged, and the next one starts after the pause.
     async fn run(self: Box<Self>, stop: Stop) {
-        let wakes = Wakes::default();
+        let wakes = Wakes::new();
         let events = self.run_events(stop.clone(), &wakes);
         if self.own_jobs().next().is_none() {
             return events.await;

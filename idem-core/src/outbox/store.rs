@@ -7,7 +7,7 @@ use bytes::Bytes;
 use uuid::Uuid;
 
 use super::{
-    MessageId, Outgoing,
+    Floors, MessageId, Outgoing,
     message::{FIELD, context},
 };
 use crate::{
@@ -137,14 +137,24 @@ impl BatchRequest {
 
 /// A store's own state between two calls of a relay.
 #[derive(Debug, Default)]
-pub struct Cursor(Option<Box<dyn Any + Send>>);
+pub struct Cursor {
+    state: Option<Box<dyn Any + Send>>,
+    /// They outlast a pass.
+    pub(super) floors: Floors,
+}
 
 impl Cursor {
     /// Returns the state. It starts as the default, and again if the last call asked for another type.
     pub fn state<T: Any + Default + Send>(&mut self) -> &mut T {
-        self.0.take_if(|state| !state.is::<T>());
-        let state = self.0.get_or_insert_with(|| Box::<T>::default());
+        self.state.take_if(|state| !state.is::<T>());
+        let state = self.state.get_or_insert_with(|| Box::<T>::default());
         state.downcast_mut().unwrap_or_else(|| unreachable!("another type was removed"))
+    }
+
+    /// Returns where the relay's searches may begin. Not a stable interface.
+    #[doc(hidden)]
+    pub fn floors(&self) -> Floors {
+        self.floors.clone()
     }
 }
 

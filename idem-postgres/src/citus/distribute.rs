@@ -10,7 +10,7 @@ use super::layout::Layout;
 use crate::{
     Distribution, PostgresStore,
     connection::{BEGIN, Backend, Failure, Kind, after_sending, in_time},
-    sql::BACKEND,
+    sql::BACKEND_AS_TEXT,
 };
 
 const CALL: &str = "distribute";
@@ -103,7 +103,7 @@ impl PostgresStore {
     /// The copy may take any time, as long as the server shows its session.
     async fn run_script(&self, script: String) -> Result<(), Failure> {
         let mut connection = self.sessions.connect().await?;
-        let begin = connection.fetch_one(AssertSqlSafe(format!("{BEGIN}; SELECT {BACKEND}")));
+        let begin = connection.fetch_one(AssertSqlSafe(format!("{BEGIN}; SELECT {BACKEND_AS_TEXT}")));
         let row = in_time(Instant::now() + self.settings.call_timeout, begin).await?;
         let backend = Backend::of(&row).map_err(after_sending)?;
         tokio::select! {

@@ -286,6 +286,8 @@ pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> F
             Failure::Is(Unknown, error)
         }
         ("40001" | "40P01", _) => Failure::Again(error),
+        // `ON CONFLICT` does not cover the second index of a `REINDEX CONCURRENTLY`. A repeat sees the other row.
+        ("23505", _) if is_of_reindex(&error) => Failure::Again(error),
         ("55P03", _) => Failure::Locked(error),
         // A pooler or a DISCARD removed the prepared statement, or a statement of another client has its name. Or the connection
         // still leads to a server that is no primary any more.
@@ -300,6 +302,11 @@ pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> F
         // Missing resources, actions of operators, triggers, the state of the transaction, and the rest.
         _ => Failure::Is(Unavailable, error),
     }
+}
+
+/// The message has the name of the index in every language.
+fn is_of_reindex(error: &sqlx::Error) -> bool {
+    Refusal::of(error).is_some_and(|it| ["_ccnew", "_ccold"].iter().any(|suffix| it.message.contains(suffix)))
 }
 
 #[cfg(test)]

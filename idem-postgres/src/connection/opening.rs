@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     settings::Settings,
-    sql::{self, BACKEND, STANDBYS},
+    sql::{self, BACKEND_AS_TEXT, STANDBYS},
 };
 
 /// The connections that may be opened at once, each before the one that it replaces is closed.
@@ -169,7 +169,8 @@ impl Opener {
                 tracing::warn!(
                     size = self.server.pool.options().get_max_connections(),
                     "Postgres is behind a pooler, whose limit is unknown; the pools of all processes have to fit into \
-                     its sessions, or in transaction mode into its limit of clients"
+                     its sessions, or in transaction mode into its limit of clients. If there is no pooler, a hook of \
+                     the pool has changed plan_cache_mode or enable_mergejoin"
                 );
             }
             self.has_names.store(are_tracked, Ordering::Relaxed);
@@ -200,7 +201,7 @@ impl Opener {
         let question = |may_switch: &str| {
             AssertSqlSafe(format!(
                 "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
-               AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND}, {STANDBYS},
+               AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND_AS_TEXT}, {STANDBYS},
                NOT pg_is_in_recovery() AS is_primary, {INSTALLED}, {may_switch} AS may_switch,
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
             ))

@@ -39,7 +39,8 @@ SELECT NOT pg_is_in_recovery(), current_setting('transaction_read_only') = 'off'
   count(*) FILTER (WHERE wait_event = 'SyncRep' AND state_change < now() - interval '100 ms') > 0,
   array_agg(pid),
   coalesce(array_agg(left(query, 200)) FILTER (WHERE state = 'active' AND state_change < now() - interval '100 ms'), '{}'),
-  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
+  pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started
 FROM pg_stat_activity WHERE datname = current_database()";
 
 /// The time for a new connection and its first answer.
@@ -76,8 +77,12 @@ pub(crate) struct Backend {
 
 impl Backend {
     pub(crate) fn of(row: &PgRow) -> Result<Self, sqlx::Error> {
-        let started: Vec<u8> = row.try_get("started")?;
-        Ok(Self { pid: row.try_get("pid")?, started: started.try_into().map_or(0, i64::from_be_bytes) })
+        let started = match row.try_get::<&[u8], _>("started") {
+            Ok(bytes) => bytes.try_into().map_or(0, i64::from_be_bytes),
+            // A simple query has it as a number.
+            Err(_) => row.try_get("started")?,
+        };
+        Ok(Self { pid: row.try_get("pid")?, started })
     }
 }
 
@@ -123,6 +128,7 @@ pub(crate) struct Server {
     /// The last look, with its beginning and its end. All who wait share it.
     last: Mutex<Option<(Look, Instant, Instant)>>,
     pub(super) probed: LastTime,
+    asked: LastTime,
     /// A look has met the limit of connections.
     pub(super) refused: LastTime,
 }
@@ -140,6 +146,7 @@ impl Server {
             started: 0.into(),
             last: Mutex::default(),
             probed: LastTime::default(),
+            asked: LastTime::default(),
             refused: LastTime::default(),
         }
     }
@@ -216,6 +223,15 @@ impl Server {
     pub(super) async fn probe(&self) {
         if self.last.try_lock().is_ok() {
             self.look_after(Duration::ZERO).await;
+        }
+    }
+
+    /// Asks which server is the primary, after a transaction has named another one. Connections to a pooler outlive a
+    /// server, so nothing else may tell of the new one.
+    pub(super) fn ask_for_primary(self: &Arc<Self>) {
+        if self.asked.renew_after(self.moment()) {
+            let server = Arc::clone(self);
+            self.home.runtime().spawn(async move { server.probe().await });
         }
     }
 

@@ -5,7 +5,7 @@ mod session;
 use std::{
     collections::BTreeMap,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use sqlx::postgres::{PgConnection, PgPool};
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, oneshot},
-    time::{Instant, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{
@@ -36,6 +36,10 @@ const USUAL: usize = 2;
 /// After a call has waited for this long, the store opens another connection. While the pool has no free place, one of
 /// them is closed in each of these spans, and its place goes to the next in the pool's queue.
 const STRAIN: Duration = Duration::from_millis(100);
+
+/// After the last such wait, additional connections stay for this long, unless the pool needs their places. Otherwise calls that
+/// come in waves would cause a login each.
+const KEPT_FOR: Duration = Duration::from_secs(5);
 
 /// The connections that only this store uses. Each takes a place of the application's pool.
 ///
@@ -68,6 +72,8 @@ struct State {
     abandoned: usize,
     /// The moment at which an additional connection last gave its place back.
     returned: Option<Instant>,
+    /// The moment at which a call last waited long. While it is set, a task closes the additional connections in time.
+    strained: Option<Instant>,
     /// The moment at which a connection last broke. The others may have broken with it.
     broken: Option<Instant>,
     is_closed: bool,
@@ -294,7 +300,11 @@ impl Sessions {
         {
             state.open += 1;
             state.opening += 1;
+            let is_first = state.open > self.0.usual() && state.strained.replace(Instant::now()).is_none();
             drop(state);
+            if is_first {
+                self.runtime().spawn(close_additional(Arc::downgrade(&self.0)));
+            }
             self.opened(None);
         }
     }
@@ -325,7 +335,7 @@ impl Sessions {
         if !own.is_ready {
             state.broken = Some(Instant::now());
         }
-        let is_additional = state.open - state.opening > shared.usual();
+        let is_additional = state.open - state.opening > shared.usual() && !shared.keeps_additional(&state);
         let is_due = |since: Option<Instant>| since.is_none_or(|since| since.elapsed() >= STRAIN);
         let is_spare = is_due(state.returned) && (state.waiting.is_empty() || self.server().is_busy());
         if own.is_awaited && self.server().standby.is_synchronous() {
@@ -354,12 +364,33 @@ impl Shared {
         self.opener.is_direct() && !self.opener.citus.is_distributed()
     }
 
+    fn keeps_additional(&self, state: &State) -> bool {
+        state.strained.is_some_and(|at| at.elapsed() < KEPT_FOR) && !self.opener.server.is_busy()
+    }
+
     fn usual(&self) -> usize {
         usual(self.most, self.has_groups())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Closes the additional connections that are idle, once they are no longer kept. The others are closed when they come back.
+async fn close_additional(shared: Weak<Shared>) {
+    loop {
+        sleep_until(Instant::now() + STRAIN).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let mut state = shared.state();
+        if shared.keeps_additional(&state) {
+            continue;
+        }
+        while state.open - state.opening > shared.usual() && state.idle.pop().is_some() {
+            state.open -= 1;
+        }
+        state.strained = None;
+        return;
     }
 }
 
@@ -391,7 +422,9 @@ impl Drop for Opening {
         match mem::replace(&mut self.opened, Err(failure)) {
             Ok(own)
                 if !state.is_closed
-                    && (state.open <= self.sessions.0.usual() || !state.waiting.is_empty()) =>
+                    && (state.open <= self.sessions.0.usual()
+                        || !state.waiting.is_empty()
+                        || self.sessions.0.keeps_additional(&state)) =>
             {
                 state.idle.push(own);
                 drop(state);

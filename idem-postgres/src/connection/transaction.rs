@@ -159,6 +159,9 @@ impl Tx {
         let row = rows.pop().ok_or_else(|| Failure::unsent(sqlx::Error::RowNotFound))?;
         self.backend = Backend::of(&row).map_err(Failure::unsent)?;
         self.origin = self.server.origin_of(&row).map_err(Failure::unsent)?;
+        if ![0, self.backend.started].contains(&self.server.started()) {
+            self.server.ask_for_primary();
+        }
         Ok(row)
     }
 

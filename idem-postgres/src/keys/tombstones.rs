@@ -147,21 +147,20 @@ impl PostgresStore {
         // A role without rights on the parts must get an error, and no report that all is erased.
         let (exists, parts) = ("SELECT WHERE to_regclass($1) IS NOT NULL", self.settings.beside("part"));
         let has_parts = !self.call(kind).inspect(exists, |query| query.bind(&parts)).await?.is_empty();
+        let mut operations = Vec::new();
         while let Some(key) = after {
-            after = self.erase_page(scope, &key, (has_parts, dry_run), &mut erased).await?;
+            after = self.erase_page(scope, &key, (has_parts, dry_run), &mut erased, &mut operations).await?;
         }
-        let beside = [Statement::EraseParts, Statement::EraseDecisions, Statement::EraseMessages];
+        let beside = [Statement::EraseParts, Statement::EraseDecisions];
         for statement in beside.into_iter().filter(|it| has_parts || *it != Statement::EraseParts) {
             let rows =
                 self.call(kind).answer(statement, |query| query.bind(scope.as_str()).bind(!dry_run)).await?;
             let row = Columns::of(rows.first().ok_or_else(|| restless(kind))?, kind.label());
             if statement == Statement::EraseDecisions {
                 erased.decisions = row.count("erased")?;
-            } else if statement == Statement::EraseMessages {
-                erased.messages = row.count("erased")?;
-                erased.unpublished = row.count("messages")? - erased.messages;
             }
         }
+        self.erase_messages(operations, dry_run, &mut erased).await?;
         if dry_run {
             return Ok(erased);
         }
@@ -173,6 +172,54 @@ impl PostgresStore {
         // Also if nothing was found: an earlier call may have stopped here, or a sweep may have left samples.
         self.replace_samples(has_parts).await;
         Ok(erased)
+    }
+
+    /// Reads the outbox page by page, and deletes the published messages of these operations.
+    async fn erase_messages(
+        &self,
+        mut operations: Vec<Uuid>,
+        dry_run: bool,
+        erased: &mut Erased,
+    ) -> Result<(), StoreError> {
+        const READ: i64 = 5_000;
+        const DELETED: usize = 1_000;
+        let kind = Kind::EraseScope;
+        operations.sort_unstable();
+        let mut next = (!operations.is_empty()).then_some(Uuid::nil());
+        while let Some(from) = next.take() {
+            let rows = self
+                .call(kind)
+                .answer(Statement::EmittedMessages, |query| query.bind(from).bind(READ))
+                .await?;
+            let mut published = Vec::new();
+            for row in rows.iter().map(|row| Columns::of(row, kind.label())) {
+                let id: Uuid = row.value("id")?;
+                next = id.as_u128().checked_add(1).map(Uuid::from_u128);
+                if row
+                    .value::<Option<Uuid>>("operation")?
+                    .is_none_or(|it| operations.binary_search(&it).is_err())
+                {
+                    continue;
+                }
+                if row.value("is_published")? {
+                    published.push(id);
+                } else {
+                    erased.unpublished += 1;
+                }
+            }
+            for ids in published.chunks(DELETED) {
+                let mut deleted = ids.len() as u64;
+                if !dry_run {
+                    let rows =
+                        self.call(kind).answer(Statement::DeletePublished, |query| query.bind(ids)).await?;
+                    deleted = counted(&rows, kind, "erased")?;
+                }
+                // The others were emitted again, or swept. Either way, the next erase finds out.
+                erased.messages += deleted;
+                erased.unpublished += ids.len() as u64 - deleted;
+            }
+        }
+        Ok(())
     }
 
     /// Takes erased content out of `pg_stats`, under a lock that stops no read or write. The server skips a
@@ -194,6 +241,7 @@ impl PostgresStore {
         after: &str,
         (has_parts, dry_run): (bool, bool),
         erased: &mut Erased,
+        operations: &mut Vec<Uuid>,
     ) -> Result<Option<String>, StoreError> {
         let kind = Kind::EraseScope;
         for _ in 0..ATTEMPTS {
@@ -216,6 +264,9 @@ impl PostgresStore {
             if replaced == found {
                 for id in &open {
                     erased.leave_open(id);
+                }
+                for row in &rows {
+                    operations.push(Columns::of(row, kind.label()).value("operation")?);
                 }
                 return rows.last().map(|row| Columns::of(row, kind.label()).value("key")).transpose();
             }

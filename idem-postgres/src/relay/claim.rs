@@ -4,11 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _},
+    outbox::{BatchRequest, ClaimedMessage, Floors, OutboxStore as _},
 };
 use uuid::Uuid;
 
-use super::{RELAY, backlog::Backlogs};
+use super::{RELAY, backlog::Backlogs, due_times::Times};
 use crate::{
     Outgoing, PostgresStore,
     connection::{Bound, Columns, Kind, micros},
@@ -38,7 +38,8 @@ struct Batch {
     messages: Vec<ClaimedMessage>,
     /// The order keys with a message that cannot be published yet.
     stopped: BTreeSet<String>,
-    /// The latest due time of these messages before the claim, in microseconds since 1970.
+    /// The earliest and the latest due time of these messages before the claim, in microseconds since 1970.
+    due_from: Option<i64>,
     due_until: Option<i64>,
 }
 
@@ -49,13 +50,14 @@ impl Place {
         &mut self,
         store: &PostgresStore,
         request: &BatchRequest,
+        floors: &Floors,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         self.backlogs.read_ahead(store, request.limit).await?;
-        let mut batch = self.take(store, request).await?;
+        let mut batch = self.search(store, request, floors).await?;
         // A late commit may lie before this place, and stop its key.
         if batch.due_until.is_none() && self.has_claimed {
             *self = Self::default();
-            batch = self.take(store, request).await?;
+            batch = self.search(store, request, floors).await?;
         }
         if batch.due_until.is_none() {
             return Ok(None);
@@ -74,7 +76,31 @@ impl Place {
         Ok(Some(batch.messages))
     }
 
-    async fn take(&self, store: &PostgresStore, request: &BatchRequest) -> Result<Batch, StoreError> {
+    /// Without a place to go on from, it begins behind the backlog that the relay cannot take.
+    async fn search(
+        &self,
+        store: &PostgresStore,
+        request: &BatchRequest,
+        floors: &Floors,
+    ) -> Result<Batch, StoreError> {
+        if let Some(from) = self.from {
+            return self.take(store, request, from).await;
+        }
+        let floor = floors.floor(request, &Times(store)).await?;
+        let batch = self.take(store, request, floor.unwrap_or_default()).await?;
+        // The keys that were left out may be free again.
+        if self.stopped.is_empty() {
+            floors.note_search(request, floor, batch.due_from, &Times(store)).await;
+        }
+        Ok(batch)
+    }
+
+    async fn take(
+        &self,
+        store: &PostgresStore,
+        request: &BatchRequest,
+        from: i64,
+    ) -> Result<Batch, StoreError> {
         let without: Vec<_> = self.stopped.iter().cloned().collect();
         let (keys, floors) = self.backlogs.floors();
         let bind = |query: Bound<'static>| {
@@ -84,7 +110,7 @@ impl Place {
                 .bind(i64::from(request.limit))
                 .bind(request.skip_dead_letters)
                 .bind(&without)
-                .bind(self.from.unwrap_or_default())
+                .bind(from)
                 .bind(&request.paused_topics)
                 .bind(&keys)
                 .bind(&floors)
@@ -94,7 +120,9 @@ impl Place {
         let mut batch = Batch::default();
         for row in store.call(Kind::Relay).answer(Statement::OutboxClaim, bind).await? {
             let columns = Columns::of(&row, RELAY);
-            batch.due_until = batch.due_until.max(Some(columns.value::<i64>("due_at")?));
+            let due_at: i64 = columns.value("due_at")?;
+            batch.due_from = Some(batch.due_from.map_or(due_at, |from| from.min(due_at)));
+            batch.due_until = batch.due_until.max(Some(due_at));
             if columns.value("claimed")? {
                 batch.messages.push(claimed(&columns)?);
             } else {

@@ -40,6 +40,7 @@ SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writ
   EXISTS (SELECT FROM t, unnest(rights) r WHERE suffix = '_part' AND NOT has_table_privilege(id, r)) AS lacks_parts,
   EXISTS (SELECT FROM t WHERE suffix = '_part' AND row_security_active(id)) AS filters_parts,
   EXISTS (SELECT FROM t WHERE relpersistence = 'u') AS unlogged, EXISTS (SELECT FROM t WHERE suffix = '') AS has_keys,
+  EXISTS (SELECT FROM t JOIN pg_subscription_rel s ON s.srrelid = t.id) AS subscribed,
   EXISTS (SELECT FROM pg_class WHERE relname = $2 || '_migration'
           AND NOT has_schema_privilege(relnamespace, 'USAGE')) AS hidden,
   ARRAY(SELECT name FROM t WHERE suffix <> '_part' AND row_security_active(id)) AS filtered,
@@ -156,6 +157,7 @@ impl PostgresStore {
             (is("unlogged")?, Warning::UnloggedTable),
             (settings.schema_found && is("hidden")?, Warning::HiddenTables),
             (is("lacks_parts")? || is("filters_parts")?, Warning::PartsDenied),
+            (is("subscribed")?, Warning::Subscribed),
             (self.has_higher_isolation().await, Warning::IsolationLowered),
         ];
         let mut warnings: Vec<_> =

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::{
     connection::{BEGIN, Backend, DENIED, Failure, after_sending, in_time, refusal},
     settings::{LOG, Settings},
-    sql::BACKEND,
+    sql::BACKEND_AS_TEXT,
     store::PostgresStore,
 };
 
@@ -155,7 +155,8 @@ impl PostgresStore {
         };
         let until = Instant::now() + self.settings.call_timeout;
         let mut transaction = in_time(until, connection.begin_with(BEGIN)).await?;
-        let row = in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND}")))).await?;
+        let row =
+            in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND_AS_TEXT}")))).await?;
         let backend = Backend::of(&row).map_err(after_sending)?;
         // A migration may take any time, as long as the server shows its session.
         let applied = tokio::select! {

@@ -43,4 +43,7 @@ pub enum Warning {
     /// The default isolation level is above READ COMMITTED, which `begin` and `step` use all the same. Protect
     /// what they read with a conditional `UPDATE`, or with `SELECT … FOR UPDATE`.
     IsolationLowered,
+    /// A logical subscription writes these tables. A relay or a worker here runs the jobs and operations of the source a
+    /// second time. Start them only after the source has stopped, and drop the subscription.
+    Subscribed,
 }

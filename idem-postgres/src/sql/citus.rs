@@ -35,18 +35,19 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
         | S::SearchContentParts | S::SearchEffect | S::SearchEffectParts | S::ListInProgress | S::CountStates
+        | S::OutboxClaim
         // Each names one key, or needs nothing that Citus lacks.
         | S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
         | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions | S::KeyStatus | S::Cancel
         | S::Entomb | S::EntombParts | S::OfScope | S::OldAnswers | S::SweepDecisions | S::EraseParts
-        | S::EraseDecisions | S::EraseMessages | S::ExportRecords | S::ExportDecided | S::ImportRecords
+        | S::EraseDecisions | S::DeletePublished | S::ExportRecords | S::ExportDecided | S::ImportRecords
         | S::ImportDecisions | S::ListNewest | S::ListInScope | S::ListWindow | S::CountScope | S::CountBegun
         // These tables have a single shard.
-        | S::InboxSweep | S::OutboxAdd | S::OutboxClaim | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove
+        | S::InboxSweep | S::OutboxAdd | S::OutboxBacklog | S::OutboxMark | S::OutboxRemove
         | S::OutboxFail | S::OutboxGiveBack | S::DeadLetters | S::OutboxAgain | S::OutboxRetry
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep | S::ExportEvents | S::ExportQueues
         | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf | S::OutboxDelete | S::WaitingJobs
-        | S::DeadJobs | S::FindMessages
+        | S::DeadJobs | S::FindMessages | S::OutboxFirstDue | S::OutboxCountDue | S::EmittedMessages
         // These are not sent there.
         | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.

@@ -1,6 +1,6 @@
 //! The SQL statements of the outbox, each with the reason why it is atomic.
 
-use super::text::Parameters;
+use super::{BACKEND, Form, text::Parameters};
 
 /// Adds messages in the order given.
 ///
@@ -33,24 +33,28 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-sql! {
-    /// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
-    /// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out, except for the
-    /// messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are all topics but those. The order
-    /// keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
-    ///
-    /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
-    /// A committed message is due until it is marked, no matter how late its commit is or which number it has.
-    ///
-    /// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first one is always
-    /// picked before it. It is claimed only if it comes before the first one of its key that was not picked (`g`): a row that another
-    /// relay has locked, or claimed since the snapshot. Without a claim it is returned without its content, and the caller leaves its
-    /// key out, so that it takes no place from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it
-    /// locks.
-    ///
-    /// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most rows have, the
-    /// planner would search the whole table for each message. `h` is joined, so that the server remembers it for each key.
-    claim(outbox) "
+/// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
+/// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out, except for the
+/// messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are all topics but those. The order
+/// keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
+///
+/// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
+/// A committed message is due until it is marked, no matter how late its commit is or which number it has.
+///
+/// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first one is always
+/// picked before it. It is claimed only if it comes before the first one of its key that was not picked (`g`): a row that another
+/// relay has locked, or claimed since the snapshot. Without a claim it is returned without its content, and the caller leaves its
+/// key out, so that it takes no place from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it
+/// locks.
+///
+/// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most rows have, the
+/// planner would search the whole table for each message. `h` is joined, so that the server remembers it for each key.
+///
+/// It names its server, so that a standby can confirm the first claim after a restart behind a pooler. On Citus, a worker would
+/// name itself.
+pub(super) fn claim(outbox: &str, form: Form) -> String {
+    let backend = if form == Form::Local { format!(",\n  {BACKEND}") } else { String::new() };
+    format!("
 WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
 p AS MATERIALIZED (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
@@ -82,9 +86,11 @@ u AS (
   FROM f, t WHERE m.id = f.id
   RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
     (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
-FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id"
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay{backend}
+FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id")
+}
 
+sql! {
     /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time `$3`.
     ///
     /// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has claimed marks nothing.
@@ -118,6 +124,24 @@ SELECT id FROM u"
     /// Lists the first `$2` unpublished messages of the order key `$1`.
     backlog(outbox) "
 SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2"
+
+    /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are dead letters. With
+    /// `$2`, a dead letter is not the first.
+    first_due(outbox) "
+SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
+  SELECT e.due_at, e.dead_at FROM {outbox} e
+  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $2)
+  ORDER BY e.seq, e.id LIMIT 1) h
+WHERE h.dead_at IS NULL"
+
+    /// Returns the time `$1`, or the time `$2` ago if that is earlier, and counts up to `$3` messages that are due before it. The
+    /// order makes the planner use the index.
+    count_due(outbox) "
+WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
+SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
+  SELECT FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL
+    AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
+  ORDER BY due_at LIMIT $3) m"
 
     /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are due at the same time, so
     /// they keep their order.

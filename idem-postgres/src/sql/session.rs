@@ -6,6 +6,10 @@ use super::text::{Parameters, Text};
 pub(crate) const BACKEND: &str =
     "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
 
+/// The same for a simple query, whose bytes would come in the form that `bytea_output` names.
+pub(crate) const BACKEND_AS_TEXT: &str = "pg_backend_pid() AS pid,
+  ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started";
+
 /// The column from which `Standby::note` reads. A reload changes the setting while connections live.
 pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') AS standbys";
 

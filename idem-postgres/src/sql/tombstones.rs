@@ -94,15 +94,13 @@ SELECT coalesce(sum(n), 0)::bigint AS erased FROM p")
 }
 
 sql! {
-    /// Counts the messages of the scope `$1`, and deletes the published ones if `$2` is true.
-    ///
-    /// No index leads from an operation to its messages, so it reads the whole outbox once. The array and `IS TRUE`
-    /// make the server look operations up in a hash table, although the store's connections allow no hash join.
-    erase_messages(table, outbox) "
-WITH m AS MATERIALIZED (
-  SELECT id, published_at IS NOT NULL AS is_published FROM {outbox}
-  WHERE (operation IN (SELECT unnest(ARRAY(SELECT operation FROM {table} WHERE scope = $1)))) IS TRUE),
-d AS (
-  DELETE FROM {outbox} o WHERE $2::bool AND o.id = ANY (ARRAY(SELECT id FROM m)) AND o.published_at IS NOT NULL)
-SELECT count(CASE WHEN is_published THEN 1 END) AS erased, count(*) AS messages FROM m"
+    /// Lists `$2` messages from the id `$1` on, each with its operation. No index leads from an operation to its messages, so an
+    /// erase reads them all.
+    emitted_messages(outbox) "
+SELECT id, operation, published_at IS NOT NULL AS is_published FROM {outbox} WHERE id >= $1 ORDER BY id LIMIT $2"
+
+    /// Deletes those of the messages `$1` that are published.
+    delete_published(outbox) "
+WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND published_at IS NOT NULL RETURNING 1)
+SELECT count(*) AS erased FROM d"
 }

@@ -4,6 +4,7 @@ mod checks;
 #[cfg(feature = "tokio-postgres")]
 mod driver;
 mod hosts;
+mod maintenance;
 mod paths;
 mod poolers;
 mod recovery;

@@ -3,7 +3,7 @@
 use idem_core::admin::{JobFilter, JobListing, copy::StoredMessage};
 use uuid::Uuid;
 
-use super::store::list;
+use super::list;
 use crate::{
     SqliteStore,
     connection::{

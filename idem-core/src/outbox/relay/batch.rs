@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
-use super::{Relay, RelayReport, attempt::Attempt, event, outcomes::Outcomes};
+use super::{Relay, RelayReport, attempt::Attempt, event, outcomes::Outcomes, wakes::Wakes};
 use crate::{
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, Cursor, MessageId, Outgoing},
@@ -29,6 +29,7 @@ type Lane = Vec<(Outgoing, Attempt)>;
 /// With `has_first_tries` it also takes the new messages of paused topics.
 pub(super) async fn publish(
     relay: &Relay,
+    wakes: &Wakes,
     cursor: &mut Cursor,
     has_first_tries: bool,
     stops: &Stops<'_>,
@@ -44,6 +45,7 @@ pub(super) async fn publish(
         first_tries,
         ..BatchRequest::new(relay.batch.min(few), relay.lease)
     };
+    cursor.floors = wakes.floors_of_events.clone();
     // Counted from before the claim is sent.
     let until = Instant::now() + relay.lease;
     let Some(messages) = relay.store.claim_messages(&request, cursor).await? else { return Ok(None) };
@@ -66,7 +68,7 @@ pub(super) async fn publish(
         .await;
     outcomes.log(&mut BTreeSet::new());
     let has_order_keys = outcomes.has_order_keys();
-    let recorded = outcomes.record(relay, token).await?;
+    let recorded = outcomes.record(relay, wakes, token).await?;
     let report = RelayReport { claimed, given_back: recorded.given_back + left?, ..recorded };
     Ok(Some(Batch { report, has_left_some, has_order_keys }))
 }

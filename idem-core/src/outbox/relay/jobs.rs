@@ -235,6 +235,7 @@ impl<'r> Scheduler<'r> {
             return;
         }
         let Some(mut claim) = self.queues.next_claim(self.running.len()) else { return };
+        claim.cursor.floors = self.wakes.floors_of_jobs.clone();
         let store = &self.relay.store;
         self.claiming = Some(Box::pin(async move {
             let began = Instant::now();
@@ -283,7 +284,7 @@ impl<'r> Scheduler<'r> {
         for (_, outcomes) in &unrecorded {
             outcomes.log(&mut self.warned);
         }
-        self.recording = Some(Box::pin(record(relay, unrecorded)));
+        self.recording = Some(Box::pin(record(relay, self.wakes, unrecorded)));
     }
 
     fn take_recorded(&mut self, Recorded { report, error, has_order_keys }: Recorded) {
@@ -299,11 +300,11 @@ impl<'r> Scheduler<'r> {
 }
 
 /// Writes the results of all claims, even if one of the writes fails.
-async fn record(relay: &Relay, unrecorded: Vec<(Uuid, Outcomes)>) -> Recorded {
+async fn record(relay: &Relay, wakes: &Wakes, unrecorded: Vec<(Uuid, Outcomes)>) -> Recorded {
     let mut recorded = Recorded::default();
     let has_order_keys = unrecorded.iter().any(|(_, it)| it.has_order_keys());
     let mut writes: FuturesUnordered<_> =
-        unrecorded.into_iter().map(|(token, it)| it.record(relay, token)).collect();
+        unrecorded.into_iter().map(|(token, it)| it.record(relay, wakes, token)).collect();
     while let Some(written) = writes.next().await {
         match written {
             Ok(report) => recorded.report.add(report),

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use uuid::Uuid;
 
-use super::{Relay, RelayReport, event, job, pause};
+use super::{Relay, RelayReport, event, job, pause, wakes::Wakes};
 use crate::{
     error::StoreError,
     outbox::{
@@ -55,8 +55,12 @@ impl Outcomes {
 
     /// Whether later messages of an order key may wait for one of these.
     pub(super) fn has_order_keys(&self) -> bool {
+        self.order_keys().next().is_some()
+    }
+
+    fn order_keys(&self) -> impl Iterator<Item = &str> {
         let failed = self.failed.iter().map(|it| &it.message);
-        self.published.iter().chain(failed).any(|it| it.order_key().is_some())
+        self.published.iter().chain(failed).filter_map(Outgoing::order_key)
     }
 
     /// Warns only of the first failure of each topic that is not in `warned`, since a dead receiver would fill the log.
@@ -68,7 +72,12 @@ impl Outcomes {
     }
 
     /// Writes the results under the fencing token of their claim.
-    pub(super) async fn record(self, relay: &Relay, token: Uuid) -> Result<RelayReport, StoreError> {
+    pub(super) async fn record(
+        self,
+        relay: &Relay,
+        wakes: &Wakes,
+        token: Uuid,
+    ) -> Result<RelayReport, StoreError> {
         let store = &relay.store;
         let ids: Vec<_> = self.published.iter().map(Outgoing::id).collect();
         let failures = self.judge(relay);
@@ -79,6 +88,8 @@ impl Outcomes {
             if failures.is_empty() { Ok(Vec::new()) } else { store.mark_failed(token, &failures).await };
         let given_back =
             if untried.is_empty() { Ok(0) } else { store.release_messages(token, untried).await };
+        // Also after an error, since the write may have happened.
+        wakes.note_ended(&self.order_keys().map(ToOwned::to_owned).collect::<Vec<_>>());
         let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
         let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
         let (early, tried): (Vec<_>, Vec<_>) = self.failed.iter().partition(|it| it.is_early());

@@ -1,19 +1,38 @@
-//! Ends the pause of a relay's events or of its jobs before the next poll.
+//! Ends the pause of a relay's events or of its jobs before the next poll, and tells each where to search.
 
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep_until},
 };
 
+use crate::outbox::Floors;
+
 /// Events and jobs are claimed separately, but one may be next in the order key of the other.
-#[derive(Default)]
 pub(super) struct Wakes {
     pub(super) events: Notify,
     pub(super) jobs: Notify,
     may_search_events_at: watch::Sender<Option<Instant>>,
+    pub(super) floors_of_events: Floors,
+    pub(super) floors_of_jobs: Floors,
 }
 
 impl Wakes {
+    pub(super) fn new() -> Self {
+        Self {
+            events: Notify::new(),
+            jobs: Notify::new(),
+            may_search_events_at: watch::Sender::default(),
+            floors_of_events: Floors::new(),
+            floors_of_jobs: Floors::new(),
+        }
+    }
+
+    /// Notes that the next messages of these order keys may be free.
+    pub(super) fn note_ended(&self, order_keys: &[String]) {
+        self.floors_of_events.note_ended(order_keys);
+        self.floors_of_jobs.note_ended(order_keys);
+    }
+
     /// Notes a claim of events that began then, and has found none.
     pub(super) fn note_empty_search(&self, began: Instant) {
         self.may_search_events_at.send_replace(Some(next_search(began)));

@@ -52,6 +52,10 @@ impl Session {
                 origin.started = Backend::of(row).map_err(after_sending)?.started;
             }
             self.confirm(origin, until).await?;
+            // Behind a pooler, the next statement would otherwise be taken for one of the old server.
+            if origin.started != known && self.sessions.server().started() == known {
+                self.sessions.server().reached(origin.started);
+            }
         }
         Ok(rows)
     }

@@ -434,6 +434,42 @@ FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::u
   AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL
 ;
 
+-- citus_outbox_claim
+WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
+p AS MATERIALIZED (
+  SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
+  FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
+    SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
+      THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
+    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
+    ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
+  WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
+    AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
+    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
+    AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
+  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
+g AS MATERIALIZED (
+  SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
+    SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
+    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
+      AND e.id NOT IN (SELECT id FROM p)
+    ORDER BY e.seq, e.id LIMIT 1) e),
+f AS MATERIALIZED (
+  SELECT p.id FROM p LEFT JOIN g ON g.order_key = p.order_key WHERE g.id IS NULL OR (p.seq, p.id) < (g.seq, g.id)),
+u AS (
+  UPDATE "public"."idempotency_key_outbox" m
+  SET token = $1, tries = m.tries + 1, due_at = t.until
+  FROM f, t WHERE m.id = f.id
+  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
+    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
+FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
+;
+
 -- citus_resolve
 WITH c AS MATERIALIZED (
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
@@ -754,6 +790,15 @@ SELECT operation, decision, decided_by, reason, (extract(epoch FROM decided_at) 
 FROM "public"."idempotency_key_decision" WHERE scope = $1 AND key = $2 ORDER BY "public"."idempotency_key_decision".decided_at, token
 ;
 
+-- delete_published
+WITH d AS (DELETE FROM "public"."idempotency_key_outbox" WHERE id = ANY ($1::uuid[]) AND published_at IS NOT NULL RETURNING 1)
+SELECT count(*) AS erased FROM d
+;
+
+-- emitted_messages
+SELECT id, operation, published_at IS NOT NULL AS is_published FROM "public"."idempotency_key_outbox" WHERE id >= $1 ORDER BY id LIMIT $2
+;
+
 -- entomb
 WITH r AS (
   SELECT r.*, 'epoch'::timestamptz + $8::bigint * interval '1 microsecond' AS ended_at, 'epoch'::timestamptz + $9::bigint * interval '1 microsecond' AS expires_at
@@ -793,15 +838,6 @@ WITH p AS MATERIALIZED (
   GROUP BY b.key, b.operation),
 d AS (DELETE FROM "public"."idempotency_key_decision" b USING p WHERE $2::bool AND b.scope = $1 AND b.key = p.key AND b.operation = p.operation)
 SELECT coalesce(sum(n), 0)::bigint AS erased FROM p
-;
-
--- erase_messages
-WITH m AS MATERIALIZED (
-  SELECT id, published_at IS NOT NULL AS is_published FROM "public"."idempotency_key_outbox"
-  WHERE (operation IN (SELECT unnest(ARRAY(SELECT operation FROM "public"."idempotency_key" WHERE scope = $1)))) IS TRUE),
-d AS (
-  DELETE FROM "public"."idempotency_key_outbox" o WHERE $2::bool AND o.id = ANY (ARRAY(SELECT id FROM m)) AND o.published_at IS NOT NULL)
-SELECT count(CASE WHEN is_published THEN 1 END) AS erased, count(*) AS messages FROM m
 ;
 
 -- erase_parts
@@ -1451,8 +1487,17 @@ u AS (
   FROM f, t WHERE m.id = f.id
   RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
     (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
+SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
 FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
+;
+
+-- outbox_count_due
+WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
+SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
+  SELECT FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL
+    AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
+  ORDER BY due_at LIMIT $3) m
 ;
 
 -- outbox_delete
@@ -1485,6 +1530,14 @@ u AS (
   FROM f WHERE m.id = f.id AND m.token = $1
   RETURNING m.id)
 SELECT id FROM u
+;
+
+-- outbox_first_due
+SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
+  SELECT e.due_at, e.dead_at FROM "public"."idempotency_key_outbox" e
+  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $2)
+  ORDER BY e.seq, e.id LIMIT 1) h
+WHERE h.dead_at IS NULL
 ;
 
 -- outbox_give_back

@@ -81,3 +81,30 @@ async fn a_late_commit_inside_a_backlog_keeps_its_order() {
     }
     assert_eq!((published.len(), published.concat().as_str()), (1102, "firstsecond"));
 }
+
+#[tokio::test]
+async fn a_pass_reads_held_messages_only_a_few_times() {
+    const HELD: i64 = 120_000;
+    const DUE: &str = "SELECT (idx_tup_fetch + seq_tup_read)::bigint FROM pg_stat_user_tables
+        WHERE relname = 'idempotency_key_outbox'";
+    let rig = Rig::new().await;
+    rig.sql(format!(
+        "INSERT INTO idempotency_key_outbox
+           (id, seq, topic, order_key, content_type, headers, payload, created_at, due_at, dead_at)
+         SELECT gen_random_uuid(), n, 't', CASE WHEN n <= {HELD} THEN 'held' END, 'a/b', '\\x01', '', now(),
+           now() - CASE WHEN n <= {HELD} THEN interval '1 hour' ELSE '0' END, CASE WHEN n = 1 THEN now() END
+         FROM generate_series(1, {HELD} + 1000) n;
+         ANALYZE idempotency_key_outbox"
+    ))
+    .await;
+    let began = tokio::time::Instant::now();
+    read_after(&rig, async |store| {
+        assert_eq!(Relay::new(store, Broker::new()).batch(5).pass().await.unwrap().published, 1000);
+    })
+    .await;
+    rig.until("SELECT n_tup_upd FROM pg_stat_user_tables WHERE relname = 'idempotency_key_outbox'", 2000)
+        .await;
+    let times = rig.count(DUE).await / HELD;
+    // A slow machine reads them again after each minute.
+    assert!(times <= 6 + 2 * (began.elapsed().as_secs() / 60).cast_signed(), "{times} times");
+}

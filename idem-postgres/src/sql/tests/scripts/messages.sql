@@ -51,7 +51,7 @@ FROM outbox WHERE operation = id(9) ORDER BY id;
 --> 11 | T1    | ahead     | C1           | H1      | P1      | 0       | 0   | 1
 --> 12 | T2    | behind    | C2           | H2      | P2      | 3       | 3   | 0
 
-PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[]) AS outbox_claim;
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[]) AS outbox_claim | citus_outbox_claim;
 -- Due messages, the longest due first. They are returned in their order.
 CALL without_indexes();
 INSERT INTO outbox (id, seq, topic, due_at, token) VALUES (id(1), 1, 't', in_hours(-1), NULL),
@@ -220,6 +220,29 @@ SELECT n(id) AS n FROM outbox ORDER BY id;
 --> n
 --> 2
 --> 3
+
+PREPARE it (text[], bool) AS outbox_first_due;
+CALL without_indexes();
+INSERT INTO outbox (id, order_key, seq, due_at, dead_at, published_at, expires_at) VALUES
+  (id(3), 'a', 3, to_timestamp(3), NULL, NULL, NULL), (id(2), 'a', 2, to_timestamp(7), NULL, NULL, NULL),
+  (id(1), 'a', 1, to_timestamp(1), NULL, now(), now()), (id(4), 'dead', 1, to_timestamp(2), now(), NULL, NULL),
+  (id(5), 'dead', 2, to_timestamp(5), NULL, NULL, NULL), (id(6), 'other', 0, to_timestamp(4), NULL, NULL, NULL);
+EXECUTE it ('{a, dead}', false); EXECUTE it ('{a, dead}', true);
+--> due_at
+--> 7000000
+--> 5000000
+
+PREPARE it (bigint, bigint, bigint) AS outbox_count_due;
+INSERT INTO outbox (id, due_at, dead_at, published_at, expires_at) VALUES
+  (id(1), to_timestamp(1), NULL, NULL, NULL), (id(2), to_timestamp(2), NULL, NULL, NULL), (id(3), in_hours(-1), NULL, NULL, NULL),
+  (id(4), to_timestamp(1), now(), NULL, NULL), (id(5), to_timestamp(1), NULL, now(), now());
+EXECUTE it (2000000, 0, 9);
+--> until   | messages
+--> 2000000 | 1
+EXECUTE it (9000000000000000000, span(2), 9); EXECUTE it (9000000000000000000, 0, 1);
+--> messages
+--> 2
+--> 1
 
 PREPARE it (uuid[]) AS outbox_delete;
 INSERT INTO outbox (id, token, dead_at, published_at, expires_at) VALUES (id(1), id(9), NULL, NULL, NULL),

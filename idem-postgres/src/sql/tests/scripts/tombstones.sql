@@ -105,16 +105,21 @@ SELECT reason FROM decisions ORDER BY reason;
 --> scope
 --> scope
 
-PREPARE it (text, bool) AS erase_messages;
-INSERT INTO keys (scope, key, operation) VALUES ('s', 'a', id(1)), ('t', 'a', id(2));
+PREPARE it (uuid, bigint) AS emitted_messages;
+CALL without_indexes();
 INSERT INTO outbox (id, operation, published_at, expires_at) VALUES
-  (id(1), id(1), now(), now()), (id(2), id(1), NULL, NULL), (id(3), id(2), now(), now()), (id(4), NULL, now(), now());
-EXECUTE it ('s', false); EXECUTE it ('s', true);
---> erased | messages
---> 1      | 2
---> 1      | 2
+  (id(4), NULL, NULL, NULL), (id(3), NULL, NULL, NULL), (id(2), NULL, now(), now()), (id(1), NULL, NULL, NULL);
+EXECUTE it (id(2), 2);
+--> is_published
+--> t
+--> f
+
+PREPARE it (uuid[]) AS delete_published;
+INSERT INTO outbox (id, published_at, expires_at) VALUES (id(1), now(), now()), (id(2), NULL, NULL), (id(4), now(), now());
+EXECUTE it (ids(1, 2));
+--> erased
+--> 1
 SELECT n(id) FROM outbox ORDER BY id;
 --> n
 --> 2
---> 3
 --> 4

@@ -1,0 +1,37 @@
+//! What a relay needs to know to begin its claims behind a backlog.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use idem_core::{error::StoreError, outbox::DueTimes};
+
+use crate::{
+    PostgresStore,
+    connection::{Bound, Columns, Kind, counted, micros},
+    sql::Statement,
+};
+
+/// These reads decide nothing, so no standby has to confirm them.
+const KIND: Kind = Kind::OutboxDepth;
+
+pub(super) struct Times<'s>(pub(super) &'s PostgresStore);
+
+#[async_trait]
+impl DueTimes for Times<'_> {
+    async fn first_of_keys(
+        &self,
+        keys: &[String],
+        skip_dead_letters: bool,
+    ) -> Result<Option<i64>, StoreError> {
+        let bind = |query: Bound<'static>| query.bind(keys).bind(skip_dead_letters);
+        let rows = self.0.call(KIND).answer(Statement::OutboxFirstDue, bind).await?;
+        rows.first().map_or(Ok(None), |row| Columns::of(row, KIND.label()).value("due_at"))
+    }
+
+    async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError> {
+        let bind = |query: Bound<'static>| query.bind(time).bind(micros(margin)).bind(i64::from(most));
+        let rows = self.0.call(KIND).answer(Statement::OutboxCountDue, bind).await?;
+        let [time, count] = ["until", "messages"].map(|column| counted(&rows, KIND, column));
+        Ok((time?.cast_signed(), u32::try_from(count?).unwrap_or(most)))
+    }
+}
