@@ -5,21 +5,23 @@
 //! Authors of stores start at [`OutboxStore`].
 
 mod delivery;
-mod floors;
 mod job_commits;
 pub(crate) mod message;
 mod publisher;
 pub(crate) mod queued;
 mod relay;
+mod request;
 mod store;
 mod stored;
+mod watermarks;
 
 pub use delivery::{INBOX_RETENTION, check_delivery};
-#[doc(hidden)]
-pub use floors::{DueTimes, Floors};
 #[doc(hidden)]
 pub use job_commits::JobCommits;
 pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};
 pub use publisher::{MemoryPublisher, Outgoing, Publisher};
 pub use relay::{Relay, RelayReport, event::measure};
-pub use store::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
+pub use request::BatchRequest;
+pub use store::{ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
+#[doc(hidden)]
+pub use watermarks::{DueTimes, Watermarks};

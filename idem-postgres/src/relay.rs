@@ -35,8 +35,8 @@ impl OutboxStore for Unencrypted {
         request: &BatchRequest,
         cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        let floors = cursor.floors();
-        cursor.state::<Place>().claim(self, request, &floors).await
+        let watermarks = cursor.watermarks();
+        cursor.state::<Place>().claim(self, request, &watermarks).await
     }
 
     async fn mark_published(

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, Floors, OutboxStore as _},
+    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _, Watermarks},
 };
 use uuid::Uuid;
 
@@ -50,14 +50,14 @@ impl Place {
         &mut self,
         store: &PostgresStore,
         request: &BatchRequest,
-        floors: &Floors,
+        watermarks: &Watermarks,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         self.backlogs.read_ahead(store, request.limit).await?;
-        let mut batch = self.search(store, request, floors).await?;
+        let mut batch = self.search(store, request, watermarks).await?;
         // A late commit may lie before this place, and stop its key.
         if batch.due_until.is_none() && self.has_claimed {
             *self = Self::default();
-            batch = self.search(store, request, floors).await?;
+            batch = self.search(store, request, watermarks).await?;
         }
         if batch.due_until.is_none() {
             return Ok(None);
@@ -81,16 +81,16 @@ impl Place {
         &self,
         store: &PostgresStore,
         request: &BatchRequest,
-        floors: &Floors,
+        watermarks: &Watermarks,
     ) -> Result<Batch, StoreError> {
         if let Some(from) = self.from {
             return self.take(store, request, from).await;
         }
-        let floor = floors.floor(request, &Times(store)).await?;
-        let batch = self.take(store, request, floor.unwrap_or_default()).await?;
+        let watermark = watermarks.watermark(request, &Times(store)).await?;
+        let batch = self.take(store, request, watermark.unwrap_or_default()).await?;
         // The keys that were left out may be free again.
         if self.stopped.is_empty() {
-            floors.note_search(request, floor, batch.due_from, &Times(store)).await;
+            watermarks.note_search(request, watermark, batch.due_from, &Times(store)).await;
         }
         Ok(batch)
     }

@@ -108,16 +108,16 @@ pub(super) async fn claim(
     request: &BatchRequest,
     cursor: &mut Cursor,
 ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-    let floors = cursor.floors();
+    let watermarks = cursor.watermarks();
     let place = cursor.state::<Place>();
     let mut found = Vec::new();
     if let Some(from) = place.start().filter(|_| request.only_topics.is_some()) {
         found = told("relay", search(store, request, from)).await?;
     }
     if found.is_empty() {
-        let floor = floors.floor(request, &Times(store)).await?;
-        found = told("relay", search(store, request, floor.unwrap_or(i64::MIN))).await?;
-        floors.note_search(request, floor, first_due(&found), &Times(store)).await;
+        let watermark = watermarks.watermark(request, &Times(store)).await?;
+        found = told("relay", search(store, request, watermark.unwrap_or(i64::MIN))).await?;
+        watermarks.note_search(request, watermark, first_due(&found), &Times(store)).await;
     }
     place.from = first_due(&found);
     // An idle relay takes no lock.

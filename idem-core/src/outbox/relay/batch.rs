@@ -45,7 +45,7 @@ pub(super) async fn publish(
         first_tries,
         ..BatchRequest::new(relay.batch.min(few), relay.lease)
     };
-    cursor.floors = wakes.floors_of_events.clone();
+    cursor.watermarks = wakes.watermarks_of_events.clone();
     // Counted from before the claim is sent.
     let until = Instant::now() + relay.lease;
     let Some(messages) = relay.store.claim_messages(&request, cursor).await? else { return Ok(None) };

@@ -235,7 +235,7 @@ impl<'r> Scheduler<'r> {
             return;
         }
         let Some(mut claim) = self.queues.next_claim(self.running.len()) else { return };
-        claim.cursor.floors = self.wakes.floors_of_jobs.clone();
+        claim.cursor.watermarks = self.wakes.watermarks_of_jobs.clone();
         let store = &self.relay.store;
         self.claiming = Some(Box::pin(async move {
             let began = Instant::now();

@@ -5,15 +5,15 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::outbox::Floors;
+use crate::outbox::Watermarks;
 
 /// Events and jobs are claimed separately, but one may be next in the order key of the other.
 pub(super) struct Wakes {
     pub(super) events: Notify,
     pub(super) jobs: Notify,
     may_search_events_at: watch::Sender<Option<Instant>>,
-    pub(super) floors_of_events: Floors,
-    pub(super) floors_of_jobs: Floors,
+    pub(super) watermarks_of_events: Watermarks,
+    pub(super) watermarks_of_jobs: Watermarks,
 }
 
 impl Wakes {
@@ -22,15 +22,15 @@ impl Wakes {
             events: Notify::new(),
             jobs: Notify::new(),
             may_search_events_at: watch::Sender::default(),
-            floors_of_events: Floors::new(),
-            floors_of_jobs: Floors::new(),
+            watermarks_of_events: Watermarks::new(),
+            watermarks_of_jobs: Watermarks::new(),
         }
     }
 
     /// Notes that the next messages of these order keys may be free.
     pub(super) fn note_ended(&self, order_keys: &[String]) {
-        self.floors_of_events.note_ended(order_keys);
-        self.floors_of_jobs.note_ended(order_keys);
+        self.watermarks_of_events.note_ended(order_keys);
+        self.watermarks_of_jobs.note_ended(order_keys);
     }
 
     /// Notes a claim of events that began then, and has found none.

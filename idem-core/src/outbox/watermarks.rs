@@ -1,9 +1,11 @@
 //! Lets the claims of a relay begin behind a backlog that it cannot take.
 //!
 //! A store reads due messages by their due time, and passes over those that an order key or a topic holds back. If a
-//! search has passed over many, later searches with the same topics begin at a *floor*, the due time that it has reached.
-//! A message below the floor can become free in two ways. If this relay has ended the one before it, the floor is
-//! lowered at once. Anything else, such as a late commit, is found when the floor expires.
+//! search has passed over many, later searches with the same topics begin at a *watermark*: the due time that it has
+//! reached.
+//!
+//! A message below the watermark can become free in two ways. If this relay has ended the one before it, the watermark is
+//! lowered at once. Anything else, such as a late commit, is found when the watermark expires.
 
 use std::{
     collections::{BTreeSet, HashMap},
@@ -20,17 +22,17 @@ use crate::error::StoreError;
 
 /// A smaller backlog is read in every search.
 const LEAST: u32 = 2_000;
-/// A floor lasts so long for each message below it, which keeps their reads under 1 % of the time.
+/// A watermark lasts so long for each message below it, which keeps their reads under 1 % of the time.
 const EACH: Duration = Duration::from_micros(500);
-/// The most messages that are counted. So no floor lasts longer than a minute.
+/// The most messages that are counted. So no watermark lasts longer than a minute.
 const MOST: u32 = 120_000;
-/// A floor stays so far behind the store's clock, so that no transaction of usual length commits below it.
+/// A watermark stays so far behind the store's clock, so that no transaction of usual length commits below it.
 const MARGIN: Duration = Duration::from_secs(5);
 /// Without a backlog, the next count comes after this time.
 const RECOUNT: Duration = Duration::from_secs(5);
 /// A short pass makes fewer searches, and needs no count.
 const SEARCHES: u32 = 3;
-/// With more sets of topics, or more order keys, all floors are dropped.
+/// With more sets of topics, or more order keys, all watermarks are dropped.
 const FILTERS: usize = 64;
 const ORDER_KEYS: usize = 10_000;
 
@@ -45,14 +47,15 @@ pub trait DueTimes: Sync {
         skip_dead_letters: bool,
     ) -> Result<Option<i64>, StoreError>;
 
-    /// Returns `time`, or the time `margin` ago if that is earlier. Also counts up to `most` messages that are due before it.
+    /// Returns `time`, or the time `margin` ago if that is earlier. Also counts up to `most` messages that are due
+    /// before it.
     async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError>;
 }
 
-/// The floors of one sequence of claims. The default has none, and never gets any. Not a stable interface.
+/// The watermarks of one sequence of claims. The default has none, and never gets any. Not a stable interface.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
-pub struct Floors(Option<Arc<Mutex<State>>>);
+pub struct Watermarks(Option<Arc<Mutex<State>>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -72,7 +75,7 @@ struct Filter {
 #[derive(Debug, Default)]
 struct Searches {
     from_start: u32,
-    floor: Option<i64>,
+    watermark: Option<i64>,
     /// When the last count stops to hold.
     until: Option<Instant>,
 }
@@ -94,7 +97,7 @@ impl Searches {
     }
 }
 
-impl Floors {
+impl Watermarks {
     pub(super) fn new() -> Self {
         Self(Some(Arc::default()))
     }
@@ -112,7 +115,7 @@ impl Floors {
     ///
     /// # Errors
     /// Those of the store.
-    pub async fn floor(
+    pub async fn watermark(
         &self,
         request: &BatchRequest,
         store: &dyn DueTimes,
@@ -126,25 +129,25 @@ impl Floors {
         let Some(mut state) = self.state() else { return Ok(None) };
         state.searching_since = Some(Instant::now());
         if let Some(first) = first.inspect_err(|_| state.filters.clear())? {
-            for floor in state.filters.values_mut().filter_map(|it| it.floor.as_mut()) {
-                *floor = first.min(*floor);
+            for watermark in state.filters.values_mut().filter_map(|it| it.watermark.as_mut()) {
+                *watermark = first.min(*watermark);
             }
         }
-        Ok(state.filters.get(&Filter::of(request)).filter(|it| it.is_counted()).and_then(|it| it.floor))
+        Ok(state.filters.get(&Filter::of(request)).filter(|it| it.is_counted()).and_then(|it| it.watermark))
     }
 
-    /// Learns from a search that began at this [`floor`](Self::floor), and whose first message was due at `first`.
+    /// Learns from a search that began at this [`watermark`](Self::watermark), and whose first message was due at `first`.
     pub async fn note_search(
         &self,
         request: &BatchRequest,
-        floor: Option<i64>,
+        watermark: Option<i64>,
         first: Option<i64>,
         store: &dyn DueTimes,
     ) {
-        if floor.is_none() && !self.needs_count(request) || floor.is_some() && floor == first {
+        if watermark.is_none() && !self.needs_count(request) || watermark.is_some() && watermark == first {
             return;
         }
-        let most = if floor.is_some() { 0 } else { MOST };
+        let most = if watermark.is_some() { 0 } else { MOST };
         // The search has not seen what has become due since it began.
         let Some(since) = self.state().and_then(|state| state.searching_since) else { return };
         let asked = Instant::now();
@@ -155,10 +158,10 @@ impl Floors {
         };
         let Some(mut state) = self.state().filter(|_| asked.elapsed() < MARGIN) else { return };
         let Some(searches) = state.filters.get_mut(&Filter::of(request)) else { return };
-        if floor.is_some() {
-            searches.floor = Some(time);
+        if watermark.is_some() {
+            searches.watermark = Some(time);
         } else {
-            searches.floor = (held >= LEAST).then_some(time);
+            searches.watermark = (held >= LEAST).then_some(time);
             searches.until = Some(Instant::now() + if held >= LEAST { EACH * held } else { RECOUNT });
         }
     }
@@ -174,12 +177,12 @@ impl Floors {
         searches.from_start >= SEARCHES && !searches.is_counted()
     }
 
-    /// Without a floor, they are of no interest.
+    /// Without a watermark, they are of no interest.
     fn take_order_keys(&self) -> Vec<String> {
         let Some(mut state) = self.state() else { return Vec::new() };
         let order_keys = mem::take(&mut state.order_keys);
-        let has_floor = state.filters.values().any(|it| it.floor.is_some() && it.is_counted());
-        if has_floor { Vec::from_iter(order_keys) } else { Vec::new() }
+        let has_watermark = state.filters.values().any(|it| it.watermark.is_some() && it.is_counted());
+        if has_watermark { Vec::from_iter(order_keys) } else { Vec::new() }
     }
 
     fn state(&self) -> Option<MutexGuard<'_, State>> {
@@ -210,33 +213,33 @@ mod tests {
         }
     }
 
-    /// Makes a search that finds nothing, and returns its floor.
-    async fn search(floors: &Floors, held: u32, paused: &[&str]) -> Option<i64> {
+    /// Makes a search that finds nothing, and returns its watermark.
+    async fn search(watermarks: &Watermarks, held: u32, paused: &[&str]) -> Option<i64> {
         let mut request = BatchRequest::new(1, Duration::ZERO);
         request.paused_topics = paused.iter().map(ToString::to_string).collect();
-        let floor = floors.floor(&request, &Held(held)).await.unwrap();
-        floors.note_search(&request, floor, None, &Held(held)).await;
-        floor
+        let watermark = watermarks.watermark(&request, &Held(held)).await.unwrap();
+        watermarks.note_search(&request, watermark, None, &Held(held)).await;
+        watermark
     }
 
-    async fn settled(held: u32, paused: &[&str]) -> Floors {
-        let floors = Floors::new();
+    async fn settled(held: u32, paused: &[&str]) -> Watermarks {
+        let watermarks = Watermarks::new();
         for _ in 0..SEARCHES {
-            assert_eq!(search(&floors, held, paused).await, None);
+            assert_eq!(search(&watermarks, held, paused).await, None);
         }
-        floors
+        watermarks
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_large_backlog_gets_a_floor_and_for_at_most_a_minute() {
+    async fn only_a_large_backlog_gets_a_watermark_and_for_at_most_a_minute() {
         assert_eq!(search(&settled(LEAST - 1, &[]).await, 0, &[]).await, None);
         for (held, seconds) in [(10_000, 5), (1_000_000, 60)] {
-            let floors = settled(held, &[]).await;
+            let watermarks = settled(held, &[]).await;
             advance(Duration::from_millis(seconds * 1000 - 1)).await;
-            assert_eq!(search(&floors, held, &[]).await, Some(NOW));
+            assert_eq!(search(&watermarks, held, &[]).await, Some(NOW));
             advance(Duration::from_millis(1)).await;
             assert_eq!(
-                [search(&floors, held, &[]).await, search(&floors, held, &[]).await],
+                [search(&watermarks, held, &[]).await, search(&watermarks, held, &[]).await],
                 [None, Some(NOW)]
             );
         }
@@ -244,11 +247,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_follower_and_a_topic_whose_pause_has_ended_are_found_at_once() {
-        let floors = settled(MOST, &["a", "b"]).await;
-        assert_eq!(search(&floors, MOST, &["b", "a"]).await, Some(NOW));
-        assert_eq!(search(&floors, MOST, &["a"]).await, None);
-        floors.note_ended(&["key".to_owned()]);
-        assert_eq!(search(&floors, MOST, &["a", "b"]).await, Some(FOLLOWER));
-        assert_eq!(search(&floors, MOST, &["a", "b"]).await, Some(NOW));
+        let watermarks = settled(MOST, &["a", "b"]).await;
+        assert_eq!(search(&watermarks, MOST, &["b", "a"]).await, Some(NOW));
+        assert_eq!(search(&watermarks, MOST, &["a"]).await, None);
+        watermarks.note_ended(&["key".to_owned()]);
+        assert_eq!(search(&watermarks, MOST, &["a", "b"]).await, Some(FOLLOWER));
+        assert_eq!(search(&watermarks, MOST, &["a", "b"]).await, Some(NOW));
     }
 }

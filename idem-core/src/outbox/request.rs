@@ -1,0 +1,42 @@
+//! What a relay asks a store for.
+
+use std::time::Duration;
+
+use uuid::Uuid;
+
+/// The messages that a relay asks for.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BatchRequest {
+    /// The fencing token of the batch.
+    pub token: Uuid,
+    /// How long no other relay gets the messages.
+    pub lease: Duration,
+    /// The most messages.
+    pub limit: u32,
+    /// Whether a message may follow a dead letter of its order key.
+    pub skip_dead_letters: bool,
+    /// Topics to leave out. Their messages still hold up later ones of their order keys.
+    pub paused_topics: Vec<String>,
+    /// Those of the paused topics whose messages may be claimed as long as they have no recorded error. A store
+    /// that ignores this makes new messages wait behind those for a dead receiver.
+    pub first_tries: Vec<String>,
+    /// If it is set, all other topics are left out, like paused ones. A relay claims its jobs with it. From a store
+    /// that ignores this, the relay gives the other messages back, and then pauses their topics.
+    pub only_topics: Option<Vec<String>>,
+}
+
+impl BatchRequest {
+    /// Asks for at most `limit` messages of any topic, with a new token.
+    pub fn new(limit: u32, lease: Duration) -> Self {
+        Self {
+            token: Uuid::new_v4(),
+            lease,
+            limit,
+            skip_dead_letters: false,
+            paused_topics: Vec::new(),
+            first_tries: Vec::new(),
+            only_topics: None,
+        }
+    }
+}
