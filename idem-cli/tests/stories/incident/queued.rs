@@ -25,6 +25,7 @@ on_both! {
     an_order_is_found_with_its_payment_and_its_jobs
     a_preview_warns_of_a_paid_twin
     an_old_outage_does_not_look_fresh
+    an_incomplete_count_of_retries_says_so
     #[ignore = "needs a browser: `tests/verification/run browser`"]
     dead_jobs_are_retried_by_clicks
 }
@@ -407,6 +408,23 @@ async fn a_preview_warns_of_a_paid_twin(incident: Incident) {
     let version = incident.json(&["show", "k"]).await["version"].as_str().expect("a version").to_owned();
     let settle = ["settle", &format!("k@{version}"), "--not-done=pay", "--why", "checked", "--dry-run"];
     incident.tells(&settle, 0, &["the worker or the next run calls it"]).await;
+}
+
+async fn an_incomplete_count_of_retries_says_so(incident: Incident) {
+    let call = async |_| Err::<(), _>(idem::Fault::unknown("timed out"));
+    let work =
+        async move |mut op: Operation, (): ()| Ok(op.effect("mail", Effect::repeatable(), call).await?);
+    let job = Job::new(&Engine::new(Arc::clone(&incident.store)), "mail", work);
+    assert!(job.run(0, ()).await.is_err());
+    let failed = incident.store.find(&job.id(0).expect("an id")).await.expect("a read").expect("a record");
+    let like = |key: u32| {
+        let (id, operation) = (job.id(key).expect("an id"), idem::store::OperationId::random());
+        Row::Record(idem::store::Record { id, operation, ..failed.clone() }.into())
+    };
+    incident.store.import_rows(&(1..1100).map(like).collect::<Vec<_>>()).await.expect("records");
+    assert_eq!(incident.json(&["--check"]).await["needs_retry_is_partial"], true);
+    incident.tells(&[], 0, &["counted only back to"]).await;
+    assert!(!incident.tells(&["--check"], 0, &[]).await.contains("retry"));
 }
 
 async fn an_old_outage_does_not_look_fresh(incident: Incident) {
