@@ -30,15 +30,15 @@
 //! | `idem_stopped` | gauge | | those of the blocked ones that no worker runs any more |
 //! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
 
-mod begin;
-mod failed;
+mod claim;
+mod duplicates;
+mod execute;
+mod failure;
 mod finish;
 mod prepared;
-mod queued;
-mod start;
+mod relay_limits;
 mod status;
-mod unconfirmed;
-mod waiting;
+mod unconfirmed_claim;
 
 use std::{
     fmt,
@@ -59,8 +59,8 @@ pub use crate::{
     },
     values::provider_key::ProviderKey,
 };
+use duplicates::Waiting;
 pub use prepared::Prepared;
-use waiting::Waiting;
 
 /// The answer if the claim was lost or the lease is not known.
 const IN_PROGRESS: Answer = Answer::InProgress { retry_after: Duration::from_secs(1) };

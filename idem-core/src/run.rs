@@ -1,21 +1,21 @@
 //! One run of an operation, which controls which task may write the record.
 
 mod batch;
-pub(crate) mod early;
+pub(crate) mod cancel_safety;
+pub(crate) mod claimed_start_record;
 mod effects;
 pub(crate) mod ending;
 mod facts;
 pub(crate) mod failure;
 pub(crate) mod lease;
+mod lost_writes;
 pub(crate) mod operation;
-pub(crate) mod patience;
 #[cfg(feature = "__probe")]
 pub(crate) mod probe;
 mod results;
-pub(crate) mod settle;
-pub(crate) mod shield;
+pub(crate) mod store_wait;
 pub(crate) mod transaction;
-mod unseen;
+pub(crate) mod write_retry;
 
 use std::{
     sync::{
@@ -39,10 +39,10 @@ use crate::{
     store::{Claim, ClaimRequest, OperationId},
     verdict::{End, Objection, Reached, Stage},
 };
-use early::EarlyMark;
+use claimed_start_record::EarlyMark;
 use ending::Kept;
 use lease::Lease;
-use patience::Stall;
+use store_wait::Stall;
 
 pub(crate) struct Run {
     pub(crate) store: Arc<dyn KeyStore>,

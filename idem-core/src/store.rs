@@ -16,7 +16,7 @@ pub mod transaction {
     pub use crate::run::transaction::{InStep, InTransaction, Step};
     #[doc(hidden)]
     pub use crate::run::{
-        patience::Patience,
+        store_wait::Patience,
         transaction::{StepTransaction, run_step},
     };
 }

@@ -1,15 +1,15 @@
 //! Everything that runs without a client: one worker for each process.
 
 mod finish;
+mod history;
 pub(crate) mod job_names;
 mod lane;
-mod look_up;
-mod memory;
-mod reconcile;
+mod pass;
+mod reconcilers;
+mod reconciliation;
 mod route;
 mod running;
 mod sweep;
-mod tending;
 mod waits_for;
 
 use std::{
@@ -25,8 +25,8 @@ use crate::{BoxError, admin::Admin};
 pub use finish::Handler;
 use job_names::JobNames;
 use lane::Lane;
-use look_up::Findings;
-pub use look_up::{Case, Finding, OpenEffect};
+use reconciliation::Findings;
+pub use reconciliation::{Case, Finding, OpenEffect};
 pub use route::Wrapped;
 use running::spawn;
 pub use running::{Running, Stop, Task};
@@ -36,8 +36,8 @@ use waits_for::WaitsFor;
 const WITHIN: Duration = Duration::from_secs(30);
 
 enum Duty {
-    LookUp { look: look_up::Effect, is_early: bool },
-    LookUpAnswer(look_up::Answer),
+    LookUp { look: reconciliation::Effect, is_early: bool },
+    LookUpAnswer(reconciliation::Answer),
     Finish(Box<Handler>),
 }
 
@@ -104,7 +104,7 @@ pub struct Worker {
     fallback: Option<Handler>,
     met: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
     findings: Findings,
-    memory: Arc<memory::Memory>,
+    memory: Arc<history::Memory>,
     /// The routes that nothing finishes, and that are in the log. `None` stands for requests that are not stored.
     warned: Mutex<HashSet<Option<String>>>,
     tasks: Vec<Box<dyn Task>>,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Answer, IN_PROGRESS, RunError,
-    failed::{DETACHED, explain, note_misuse, write_note},
+    failure::{DETACHED, explain, note_misuse, write_note},
 };
 use crate::{
     Error, StoredResponse,

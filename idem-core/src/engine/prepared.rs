@@ -13,9 +13,9 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     Answer, Engine, IN_PROGRESS, RunError,
-    begin::{Begin, Begun, full},
-    start::Work,
-    waiting::{Member, Next, Outcome},
+    claim::{Begin, Begun, full},
+    duplicates::{Member, Next, Outcome},
+    execute::Work,
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy, StoredResponse,
@@ -24,7 +24,7 @@ use crate::{
     error::ErrorKind,
     event::{self, Failure},
     fingerprint::Fingerprints,
-    run::{Listed, early::first_mark},
+    run::{Listed, claimed_start_record::first_mark},
     store::{ClaimRequest, MAX_SPAN, StoredRequest},
 };
 

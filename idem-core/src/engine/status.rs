@@ -7,7 +7,7 @@ use crate::{
     Error, KeyId, KeyStatus, Policy,
     error::{ErrorKind, StoreErrorKind},
     event,
-    run::settle::{catch_panic, settle},
+    run::write_retry::{catch_panic, settle},
     store::{JOB, JOB_RETENTION},
     values::keyring::Unopened,
 };

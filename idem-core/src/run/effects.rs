@@ -12,7 +12,7 @@ use crate::{
     error::{ErrorKind, StoreErrorKind},
     event,
     journal::{EntryState, HANDLER, Label, Limits, Open, void_of},
-    run::shield::shield,
+    run::cancel_safety::shield,
     store::{RecoveryPoint, Repeat},
     values::provider_key::ProviderKey,
     verdict::{Facts, Reached, may_call},

@@ -11,7 +11,7 @@ use super::{Run, Stage};
 use crate::{
     error::StoreErrorKind,
     event,
-    run::{settle::catch_panic, shield::shield},
+    run::{cancel_safety::shield, write_retry::catch_panic},
 };
 
 /// The owner's estimate of its lease, on its own monotonic clock.

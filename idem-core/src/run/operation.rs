@@ -8,7 +8,7 @@ use crate::{
     BoxError, Effect, Error, Fault, KeyId, StoredResponse,
     error::ErrorKind,
     journal::effect::EffectName,
-    run::{Run, ending::Completed, shield::shield},
+    run::{Run, cancel_safety::shield, ending::Completed},
     store::{Fence, Origin},
     values::provider_key::ProviderKey,
     verdict::{End, Objection},

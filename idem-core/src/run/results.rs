@@ -11,7 +11,7 @@ use crate::{
     error::{ErrorKind, Invalid},
     event,
     journal::{Entry, EntryState, Label, value::round_trip},
-    run::shield::shield,
+    run::cancel_safety::shield,
     store::Repeat,
 };
 

@@ -16,10 +16,10 @@ use crate::{
     error::{ErrorKind, StoreError, StoreErrorKind},
     run::{
         ProgressGuard, Run,
+        cancel_safety::shield,
         ending::{Completed, Kept},
-        patience::Patience,
-        settle::catch_panic,
-        shield::shield,
+        store_wait::Patience,
+        write_retry::catch_panic,
     },
     store::{Claim, RecoveryPoint},
     verdict::Objection,

@@ -11,7 +11,7 @@ use crate::{
     event,
     run::{
         Progress, Run, Stage,
-        settle::{catch_panic, settle_claim},
+        write_retry::{catch_panic, settle_claim},
     },
     store::ClaimOutcome,
     verdict::Objection,

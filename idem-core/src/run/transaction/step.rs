@@ -9,7 +9,7 @@ use crate::{
     BoxError, Error, Operation,
     error::{ErrorKind, StoreError, StoreErrorKind},
     journal::{Label, value::round_trip},
-    run::{Run, patience::Patience, settle::catch_panic, shield::shield},
+    run::{Run, cancel_safety::shield, store_wait::Patience, write_retry::catch_panic},
     store::{Claim, RecoveryPoint, Repeat},
 };
 

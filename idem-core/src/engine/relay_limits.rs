@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::Mutex, time::timeout};
 
-use super::failed::write_note;
+use super::failure::write_note;
 use crate::{
     Error,
     error::ErrorKind,

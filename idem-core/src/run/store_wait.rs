@@ -10,7 +10,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{Progress, Run, settle::settle};
+use super::{Progress, Run, write_retry::settle};
 use crate::{
     error::{StoreError, StoreErrorKind},
     event,

@@ -12,9 +12,9 @@ use tracing::Instrument as _;
 
 use super::{
     Answer, IN_PROGRESS, RunError,
-    start::{Start, Work},
-    unconfirmed::{not_started, withdraw},
-    waiting::{Group, Member},
+    duplicates::{Group, Member},
+    execute::{Start, Work},
+    unconfirmed_claim::{not_started, withdraw},
 };
 #[cfg(feature = "__probe")]
 use crate::run::probe;
@@ -26,10 +26,10 @@ use crate::{
     journal::Journal,
     run::{
         Claimed, Listed, Run,
-        early::EarlyMark,
-        patience::Stall,
-        settle::{catch_panic, settle_claim},
-        shield::shield,
+        cancel_safety::shield,
+        claimed_start_record::EarlyMark,
+        store_wait::Stall,
+        write_retry::{catch_panic, settle_claim},
     },
     store::{ClaimOutcome, ClaimRequest},
 };

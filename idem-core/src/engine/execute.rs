@@ -9,7 +9,8 @@ use futures_util::{FutureExt as _, future::BoxFuture};
 use tokio::sync::Mutex;
 
 use super::{
-    Answer, IN_PROGRESS, RunError, failed::write_note, finish::finish, queued, unconfirmed::not_started,
+    Answer, IN_PROGRESS, RunError, failure::write_note, finish::finish, relay_limits,
+    unconfirmed_claim::not_started,
 };
 #[cfg(feature = "__probe")]
 use crate::run::probe;
@@ -21,8 +22,8 @@ use crate::{
     journal::{Journal, Open, encrypted},
     run::{
         Run,
+        cancel_safety::shield,
         ending::{Reported, Returned},
-        shield::shield,
     },
     verdict::{Caller, Facts, Note, bound, deaths_after, end_without_work, is_noted_in_advance, may_start},
 };
@@ -61,7 +62,7 @@ impl<E: 'static> Start<E> {
             Some(error) => Err(error),
             None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
             None => match suspects {
-                Some(suspects) => Box::pin(queued::may_run(&run, suspects, was_left)).await,
+                Some(suspects) => Box::pin(relay_limits::may_run(&run, suspects, was_left)).await,
                 None => Ok(true),
             },
         };

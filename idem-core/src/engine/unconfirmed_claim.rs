@@ -10,7 +10,7 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Claimed, Run, early::EarlyMark, settle::settle_claim},
+    run::{Claimed, Run, claimed_start_record::EarlyMark, write_retry::settle_claim},
     store::{ClaimOutcome, ClaimRequest},
     verdict::{Facts, end_without_work},
 };
