@@ -59,7 +59,7 @@ pub use crate::{
     },
     values::provider_key::ProviderKey,
 };
-use duplicates::Waiting;
+use duplicates::WaitingRequests;
 pub use prepared::Prepared;
 
 /// The answer if the claim was lost or the lease is not known.
@@ -93,9 +93,9 @@ pub struct Engine {
     store: Arc<dyn KeyStore>,
     admission: Admission,
     shares: Option<Arc<Shares>>,
-    waiting: Waiting,
+    waiting: WaitingRequests,
     /// Random and never zero. A restored backup has only the notes of other engines.
-    number: u32,
+    id: u32,
     is_restored: bool,
 }
 
@@ -112,8 +112,8 @@ impl Engine {
             store: Arc::new(store),
             admission: Admission::new(Self::MAX_RUNNING),
             shares: None,
-            waiting: Waiting::new(),
-            number: uuid::Uuid::new_v4().as_fields().0 | 1 << 31,
+            waiting: WaitingRequests::new(),
+            id: uuid::Uuid::new_v4().as_fields().0 | 1 << 31,
             is_restored: false,
         }
     }

@@ -19,10 +19,10 @@ use crate::{
     verdict::Reached,
 };
 pub(crate) use begin::{EntryState, Limits, name_used};
-pub(crate) use entry::{Entry, Label, Note, Open};
+pub(crate) use entry::{Entry, FindingNote, Label, Open};
 use format::Frozen;
 pub(crate) use format::{BLOCKED, STOPPED, VERSION_4, other_version};
-pub(crate) use tries::{Order, Tries};
+pub(crate) use tries::{OperatorCommand, Tries};
 pub(crate) use void::void_of;
 
 /// The name of the single effect of work that runs at most once.
@@ -45,12 +45,12 @@ pub(crate) struct Journal {
     /// The last error of a call or a commit. It stays until a result is added.
     pub(crate) error: Option<String>,
     /// The client was told that nothing was done, so only its retry may begin an effect.
-    pub(crate) is_given_up: bool,
+    pub(crate) is_reported_not_done: bool,
     /// A call without a mark may have happened, so the key cannot be cancelled.
     pub(crate) may_have_called: bool,
     pub(crate) tries: Tries,
     /// The engine that has last seen an at-most-once call end as not done.
-    pub(crate) witness: u32,
+    pub(crate) not_done_engine: u32,
     /// How many of the results are recorded values, if all of them are.
     values: usize,
     /// The operation needs version 2 of the stored form.
@@ -58,9 +58,9 @@ pub(crate) struct Journal {
     /// An effect is voided, or has a new provider key.
     is_version_4: bool,
     /// The names of the voids that have no result.
-    owed_voids: Vec<String>,
+    pending_voids: Vec<String>,
     /// The next checkpoint voids an at-most-once call, whose mark would keep the void from being repeated.
-    lifts_mark: bool,
+    lifts_repeat_ban: bool,
     /// Shared, so that a copy of a long journal is cheap.
     frozen: Option<Arc<Frozen>>,
     /// The entries that are not frozen, in the order of their start.
@@ -73,7 +73,7 @@ impl Journal {
     pub(crate) fn resume(&mut self, route: Option<String>) {
         self.route = self.route.take().or(route);
         self.error = self.failure.take().or(self.error.take());
-        (self.is_given_up, self.tries.left) = (false, false);
+        (self.is_reported_not_done, self.tries.is_left_to_person) = (false, false);
         self.freeze();
     }
 
@@ -118,7 +118,7 @@ impl Journal {
             open.map(|it| if it.name == HANDLER { Reached::HandlerStarted } else { Reached::OpenEffect });
         match open.max() {
             Some(open) => open,
-            None if !self.owed_voids.is_empty() => Reached::OpenEffect,
+            None if !self.pending_voids.is_empty() => Reached::OpenEffect,
             None if self.results() > self.values => Reached::Result,
             None if self.may_have_called => Reached::PerhapsCalled,
             None if self.values > 0 => Reached::Values,
@@ -132,7 +132,7 @@ impl Journal {
     }
 
     /// Returns whether `later` still has every result of this journal. `None` is also refused while a named effect is open.
-    pub(crate) fn is_kept_by(&self, later: Option<&RecoveryPoint>) -> bool {
+    pub(crate) fn is_preserved_by(&self, later: Option<&RecoveryPoint>) -> bool {
         if later.is_none() && self.open_names().any(|name| name != HANDLER) {
             return false;
         }
@@ -143,29 +143,35 @@ impl Journal {
 
     /// Returns whether the effect has an entry that a restored backup cannot explain: it is open or has a result,
     /// or it was not done by a decision, or by a call of this engine.
-    pub(crate) fn vouches_for(&self, name: &str, engine: u32) -> bool {
-        self.entry(name)
-            .is_some_and(|it| !it.is_blank() || it.own || it.was_refused || self.witness == engine)
+    pub(crate) fn has_reliable_entry(&self, name: &str, engine_id: u32) -> bool {
+        self.entry(name).is_some_and(|it| {
+            !it.is_blank() || it.is_begun_by_run || it.was_refused || self.not_done_engine == engine_id
+        })
     }
 
     /// Returns whether this run has added a result.
     pub(crate) fn has_advanced(&self) -> bool {
-        self.entries().any(|entry| entry.own && entry.result.is_some())
+        self.entries().any(|entry| entry.is_begun_by_run && entry.result.is_some())
     }
 
     /// Returns whether the commit of a mark or a result is not confirmed.
-    pub(crate) fn is_unsettled(&self) -> bool {
-        self.effects.iter().any(|entry| entry.unsettled)
+    pub(crate) fn has_unconfirmed_write(&self) -> bool {
+        self.effects.iter().any(|entry| entry.is_unconfirmed)
     }
 
     /// Returns whether the commit of a result is not confirmed.
-    pub(crate) fn holds_unsettled_result(&self) -> bool {
-        self.effects.iter().any(|entry| entry.unsettled && (entry.result.is_some() || entry.note.is_some()))
+    pub(crate) fn has_unconfirmed_result(&self) -> bool {
+        self.effects
+            .iter()
+            .any(|entry| entry.is_unconfirmed && (entry.result.is_some() || entry.note.is_some()))
     }
 
     /// Returns the name of a result that the work has got before its commit.
     pub(crate) fn deferred(&self) -> Option<&str> {
-        self.effects.iter().rfind(|entry| entry.unsettled && entry.passed).map(|entry| entry.name.as_str())
+        self.effects
+            .iter()
+            .rfind(|entry| entry.is_unconfirmed && entry.is_consumed)
+            .map(|entry| entry.name.as_str())
     }
 
     /// Returns the checkpoint with the deferred results, if it is short and leaves no effect open.
@@ -182,40 +188,40 @@ impl Journal {
             return Repeat::Never;
         }
         // A provider that has forgotten the key may confirm a void and do nothing, so a void keeps its call's window.
-        let keeps = self.open().is_some() || (!self.owed_voids.is_empty() && !self.lifts_mark);
+        let keeps = self.open().is_some() || (!self.pending_voids.is_empty() && !self.lifts_repeat_ban);
         if keeps { Repeat::Keep } else { Repeat::Always }
     }
 
     /// Notes that this run has the result of an effect. A finding counts as an ordinary result from now on.
-    pub(crate) fn pass(&mut self, name: &str) {
+    pub(crate) fn consume(&mut self, name: &str) {
         if let Some(entry) = self.effects.iter_mut().find(|entry| entry.name == name) {
-            (entry.passed, entry.note) = (true, None);
+            (entry.is_consumed, entry.note) = (true, None);
         } else if let Some(frozen) = self.frozen.as_mut().map(Arc::make_mut)
             && let Some(entry) = frozen.by_name.get(name).and_then(|&at| frozen.entries.get_mut(at))
         {
-            entry.passed = true;
+            entry.is_consumed = true;
             frozen.skip_used();
         }
     }
 
-    /// Returns the next checkpoint, with the first mark of an effect. Call [`settled`](Self::settled) after its commit.
-    pub(crate) fn mark(&mut self, name: &str, open: Open) -> Result<RecoveryPoint, Error> {
-        let entry = self.own(name);
+    /// Returns the next checkpoint, with the first mark of an effect. Call [`confirm`](Self::confirm) after its commit.
+    pub(crate) fn add_start_record(&mut self, name: &str, open: Open) -> Result<RecoveryPoint, Error> {
+        let entry = self.entry_for_run(name);
         debug_assert!(
             entry.open.is_none(),
             "an open effect gets no second start record, which would renew its window"
         );
-        (entry.open, entry.unsettled) = (Some(open), true);
+        (entry.open, entry.is_unconfirmed) = (Some(open), true);
         self.point(name)
     }
 
     /// Adds the result of an effect. It counts as known even if the commit of the next checkpoint fails.
     pub(crate) fn result(&mut self, name: &str, result: Box<RawValue>) {
-        let entry = self.own(name);
-        (entry.open, entry.result, entry.note, entry.unsettled) = (None, Some(result), None, true);
+        let entry = self.entry_for_run(name);
+        (entry.open, entry.result, entry.note, entry.is_unconfirmed) = (None, Some(result), None, true);
         self.error = None;
-        self.tries.progress();
-        self.owed_voids.retain(|void| void != name);
+        self.tries.reset_after_result();
+        self.pending_voids.retain(|void| void != name);
     }
 
     /// Adds a recorded value.
@@ -226,29 +232,30 @@ impl Journal {
 
     /// Notes whether a call without a mark is known not to be done. The next checkpoint stores it.
     pub(crate) fn set_refused(&mut self, name: &str, was_refused: bool) {
-        self.own(name).was_refused = was_refused;
+        self.entry_for_run(name).was_refused = was_refused;
     }
 
     /// Puts an effect in doubt that has no usable result of the type `expected`. `done`: its call succeeded.
     pub(crate) fn doubt(&mut self, name: &str, expected: &str, done: bool) {
-        let entry = self.own(name);
-        (entry.open, entry.result, entry.unsettled) = (Some(Open::Never), None, true);
+        let entry = self.entry_for_run(name);
+        (entry.open, entry.result, entry.is_unconfirmed) = (Some(Open::Never), None, true);
         let note = entry.note.get_or_insert_default();
         note.done |= done;
         note.expected = Some(expected[..expected.floor_char_boundary(160)].to_owned());
     }
 
     /// Puts an effect in doubt that this run has not called. The note keeps the mark from being withdrawn.
-    pub(crate) fn suspect(&mut self, name: &str) {
-        let entry = self.own(name);
-        (entry.open, entry.note, entry.unsettled) = (Some(Open::Never), Some(Note::default()), true);
+    pub(crate) fn doubt_uncalled(&mut self, name: &str) {
+        let entry = self.entry_for_run(name);
+        (entry.open, entry.note, entry.is_unconfirmed) =
+            (Some(Open::Never), Some(FindingNote::default()), true);
     }
 
     /// Notes that the last checkpoint is committed.
-    pub(crate) fn settled(&mut self) {
-        self.lifts_mark = false;
+    pub(crate) fn confirm(&mut self) {
+        self.lifts_repeat_ban = false;
         for entry in &mut self.effects {
-            entry.unsettled = false;
+            entry.is_unconfirmed = false;
         }
         if let Some(frozen) = &mut self.frozen {
             Arc::make_mut(frozen).prefix.confirm();
@@ -260,18 +267,18 @@ impl Journal {
     pub(crate) fn not_called(&mut self, name: &str) {
         if let Some(entry) = self.effects.iter_mut().find(|entry| entry.name == name && entry.open.is_some())
         {
-            entry.unsettled = true;
+            entry.is_unconfirmed = true;
         }
     }
 
     /// Records that an effect happened, with its result, or that it did not happen.
     pub(crate) fn settle(&mut self, name: &str, result: Option<Box<RawValue>>) {
-        (self.failure, self.error, self.tries.left) = (None, None, false);
+        (self.failure, self.error, self.tries.is_left_to_person) = (None, None, false);
         if result.is_some() {
-            self.tries.progress();
-            self.tries.misses = 0;
+            self.tries.reset_after_result();
+            self.tries.foreign_responses = 0;
         }
-        let entry = self.own(name);
+        let entry = self.entry_for_run(name);
         entry.was_refused = result.is_none();
         entry.note = result.is_some().then(|| entry.note.take().unwrap_or_default());
         (entry.open, entry.result) = (None, result);
@@ -279,7 +286,7 @@ impl Journal {
 
     /// Gives the next call of an effect that did not happen a provider key that no call has had.
     pub(crate) fn renew_key(&mut self, name: &str) {
-        let entry = self.own(name);
+        let entry = self.entry_for_run(name);
         entry.key = entry.key.saturating_add(1);
         self.is_version_4 = true;
     }
@@ -303,7 +310,7 @@ impl Journal {
         debug_assert!(committed.results() >= self.results(), "a checkpoint forgets no result");
         let checkpoint = self.checkpoint.max(committed.checkpoint);
         *self = Self { checkpoint, ..committed };
-        self.settled();
+        self.confirm();
     }
 
     /// Marks checkpoint numbers as used, because a copy of this journal has sent them.
@@ -326,12 +333,12 @@ impl Journal {
 
     /// Returns the entry of an effect without a final result, or a new one, as begun by this run.
     #[expect(clippy::indexing_slicing, reason = "the entry was just found or added")]
-    fn own(&mut self, name: &str) -> &mut Entry {
+    fn entry_for_run(&mut self, name: &str) -> &mut Entry {
         let at = self.effects.iter().position(|entry| entry.name == name).unwrap_or_else(|| {
             self.effects.push(Entry::named(name));
             self.effects.len() - 1
         });
-        self.effects[at].own = true;
+        self.effects[at].is_begun_by_run = true;
         &mut self.effects[at]
     }
 }

@@ -39,8 +39,8 @@ use crate::{
     store::{Claim, ClaimRequest, OperationId},
     verdict::{End, Objection, Reached, Stage},
 };
-use claimed_start_record::EarlyMark;
-use ending::Kept;
+use claimed_start_record::ClaimedStartRecord;
+use ending::FinalResponse;
 use lease::Lease;
 use store_wait::Stall;
 
@@ -52,13 +52,13 @@ pub(crate) struct Run {
     pub(crate) policy: Policy,
     pub(crate) lease: Lease,
     /// `None` for a client.
-    listed: Option<Listed>,
+    listed: Option<ListedOperation>,
     /// As in [`Facts`](crate::verdict::Facts).
     is_queued: bool,
     /// The random number of the engine.
-    engine: u32,
+    engine_id: u32,
     /// The deaths that the claim has found.
-    deaths: u32,
+    crashed_runs: u32,
     /// An earlier run has left a start record or a result.
     pub(crate) has_effects: bool,
     /// The `Operation` holds a clone.
@@ -66,7 +66,7 @@ pub(crate) struct Run {
     /// The engine drains, and waits for the calls in flight.
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
-    pub(crate) stranded: Semaphore,
+    pub(crate) transaction_lost: Semaphore,
     /// The work has begun to collect the writes of a transaction.
     pub(crate) expects_transaction: AtomicBool,
     /// As in [`Facts`](crate::verdict::Facts).
@@ -76,11 +76,11 @@ pub(crate) struct Run {
     /// Set when the caller should no longer wait for this run.
     stall: watch::Sender<Option<Stall>>,
     /// The record may lack the last writes of an earlier owner.
-    doubts_unseen: AtomicBool,
+    may_lack_writes: AtomicBool,
     /// The run has left the operation blocked, with a keyed call open.
     pub(crate) awaits_finding: AtomicBool,
     /// Every call counts as a repeat.
-    distrusts_keys: AtomicBool,
+    treats_calls_as_repeats: AtomicBool,
     failure: StdMutex<Option<Failure>>,
     started: Instant,
     permit: StdMutex<Option<Permit>>,
@@ -103,11 +103,11 @@ pub(crate) struct Claimed {
 }
 
 /// The operation that a worker has listed and wants to finish.
-pub(crate) struct Listed {
+pub(crate) struct ListedOperation {
     pub(crate) operation: OperationId,
     pub(crate) is_old: bool,
     /// The deaths before the last run, if the worker has seen that run return.
-    pub(crate) deaths: Option<u32>,
+    pub(crate) crashed_runs: Option<u32>,
 }
 
 /// The owner's view of the record.
@@ -115,10 +115,10 @@ pub(crate) struct Listed {
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Progress {
     pub(crate) journal: Journal,
-    early: Option<EarlyMark>,
+    claimed_start_record: Option<ClaimedStartRecord>,
     pub(crate) stage: Stage,
     /// The committed response.
-    pub(crate) kept: Option<Kept>,
+    pub(crate) final_response: Option<FinalResponse>,
     /// Set if a response of the work cannot end the operation.
     pub(crate) objection: Option<Objection>,
     /// The transaction that was to end the operation was dropped.
@@ -126,13 +126,13 @@ pub(crate) struct Progress {
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
     /// The work has asked for an effect or a step.
-    pub(crate) has_asked: bool,
+    pub(crate) has_requested_effect: bool,
     /// The keyed and at-most-once effects to which the work has come, that are open or have a result, and are not voided.
-    met_calls: std::collections::HashSet<String>,
+    live_calls: std::collections::HashSet<String>,
     /// As in [`Facts`](crate::verdict::Facts).
     was_denied_call: bool,
     /// The calls without a start record that have begun, and are not known to have failed.
-    pub(crate) unmarked_calls: usize,
+    pub(crate) repeatable_calls: usize,
     /// The work has returned.
     pub(crate) is_ending: bool,
     /// The effects whose findings did not decode, each with the type that was asked for.
@@ -160,13 +160,13 @@ impl Progress {
 pub(crate) type ProgressGuard = OwnedMutexGuard<Progress>;
 
 impl Run {
-    /// Creates the run of a claim. `early` is a start record that the claim has committed.
+    /// Creates the run of a claim. `claimed_start_record` is a start record that the claim has committed.
     pub(crate) fn new(
         claimed: Claimed,
         journal: Journal,
-        early: Option<EarlyMark>,
-        engine: u32,
-        listed: Option<Listed>,
+        claimed_start_record: Option<ClaimedStartRecord>,
+        engine_id: u32,
+        listed: Option<ListedOperation>,
     ) -> Arc<Self> {
         let Claimed { store, policy, request, claim, sent, permit, is_queued } = claimed;
         let has_effects = journal.recorded().next().is_some();
@@ -178,24 +178,24 @@ impl Run {
             policy,
             listed,
             is_queued,
-            engine,
-            deaths: journal.tries.deaths,
+            engine_id,
+            crashed_runs: journal.tries.crashed_runs,
             has_effects,
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
-            stranded: Semaphore::new(0),
+            transaction_lost: Semaphore::new(0),
             expects_transaction: AtomicBool::new(false),
             awaits_finding: AtomicBool::new(false),
             frees_unused_key: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             stall: watch::Sender::new(None),
-            doubts_unseen: AtomicBool::new(false),
-            distrusts_keys: AtomicBool::new(false),
+            may_lack_writes: AtomicBool::new(false),
+            treats_calls_as_repeats: AtomicBool::new(false),
             failure: StdMutex::new(None),
             started: sent,
             permit: StdMutex::new(Some(permit)),
             calls: Arc::new(Semaphore::new(1)),
-            progress: Arc::new(Mutex::new(Progress { journal, early, ..Progress::default() })),
+            progress: Arc::new(Mutex::new(Progress { journal, claimed_start_record, ..Progress::default() })),
         })
     }
 
@@ -229,7 +229,7 @@ impl Run {
     ///
     /// # Errors
     /// `ClaimLost` if the work has returned and the operation was moved into another task.
-    pub(crate) async fn calling(&self) -> Result<OwnedSemaphorePermit, Error> {
+    pub(crate) async fn call_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
         let permit = Arc::clone(&self.calls).acquire_owned().await;
         permit.map_err(|_| Error::new(ErrorKind::ClaimLost, "the operation or its work has ended"))
     }
@@ -256,17 +256,17 @@ impl Run {
     }
 
     /// Splits a response into a stored and a sent part. Replaces a stored part that is too large.
-    pub(crate) fn kept(&self, answer: StoredResponse) -> Kept {
-        let status = answer.status();
+    pub(crate) fn final_response(&self, response: StoredResponse) -> FinalResponse {
+        let status = response.status();
         let is_stored =
             |name: &str| StoredResponse::needs(status, name) || !StoredResponse::never_stores(name);
         // Any other `Retry-After` counts from now, so only this caller gets it.
-        let sent = answer.retain_headers(|name| name == "retry-after" || is_stored(name));
+        let sent = response.retain_headers(|name| name == "retry-after" || is_stored(name));
         let stored = sent.clone().retain_headers(is_stored);
         if stored.size() > self.policy.max_response_bytes() {
-            return Kept { stored: StoredResponse::not_kept(sent.status()), sent: Some(sent) };
+            return FinalResponse { stored: StoredResponse::not_kept(sent.status()), sent: Some(sent) };
         }
-        Kept { stored, sent: Some(sent) }
+        FinalResponse { stored, sent: Some(sent) }
     }
 
     /// Writes the end of the run. Only `End::Complete` needs a response.
@@ -274,9 +274,12 @@ impl Run {
         &self,
         progress: &mut Progress,
         end: End,
-        kept: Option<Kept>,
+        final_response: Option<FinalResponse>,
     ) -> Result<(), Error> {
-        debug_assert!(end != End::Complete || kept.is_some(), "an operation completes with a response");
+        debug_assert!(
+            end != End::Complete || final_response.is_some(),
+            "an operation completes with a response"
+        );
         debug_assert!(
             end != End::Complete || progress.check_end().is_ok(),
             "a blocked run completes nothing"
@@ -285,18 +288,18 @@ impl Run {
             !matches!(end, End::Free | End::Fail) || !progress.journal.reached().must_finish(),
             "an operation with an effect stays in progress until it has a response"
         );
-        if let Err(error) = self.withdraw_early(progress, true).await {
-            return Err(self.failed(progress, error));
+        if let Err(error) = self.withdraw_claimed_start_record(progress, true).await {
+            return Err(self.note_failed_write(progress, error));
         }
         let store = &self.store;
         let claim = &*self.claim;
         let retention = self.policy.retention_span();
-        let (name, result) = match (end, kept) {
-            (End::Complete, Some(kept)) => {
-                let complete = || store.complete(claim, &kept.stored, retention);
-                let result = self.write(progress.is_owed(), "complete", complete).await;
-                result.map_err(|error| self.failed(progress, error))?;
-                self.note_completed(progress, kept);
+        let (name, result) = match (end, final_response) {
+            (End::Complete, Some(final_response)) => {
+                let complete = || store.complete(claim, &final_response.stored, retention);
+                let result = self.write(progress.must_commit(), "complete", complete).await;
+                result.map_err(|error| self.note_failed_write(progress, error))?;
+                self.note_completed(progress, final_response);
                 return Ok(());
             }
             (End::Free, _) => {
@@ -309,7 +312,7 @@ impl Run {
                 ("lease_released", self.write(false, "renew", || store.renew(claim, Duration::ZERO)).await)
             }
         };
-        result.map_err(|error| self.failed(progress, error))?;
+        result.map_err(|error| self.note_failed_write(progress, error))?;
         self.note_end(progress, name, Stage::Released);
         if end == End::ReleaseLease && progress.journal.open() == Some(Open::Never) {
             event::left_in_doubt(&self.claim);
@@ -317,10 +320,11 @@ impl Run {
         Ok(())
     }
 
-    pub(crate) fn note_completed(&self, progress: &mut Progress, kept: Kept) {
-        let is_whole = kept.sent.as_ref().is_some_and(|sent| sent.body() == kept.stored.body());
+    pub(crate) fn note_completed(&self, progress: &mut Progress, final_response: FinalResponse) {
+        let is_whole =
+            final_response.sent.as_ref().is_some_and(|sent| sent.body() == final_response.stored.body());
         self.note_end(progress, if is_whole { "completed" } else { "not_kept" }, Stage::Completed);
-        progress.kept = Some(kept);
+        progress.final_response = Some(final_response);
     }
 
     /// Notes an end that is committed, with its name in metrics.
@@ -336,13 +340,13 @@ impl Run {
     }
 
     /// Frees the permit of this run in the engine.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn release_permit(&self) {
         self.lease.lose();
         drop(self.permit(Option::take));
     }
 
     /// Notes that a write failed for good. After a refusal by the store, the run can still end in another way.
-    pub(crate) fn failed(&self, progress: &mut Progress, error: StoreError) -> Error {
+    pub(crate) fn note_failed_write(&self, progress: &mut Progress, error: StoreError) -> Error {
         if error.kind() == StoreErrorKind::ClaimLost {
             event::claim_lost(&self.claim, error.operation());
             self.lease.lose();

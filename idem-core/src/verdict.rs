@@ -1,13 +1,13 @@
 //! How a run ends: its last write, what its caller gets, and what the journal notes.
 //!
 //! For example, a client's first run charges a card, records the result, and then returns 503. It has
-//! [`Reached::Result`], and the work has said [`Said::TryAgain`]. That response is not final, and the charge
+//! [`Reached::Result`], and the work has said [`WorkResult::TryAgain`]. That response is not final, and the charge
 //! must not be forgotten, so [`decide`] chooses [`End::ReleaseLease`]: a retry or a worker resumes the
-//! operation. The journal gets [`Note::Error`], and the client gets the work's own 503. Before the charge,
+//! operation. The journal gets [`EndNote::Error`], and the client gets the work's own 503. Before the charge,
 //! the same response would have led to [`End::Fail`]. docs/concepts.md explains the terms.
 //!
-//! The engine gathers the [`Facts`] and asks [`may_start`] and [`bound`]. Then it runs the work, and passes
-//! its result through [`meaning`]. Since each write can fail, `finish` asks [`decide`] three times:
+//! The engine gathers the [`Facts`] and asks [`may_start`] and [`worker_limit`]. Then it runs the work, and passes
+//! its result through [`interpret`]. Since each write can fail, `finish` asks [`decide`] three times:
 //!
 //! 1. What does the journal note? The engine writes that note.
 //! 2. What is the last write, now that the note is stored or lost? The engine makes that write.
@@ -61,7 +61,7 @@ pub(crate) enum Caller {
 
 /// What the claim of this run has found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Found {
+pub(crate) enum PriorRecord {
     /// No record, or an expired one.
     #[default]
     FreeKey,
@@ -74,7 +74,7 @@ pub(crate) enum Found {
 
 /// What the work has returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Said {
+pub(crate) enum WorkResult {
     /// A final response with a status below 400.
     Success,
     /// Any other final response, such as a 402.
@@ -90,12 +90,12 @@ pub(crate) enum Said {
     Error,
     Panic,
     /// Nothing: the engine has dropped the work, as when the process stops.
-    Stopped,
+    Dropped,
 }
 
 /// What the text of a `TryAgain` or `NotDone` response tells the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Denies {
+pub(crate) enum Denial {
     #[default]
     Nothing,
     /// "The work, or one effect, was not done."
@@ -153,7 +153,7 @@ pub(crate) struct Facts {
     pub(crate) caller: Caller,
     /// The client is a relay, which runs a queued job. It obeys a stop and the limit of deaths, like a worker.
     pub(crate) is_queued: bool,
-    pub(crate) found: Found,
+    pub(crate) prior_record: PriorRecord,
     /// The owners and the operators' decisions that the operation has had before this run.
     pub(crate) earlier_owners: u64,
     /// The request is stored, and a lease may have ended before or during this run. So a worker may have seen the
@@ -162,11 +162,11 @@ pub(crate) struct Facts {
 
     /// The worker's claim has met another operation than the one that it had listed.
     pub(crate) is_other_operation: bool,
-    /// The journal has the note `given_up` of [`Note::Failed`].
-    pub(crate) was_given_up: bool,
+    /// The journal has the note `reported_not_done` of [`EndNote::Failed`].
+    pub(crate) was_reported_not_done: bool,
     /// The client has sent the request before, and yet the store had no record of it. The engine then writes the
     /// start record of an at-most-once handler, and runs nothing.
-    pub(crate) is_unseen: bool,
+    pub(crate) is_record_missing: bool,
     /// The claim was confirmed only after its caller had got an error. The journal is readable.
     pub(crate) is_claim_late: bool,
     /// The journal is sealed with another key, or does not decode. `reached` is what its outside shows.
@@ -175,20 +175,20 @@ pub(crate) struct Facts {
     /// An operator has stopped the operation.
     pub(crate) is_stopped: bool,
     /// The runs of workers and relays before this one that have neither returned nor added a result.
-    pub(crate) deaths: u32,
+    pub(crate) crashed_runs: u32,
     /// How often a reconciliation has found "did not happen" since the last result.
-    pub(crate) rounds: u32,
+    pub(crate) not_done_findings: u32,
     /// The request is above the worker's age limit.
     pub(crate) is_old: bool,
     /// The work has come to a keyed or at-most-once effect that has a result or is open.
-    pub(crate) has_met_call: bool,
+    pub(crate) has_live_call: bool,
     /// [`may_call`] has said no.
     pub(crate) was_denied_call: bool,
 
     /// The work has asked for an effect of any kind or a step, even one that was recorded or not done.
-    pub(crate) has_asked: bool,
+    pub(crate) has_requested_effect: bool,
     /// This run has made a repeatable call that has succeeded, or whose outcome is unknown.
-    pub(crate) has_unmarked_call: bool,
+    pub(crate) has_repeatable_call: bool,
     /// This run has added a result to the journal.
     pub(crate) has_advanced: bool,
     /// The work has dropped the transaction that was to end the operation.
@@ -199,9 +199,9 @@ pub(crate) struct Facts {
     pub(crate) objection: Option<Objection>,
     pub(crate) cause: Option<Cause>,
 
-    /// The response is a 4xx that asks not to be stored. [`meaning`] says whether it is too late for that.
+    /// The response is a 4xx that asks not to be stored. [`interpret`] says whether it is too late for that.
     pub(crate) leaves_key_free: bool,
-    pub(crate) denies: Denies,
+    pub(crate) denial: Denial,
     /// The work is a job, whose next run may come with another input.
     pub(crate) frees_unused_key: bool,
     /// The store has not taken the note of an earlier verdict on these facts.
@@ -225,11 +225,11 @@ pub(crate) enum End {
 
 /// What the caller gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum CallerReply {
     /// The committed response, whatever the work has returned.
     Committed,
     /// The response or the error of the work, which is not stored.
-    Own,
+    FromWork,
     /// 409 `in-progress`.
     InProgress,
     /// 500 `handler-panicked`.
@@ -244,25 +244,25 @@ pub(crate) enum Told {
 
 /// What the journal gets before the last write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Note {
+pub(crate) enum EndNote {
     /// The cause, as the last error.
     Error,
     /// The cause, with which operators see the operation as blocked. Retries and the worker still run it.
     Blocked,
-    /// `called` makes the operation [`Reached::PerhapsCalled`]. `given_up` stops a worker that has listed it.
-    Failed { called: bool, given_up: bool },
-    /// Only that the run has not died. Every other note says so too, with [`deaths_after`].
+    /// `called` makes the operation [`Reached::PerhapsCalled`]. `reported_not_done` stops a worker that has listed it.
+    Failed { called: bool, reported_not_done: bool },
+    /// Only that the run has not died. Every other note says so too, with [`crashed_runs_after`].
     Returned,
     /// Blocked, and no worker runs it until an operator or a retry has changed the record.
-    Left(Bound),
+    LeftToPerson(WorkerLimit),
 }
 
 /// Why a worker leaves an operation to a person.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bound {
+pub(crate) enum WorkerLimit {
     Stopped,
-    Deaths,
-    Rounds,
+    Crashes,
+    NotDoneFindings,
     Age,
 }
 
@@ -270,40 +270,42 @@ pub(crate) enum Bound {
 pub(crate) struct Verdict {
     /// `None` if the run can write no more, or must keep its lease.
     pub(crate) end: Option<End>,
-    pub(crate) reply: Told,
-    pub(crate) note: Option<Note>,
+    pub(crate) reply: CallerReply,
+    pub(crate) note: Option<EndNote>,
 }
 
 /// After so many earlier owners, work that fails without a new result counts as blocked.
 const BLOCKED_AFTER: u64 = 2;
-pub(crate) const MAX_DEATHS: u32 = 3;
+pub(crate) const MAX_CRASHED_RUNS: u32 = 3;
 /// From this round on, the operation counts as blocked between its calls.
-pub(crate) const BLOCKED_FROM_ROUND: u32 = 3;
-pub(crate) const MAX_ROUNDS: u32 = 5;
+pub(crate) const BLOCKED_FROM_FINDING: u32 = 3;
+pub(crate) const MAX_NOT_DONE_FINDINGS: u32 = 5;
 
 /// Returns why a worker or a relay that [may start](may_start) must not run the work.
-pub(crate) fn bound(facts: &Facts) -> Option<Bound> {
+pub(crate) fn worker_limit(facts: &Facts) -> Option<WorkerLimit> {
     match facts.caller {
-        _ if facts.is_queued && facts.is_stopped => Some(Bound::Stopped),
-        _ if facts.is_queued && facts.deaths >= MAX_DEATHS => Some(Bound::Deaths),
+        _ if facts.is_queued && facts.is_stopped => Some(WorkerLimit::Stopped),
+        _ if facts.is_queued && facts.crashed_runs >= MAX_CRASHED_RUNS => Some(WorkerLimit::Crashes),
         Caller::Client | Caller::ClientWithStoredRequest => None,
-        Caller::Worker if facts.is_stopped => Some(Bound::Stopped),
-        Caller::Worker if facts.deaths >= MAX_DEATHS => Some(Bound::Deaths),
-        Caller::Worker if facts.rounds >= MAX_ROUNDS => Some(Bound::Rounds),
-        Caller::Worker => (facts.is_old && !facts.reached.must_finish()).then_some(Bound::Age),
+        Caller::Worker if facts.is_stopped => Some(WorkerLimit::Stopped),
+        Caller::Worker if facts.crashed_runs >= MAX_CRASHED_RUNS => Some(WorkerLimit::Crashes),
+        Caller::Worker if facts.not_done_findings >= MAX_NOT_DONE_FINDINGS => {
+            Some(WorkerLimit::NotDoneFindings)
+        }
+        Caller::Worker => (facts.is_old && !facts.reached.must_finish()).then_some(WorkerLimit::Age),
     }
 }
 
 /// Returns whether the work may make a call that is not open. Only the work shows whether a recorded result is
 /// that of a charge, or that of a step or a quote.
 pub(crate) fn may_call(facts: &Facts) -> bool {
-    !facts.is_old || facts.has_met_call
+    !facts.is_old || facts.has_live_call
 }
 
 /// Returns the minutes from the end of a call to the next one. A provider whose calls fail while its look-up works
 /// may be back in an hour.
-pub(crate) fn pause_in_minutes(rounds: u32) -> u64 {
-    match rounds {
+pub(crate) fn pause_in_minutes(not_done_findings: u32) -> u64 {
+    match not_done_findings {
         3 => 10,
         4 => 60,
         _ => 0,
@@ -312,69 +314,69 @@ pub(crate) fn pause_in_minutes(rounds: u32) -> u64 {
 
 /// Returns the deaths that count after a run has returned. Work that has asked for nothing may not have reached
 /// the code that kills.
-pub(crate) fn deaths_after(facts: &Facts) -> u32 {
-    if facts.has_asked { 0 } else { facts.deaths }
+pub(crate) fn crashed_runs_after(facts: &Facts) -> u32 {
+    if facts.has_requested_effect { 0 } else { facts.crashed_runs }
 }
 
 /// Returns whether the run resumes an operation in progress.
 pub(crate) fn is_takeover(facts: &Facts) -> bool {
-    facts.earlier_owners > 0 && facts.found != Found::FailedRecord
+    facts.earlier_owners > 0 && facts.prior_record != PriorRecord::FailedRecord
 }
 
 /// Returns whether the journal says that this run has died, until the run notes that it has returned.
-pub(crate) fn is_noted_in_advance(facts: &Facts) -> bool {
+pub(crate) fn counts_crash_in_advance(facts: &Facts) -> bool {
     facts.caller == Caller::Worker || (facts.is_queued && is_takeover(facts))
 }
 
-/// Decides how a run ends whose work has returned. `said` is what [`meaning`] has made of its result.
+/// Decides how a run ends whose work has returned. `result` is what [`interpret`] has made of its result.
 ///
 /// Only `stage`, `objection` and `is_note_lost` change between the engine's three questions.
-pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
+pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
     let without_write = |reply| Verdict { end: None, reply, note: None };
     match facts.stage {
         Stage::Running | Stage::Released => {}
-        Stage::StillCalling => return without_write(reply(said, Some(Objection::Invalid))),
-        Stage::Completed => return without_write(Told::Committed),
-        Stage::ClaimLost => return without_write(Told::InProgress),
-        Stage::Corrupt => return without_write(Told::Corrupt),
-        Stage::Unconfirmed => return without_write(Told::Unknown),
+        Stage::StillCalling => return without_write(reply(result, Some(Objection::Invalid))),
+        Stage::Completed => return without_write(CallerReply::Committed),
+        Stage::ClaimLost => return without_write(CallerReply::InProgress),
+        Stage::Corrupt => return without_write(CallerReply::Corrupt),
+        Stage::Unconfirmed => return without_write(CallerReply::Unknown),
     }
-    let objection = objection(facts, said);
+    let objection = objection(facts, result);
     // An owner that died may have made a repeatable call too. One that failed has left its own note.
-    let called = (facts.has_unmarked_call || is_takeover(facts)) && facts.reached < Reached::PerhapsCalled;
-    let end = match said {
-        Said::Success | Said::Refusal if objection.is_none() => End::Complete,
+    let called = (facts.has_repeatable_call || is_takeover(facts)) && facts.reached < Reached::PerhapsCalled;
+    let end = match result {
+        WorkResult::Success | WorkResult::Refusal if objection.is_none() => End::Complete,
         // The client may never retry, and a worker only finishes what is in progress.
-        Said::Stopped => End::ReleaseLease,
+        WorkResult::Dropped => End::ReleaseLease,
         // A worker fails no record, since the client would never hear of it.
         _ if facts.reached.must_finish() || facts.caller == Caller::Worker => End::ReleaseLease,
-        Said::NotStarted => End::Free,
+        WorkResult::NotStarted => End::Free,
         // Only then is it certain that no provider was called under this key.
-        Said::NotDone if facts.earlier_owners == 0 && !facts.has_asked => End::Free,
+        WorkResult::NotDone if facts.earlier_owners == 0 && !facts.has_requested_effect => End::Free,
         _ if facts.frees_unused_key && facts.reached.is_nothing_done() && !called => End::Free,
         // Without its note, the failed record could be cancelled.
         _ if called && facts.is_note_lost => End::ReleaseLease,
         _ => End::Fail,
     };
     let note = match end {
-        End::ReleaseLease if facts.was_denied_call => Some(Note::Left(Bound::Age)),
+        End::ReleaseLease if facts.was_denied_call => Some(EndNote::LeftToPerson(WorkerLimit::Age)),
         // A worker has counted its run as a death in advance, and a relay would count the next one.
-        End::ReleaseLease => note_of_cause(facts, said)
-            .or((facts.caller == Caller::Worker || facts.is_queued).then_some(Note::Returned)),
+        End::ReleaseLease => note_of_cause(facts, result)
+            .or((facts.caller == Caller::Worker || facts.is_queued).then_some(EndNote::Returned)),
         End::Fail if called || facts.may_be_listed => {
-            Some(Note::Failed { called, given_up: facts.may_be_listed })
+            Some(EndNote::Failed { called, reported_not_done: facts.may_be_listed })
         }
         End::Complete | End::Free | End::Fail => None,
     };
     // A client that reads "not done" may order again, while a worker finishes this operation. Without a stored
     // request, "an effect was not done" is true and asks for the retry that is needed, but "nothing ran" is false.
-    let is_denied = match facts.denies {
-        Denies::Nothing => false,
-        Denies::Work => facts.caller == Caller::ClientWithStoredRequest,
-        Denies::Run => true,
+    let is_denied = match facts.denial {
+        Denial::Nothing => false,
+        Denial::Work => facts.caller == Caller::ClientWithStoredRequest,
+        Denial::Run => true,
     };
-    let reply = match reply(said, objection) {
-        Told::Own if end == End::ReleaseLease && is_denied => Told::Unknown,
+    let reply = match reply(result, objection) {
+        CallerReply::FromWork if end == End::ReleaseLease && is_denied => CallerReply::Unknown,
         reply => reply,
     };
     Verdict { end: Some(end), reply, note }
@@ -384,50 +386,56 @@ pub(crate) fn decide(facts: &Facts, said: Said) -> Verdict {
 ///
 /// The engine withdraws it before it calls [`decide`]. Then the operation has reached `Nothing` again, unless the
 /// write has failed.
-pub(crate) fn meaning(facts: &Facts, said: Said) -> (Said, bool) {
-    let is_too_late = facts.has_asked || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
+pub(crate) fn interpret(facts: &Facts, result: WorkResult) -> (WorkResult, bool) {
+    let is_too_late =
+        facts.has_requested_effect || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
     let frees_key = facts.leaves_key_free && !is_too_late;
-    match if frees_key { Said::NotDone } else { said } {
+    match if frees_key { WorkResult::NotDone } else { result } {
         // No earlier run has started the handler either, or the operation would be in doubt.
-        Said::NotDone if facts.reached == Reached::HandlerStarted => (Said::NotStarted, true),
-        said => (said, false),
+        WorkResult::NotDone if facts.reached == Reached::HandlerStarted => (WorkResult::NotStarted, true),
+        result => (result, false),
     }
 }
 
-fn objection(facts: &Facts, said: Said) -> Option<Objection> {
-    match said {
+fn objection(facts: &Facts, result: WorkResult) -> Option<Objection> {
+    match result {
         _ if facts.reached == Reached::OpenEffect => Some(Objection::OpenEffect),
         // The handler is itself the effect.
-        Said::Panic if facts.reached == Reached::HandlerStarted => Some(Objection::OpenEffect),
-        Said::Completed => Some(Objection::Invalid),
-        Said::Success if facts.is_detached => Some(Objection::Invalid),
+        WorkResult::Panic if facts.reached == Reached::HandlerStarted => Some(Objection::OpenEffect),
+        WorkResult::Completed => Some(Objection::Invalid),
+        WorkResult::Success if facts.is_detached => Some(Objection::Invalid),
         // A refusal needs no rows.
-        Said::Success if facts.has_dropped_transaction => facts.objection.or(Some(Objection::RolledBack)),
+        WorkResult::Success if facts.has_dropped_transaction => {
+            facts.objection.or(Some(Objection::RolledBack))
+        }
         _ => facts.objection,
     }
 }
 
 /// The reply as long as no response is committed.
-fn reply(said: Said, objection: Option<Objection>) -> Told {
-    match (said, objection) {
+fn reply(result: WorkResult, objection: Option<Objection>) -> CallerReply {
+    match (result, objection) {
         // It goes to the code that has called the engine, and is no response for a client.
-        (Said::Error, _) => Told::Own,
-        (_, Some(Objection::OpenEffect)) => Told::Objected(Objection::OpenEffect),
+        (WorkResult::Error, _) => CallerReply::FromWork,
+        (_, Some(Objection::OpenEffect)) => CallerReply::Objected(Objection::OpenEffect),
         // The work may have made a repeatable call.
-        (Said::Stopped, _) => Told::Unknown,
-        (Said::Panic, _) => Told::Panicked,
-        (Said::Success | Said::Refusal | Said::Completed, Some(objection)) => Told::Objected(objection),
-        _ => Told::Own,
+        (WorkResult::Dropped, _) => CallerReply::Unknown,
+        (WorkResult::Panic, _) => CallerReply::Panicked,
+        (WorkResult::Success | WorkResult::Refusal | WorkResult::Completed, Some(objection)) => {
+            CallerReply::Objected(objection)
+        }
+        _ => CallerReply::FromWork,
     }
 }
 
-fn note_of_cause(facts: &Facts, said: Said) -> Option<Note> {
+fn note_of_cause(facts: &Facts, result: WorkResult) -> Option<EndNote> {
     // "Not done" is a failure only here, where the operation has to go on.
-    let is_not_done = said == Said::NotDone || (said == Said::NotStarted && facts.caller == Caller::Worker);
+    let is_not_done =
+        result == WorkResult::NotDone || (result == WorkResult::NotStarted && facts.caller == Caller::Worker);
     match facts.cause.or(is_not_done.then_some(Cause::Work))? {
-        Cause::Permanent => Some(Note::Blocked),
-        Cause::Work if facts.earlier_owners >= BLOCKED_AFTER && !facts.has_advanced => Some(Note::Blocked),
-        Cause::Work => Some(Note::Error),
+        Cause::Permanent => Some(EndNote::Blocked),
+        Cause::Work if facts.earlier_owners >= BLOCKED_AFTER && !facts.has_advanced => Some(EndNote::Blocked),
+        Cause::Work => Some(EndNote::Error),
         Cause::Engine => None,
     }
 }
@@ -435,32 +443,33 @@ fn note_of_cause(facts: &Facts, said: Said) -> Option<Note> {
 /// Returns whether the work may start for this caller. A worker runs only the operation that it has listed, and
 /// not after its client was told that nothing was done.
 pub(crate) fn may_start(facts: &Facts) -> bool {
-    facts.caller != Caller::Worker || !(facts.is_other_operation || is_given_up(facts))
+    facts.caller != Caller::Worker || !(facts.is_other_operation || is_reported_not_done(facts))
 }
 
-fn is_given_up(facts: &Facts) -> bool {
-    facts.found == Found::FailedRecord || (facts.was_given_up && !facts.reached.must_finish())
+fn is_reported_not_done(facts: &Facts) -> bool {
+    facts.prior_record == PriorRecord::FailedRecord
+        || (facts.was_reported_not_done && !facts.reached.must_finish())
 }
 
-/// Decides how a run ends whose work has not started: [`may_start`] or [`bound`] has said no, the journal cannot be
-/// used, the lease is over already, the request `is_unseen`, or `is_claim_late`.
+/// Decides how a run ends whose work has not started: [`may_start`] or [`worker_limit`] has said no, the journal cannot be
+/// used, the lease is over already, the request `is_record_missing`, or `is_claim_late`.
 pub(crate) fn end_without_work(facts: &Facts) -> End {
-    match facts.found {
+    match facts.prior_record {
         _ if facts.reached.must_finish() => End::ReleaseLease,
         _ if facts.is_claim_late && facts.earlier_owners == 0 => End::Free,
-        Found::FailedRecord | Found::OwnClaim if facts.is_claim_late => End::Fail,
-        _ if facts.is_unreadable && fails_if_unreadable(facts.found, facts.reached) => End::Fail,
-        Found::FreeKey if !may_start(facts) => End::Free,
-        _ if !may_start(facts) && is_given_up(facts) => End::Fail,
+        PriorRecord::FailedRecord | PriorRecord::OwnClaim if facts.is_claim_late => End::Fail,
+        _ if facts.is_unreadable && fails_if_unreadable(facts.prior_record, facts.reached) => End::Fail,
+        PriorRecord::FreeKey if !may_start(facts) => End::Free,
+        _ if !may_start(facts) && is_reported_not_done(facts) => End::Fail,
         // No start record was written, and the next retry must not take this record for that of the first attempt.
-        _ if facts.is_unseen => End::Free,
+        _ if facts.is_record_missing => End::Free,
         _ => End::ReleaseLease,
     }
 }
 
 /// Returns whether a claim whose journal cannot be read leaves the record failed. Otherwise a worker with the
 /// key would carry out a request whose client has read "not done".
-pub(crate) fn fails_if_unreadable(found: Found, reached: Reached) -> bool {
-    (found == Found::FailedRecord && !reached.must_finish())
-        || (found == Found::OwnClaim && reached.is_nothing_done())
+pub(crate) fn fails_if_unreadable(prior_record: PriorRecord, reached: Reached) -> bool {
+    (prior_record == PriorRecord::FailedRecord && !reached.must_finish())
+        || (prior_record == PriorRecord::OwnClaim && reached.is_nothing_done())
 }

@@ -33,11 +33,11 @@ pub use running::{Running, Stop, Task};
 use waits_for::WaitsFor;
 
 /// The time limit of each look-up, and the time for which a lane waits for a handler.
-const WITHIN: Duration = Duration::from_secs(30);
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-enum Duty {
-    LookUp { look: reconciliation::Effect, is_early: bool },
-    LookUpAnswer(reconciliation::Answer),
+enum LaneWork {
+    ReconcileEffect { ask: reconciliation::AskAboutEffect, is_early: bool },
+    ReconcileHandler(reconciliation::AskAboutHandler),
     Finish(Box<Handler>),
 }
 
@@ -93,7 +93,7 @@ pub struct Worker {
     at_once: usize,
     max_age: Duration,
     /// Held by the run of an operation whose last run has died.
-    suspect: Arc<tokio::sync::Mutex<()>>,
+    crash_lock: Arc<tokio::sync::Mutex<()>>,
     keep_answers: Option<Duration>,
     keep_decisions: Option<Duration>,
     lanes: HashMap<WaitsFor, Arc<Lane>>,
@@ -102,9 +102,9 @@ pub struct Worker {
     unstored: Vec<String>,
     /// The handler for all other routes, and the lanes of those that it has met.
     fallback: Option<Handler>,
-    met: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
+    fallback_lanes: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
     findings: Findings,
-    memory: Arc<history::Memory>,
+    history: Arc<history::History>,
     /// The routes that nothing finishes, and that are in the log. `None` stands for requests that are not stored.
     warned: Mutex<HashSet<Option<String>>>,
     tasks: Vec<Box<dyn Task>>,
@@ -140,16 +140,16 @@ impl Worker {
             grace: Self::GRACE,
             at_once: Self::AT_ONCE,
             max_age: Self::MAX_AGE,
-            suspect: Arc::default(),
+            crash_lock: Arc::default(),
             keep_answers: None,
             keep_decisions: None,
             lanes: HashMap::new(),
             job_names: JobNames::default(),
             unstored: Vec::new(),
             fallback: None,
-            met: Mutex::default(),
+            fallback_lanes: Mutex::default(),
             findings: Findings::default(),
-            memory: Arc::default(),
+            history: Arc::default(),
             warned: Mutex::default(),
             tasks: Vec::new(),
         }
@@ -209,13 +209,13 @@ impl Worker {
         let tasks = std::mem::take(&mut self.tasks);
         let worker = Arc::new(self);
         let sweeping = Arc::clone(&worker);
-        let (mut tending_stop, mut sweeping_stop) = (Stop(asked.clone()), Stop(asked.clone()));
+        let (mut passes_stop, mut sweeping_stop) = (Stop(asked.clone()), Stop(asked.clone()));
         let mut parts = vec![
             spawn(async move {
                 tokio::select! { () = sweeping.keep_sweeping() => {}, () = sweeping_stop.asked() => {} }
             }),
             spawn(async move {
-                tokio::select! { () = worker.keep_tending() => {}, () = tending_stop.asked() => {} }
+                tokio::select! { () = worker.run_passes() => {}, () = passes_stop.asked() => {} }
             }),
         ];
         parts.extend(tasks.into_iter().map(|task| spawn(task.run(Stop(asked.clone())))));
@@ -234,10 +234,10 @@ impl fmt::Debug for Worker {
     }
 }
 
-async fn in_time<T, E: Into<BoxError>>(
+async fn with_timeout<T, E: Into<BoxError>>(
     work: impl Future<Output = Result<T, E>> + Send,
 ) -> Result<T, BoxError> {
-    let ended = timeout(WITHIN, work)
+    let ended = timeout(CALL_TIMEOUT, work)
         .await
         .map_err(|_| "a reconciliation or a handler did not end within 30 seconds")?;
     ended.map_err(Into::into)

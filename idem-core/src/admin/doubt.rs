@@ -152,7 +152,8 @@ impl<'a> Doubt<'a> {
     /// Counts a reconciliation's findings as a round of the worker if nothing has happened.
     pub(crate) fn counted(mut self) -> Self {
         if !self.journal.has_advanced() {
-            self.journal.count_round(self.seen.journal().ok().and_then(|it| it.failure.or(it.error)));
+            self.journal
+                .count_not_done_finding(self.seen.journal().ok().and_then(|it| it.failure.or(it.error)));
         }
         self
     }

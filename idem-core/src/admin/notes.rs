@@ -26,9 +26,9 @@ impl Notes {
                     && (journal.open() != Some(Open::Never)
                         || record.repeat_until == crate::store::RepeatUntil::Never),
                 effects: journal.entries().map(|entry| (entry.name.clone(), entry.clone())).collect(),
-                order: journal.tries.order.clone().map(|order| order.text),
+                order: journal.tries.command.clone().map(|order| order.text),
                 failure: (journal.failure.or(journal.error))
-                    .or(journal.tries.order.filter(|order| order.stop).map(|order| order.text))
+                    .or(journal.tries.command.filter(|order| order.stop).map(|order| order.text))
                     .filter(|_| record.state == State::InProgress),
             },
             Err(error) => Self { failure: Some(error.to_string()), ..Self::default() },

@@ -10,7 +10,7 @@ use crate::{
     Error,
     error::ErrorKind,
     fingerprint::Fingerprints,
-    journal::{Journal, Open, Order},
+    journal::{Journal, Open, OperatorCommand},
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, RepeatUntil, State},
 };
 
@@ -64,7 +64,7 @@ async fn give(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Res
         journal.forbid_repeats();
         journal.resume(None);
         let at = if stop { 0 } else { seconds(now(store).await?.ok_or_else(busy)?) };
-        journal.tries = journal.tries.after(Order { stop, text: text.clone(), at });
+        journal.tries = journal.tries.after(OperatorCommand { stop, text: text.clone(), at });
         let point = journal.point(&journal.last_name())?.with_doubt(true);
         noted = Some(point.checkpoint());
         let decided = Decided::new("idem", "only to note an order for the worker; it stays in doubt")?;
@@ -82,7 +82,7 @@ async fn give(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Res
         return Err(busy());
     }
     let at = seconds(open().await?.claimed_at);
-    write(store, &claim, Order { stop, text, at }, noted == Some(claim.checkpoint())).await
+    write(store, &claim, OperatorCommand { stop, text, at }, noted == Some(claim.checkpoint())).await
 }
 
 /// Returns the store's time, which only its list tells. `None` if that has just changed.
@@ -99,7 +99,12 @@ fn seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-async fn write(store: &dyn Admin, claim: &Claim, order: Order, is_in_doubt: bool) -> Result<(), Error> {
+async fn write(
+    store: &dyn Admin,
+    claim: &Claim,
+    order: OperatorCommand,
+    is_in_doubt: bool,
+) -> Result<(), Error> {
     let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
     journal.resume(None);
     journal.tries = journal.tries.after(order);

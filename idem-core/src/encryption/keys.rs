@@ -93,7 +93,7 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
             Ok(point) => point,
             Err(error) => {
                 // Another process may have the key. If this write fails, it waits for the end of the lease.
-                let _ = if fails_if_unreadable(claim.found(), encrypted::reached(claim.point())) {
+                let _ = if fails_if_unreadable(claim.prior_record(), encrypted::reached(claim.point())) {
                     self.store.release(&claim, request.retention).await
                 } else {
                     self.store.renew(&claim, Duration::ZERO).await

@@ -13,7 +13,7 @@ use tracing::Instrument as _;
 use super::{
     Answer, IN_PROGRESS, RunError,
     duplicates::{Group, Member},
-    execute::{Start, Work},
+    execute::{RunTask, Work},
     unconfirmed_claim::{not_started, withdraw},
 };
 #[cfg(feature = "__probe")]
@@ -25,17 +25,17 @@ use crate::{
     event,
     journal::Journal,
     run::{
-        Claimed, Listed, Run,
+        Claimed, ListedOperation, Run,
         cancel_safety::shield,
-        claimed_start_record::EarlyMark,
+        claimed_start_record::ClaimedStartRecord,
         store_wait::Stall,
-        write_retry::{catch_panic, settle_claim},
+        write_retry::{catch_panic, claim_until_known},
     },
     store::{ClaimOutcome, ClaimRequest},
 };
 
 /// Work that does not have its key yet.
-pub(super) struct Begin<E> {
+pub(super) struct Unclaimed<E> {
     pub(super) store: Arc<dyn KeyStore>,
     pub(super) admission: Admission,
     /// A permit that the caller has taken already.
@@ -44,11 +44,11 @@ pub(super) struct Begin<E> {
     pub(super) request: ClaimRequest,
     pub(super) route: Option<String>,
     /// The only operation that may run, for a worker that finishes it without its client.
-    pub(super) only: Option<Listed>,
+    pub(super) listed: Option<ListedOperation>,
     /// `None` unless the caller is a relay.
-    pub(super) suspects: Option<Arc<Mutex<()>>>,
+    pub(super) crash_lock: Option<Arc<Mutex<()>>>,
     /// The random number of the engine.
-    pub(super) engine: u32,
+    pub(super) engine_id: u32,
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
     pub(super) is_restored: bool,
@@ -57,30 +57,30 @@ pub(super) struct Begin<E> {
 
 /// The result of a claim.
 #[expect(clippy::large_enum_variant, reason = "the caller takes it apart at once")]
-pub(super) enum Begun<E> {
-    Running(Started<E>),
+pub(super) enum ClaimResult<E> {
+    Running(RunHandle<E>),
     /// The key is not free. The work is returned, so that the caller can claim again.
-    NotFree(Begin<E>, Answer),
+    NotFree(Unclaimed<E>, Answer),
     /// The key is free, but all permits are taken.
     Full,
 }
 
 /// A run in its own task.
-pub(super) struct Started<E> {
+pub(super) struct RunHandle<E> {
     task: JoinHandle<Result<Answer, RunError<E>>>,
     run: Arc<Run>,
 }
 
-impl<E: Send + 'static> Started<E> {
+impl<E: Send + 'static> RunHandle<E> {
     /// The run gets a task of its own, so that it goes on if its caller is dropped.
     #[expect(clippy::disallowed_methods, reason = "the engine bounds and drains the tasks of its runs")]
-    fn spawn(start: Start<E>, duplicates: Option<Arc<Group>>) -> Self {
-        let watched = Arc::clone(&start.run);
+    fn spawn(task: RunTask<E>, duplicates: Option<Arc<Group>>) -> Self {
+        let watched = Arc::clone(&task.run);
         let running = async move {
-            let run = Arc::clone(&start.run);
-            let answer = start.run().await;
+            let run = Arc::clone(&task.run);
+            let answer = task.run().await;
             // The work may have moved the operation into another task, which keeps the run alive.
-            run.leave();
+            run.release_permit();
             if let Some(duplicates) = duplicates {
                 duplicates.run_ended();
             }
@@ -107,29 +107,29 @@ impl<E: Send + 'static> Started<E> {
     }
 }
 
-impl<E: Send + 'static> Begin<E> {
+impl<E: Send + 'static> Unclaimed<E> {
     /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a
     /// member waits for one.
-    pub(super) async fn run(mut self, member: Option<&mut Member>) -> Result<Begun<E>, Error> {
+    pub(super) async fn run(mut self, member: Option<&mut Member>) -> Result<ClaimResult<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
         let permit = if self.permit.is_some() { self.permit.take() } else { self.admission.enter()? };
         if let Some(permit) = permit {
             return shield(self.claim(permit, group)).await;
         }
-        let (begin, seen) = shield(self.look()).await;
+        let (unclaimed, seen) = shield(self.look()).await;
         if let Some(outcome) = seen? {
-            return Ok(begin.not_free(outcome));
+            return Ok(unclaimed.not_free(outcome));
         }
         let permit = if let Some(member) = member
             && member.may_wait()
         {
             // Without a shield, because a dropped caller must stop waiting.
-            begin.admission.wait(member.until).await?
+            unclaimed.admission.wait(member.until).await?
         } else {
             None
         };
-        let Some(permit) = permit else { return Ok(Begun::Full) };
-        shield(begin.claim(permit, group)).await
+        let Some(permit) = permit else { return Ok(ClaimResult::Full) };
+        shield(unclaimed.claim(permit, group)).await
     }
 
     async fn look(self) -> (Self, Result<Option<ClaimOutcome>, Error>) {
@@ -140,9 +140,9 @@ impl<E: Send + 'static> Begin<E> {
     }
 
     /// Claims the key and starts the work in a task of its own.
-    async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<Begun<E>, Error> {
+    async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<ClaimResult<E>, Error> {
         let asked = Instant::now();
-        let claimed = settle_claim(&*self.store, &self.request, self.policy.settle_within, false).await;
+        let claimed = claim_until_known(&*self.store, &self.request, self.policy.settle_within, false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {
             Ok((ClaimOutcome::Claimed(claim), sent)) => (claim, sent),
@@ -162,28 +162,29 @@ impl<E: Send + 'static> Begin<E> {
             policy,
             mut request,
             route,
-            engine,
-            only,
-            suspects,
+            engine_id,
+            listed,
+            crash_lock,
             resent,
             is_restored,
             work,
             ..
         } = self;
-        let (early, blank) = EarlyMark::of(&claim, request.mark.take(), asked).unzip();
+        let (start_record, blank) = ClaimedStartRecord::of(&claim, request.mark.take(), asked).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);
-        if let Some(deaths) = only.as_ref().and_then(|listed| listed.deaths) {
-            journal.tries.deaths = journal.tries.deaths.min(deaths);
+        if let Some(crashed_runs) = listed.as_ref().and_then(|listed| listed.crashed_runs) {
+            journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs);
         }
-        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued: suspects.is_some() };
-        let run = Run::new(claimed, journal, early, engine, only);
-        let start = Start { run, admission, read, resent, is_restored, suspects, work };
-        Ok(Begun::Running(Started::spawn(start, group)))
+        let claimed =
+            Claimed { store, policy, request, claim, sent, permit, is_queued: crash_lock.is_some() };
+        let run = Run::new(claimed, journal, start_record, engine_id, listed);
+        let task = RunTask { run, admission, read, resent, is_restored, crash_lock, work };
+        Ok(ClaimResult::Running(RunHandle::spawn(task, group)))
     }
 
-    fn not_free(self, outcome: ClaimOutcome) -> Begun<E> {
+    fn not_free(self, outcome: ClaimOutcome) -> ClaimResult<E> {
         let answer = match outcome {
             ClaimOutcome::Completed(response) => Answer::Replayed(response),
             ClaimOutcome::InDoubt { since } => Answer::InDoubt { since },
@@ -195,7 +196,7 @@ impl<E: Send + 'static> Begin<E> {
             ClaimOutcome::InProgress { retry_after } => Answer::InProgress { retry_after },
             ClaimOutcome::Claimed(_) => IN_PROGRESS,
         };
-        Begun::NotFree(Self { request: self.request.again(), ..self }, answer)
+        ClaimResult::NotFree(Self { request: self.request.again(), ..self }, answer)
     }
 }
 

@@ -31,9 +31,9 @@ type GroupKey = (KeyId, Fingerprints);
 type Groups = HashMap<GroupKey, Weak<Group>>;
 
 #[derive(Clone, Debug)]
-pub(super) struct Waiting {
+pub(super) struct WaitingRequests {
     groups: Arc<Mutex<Groups>>,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     pub(super) shares: Option<Arc<Shares>>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Waiting {
 #[derive(Debug)]
 pub(super) struct Group {
     key: GroupKey,
-    waiting: Waiting,
+    waiting: WaitingRequests,
     /// The member that asks the store holds this lock.
     query: sync::Mutex<Query>,
     /// The result for all members that wait.
@@ -71,22 +71,22 @@ pub(super) struct Member {
     pub(super) until: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
     /// Its place among the waiting requests.
-    place: Option<Acquired>,
+    slot: Option<Acquired>,
     share: Option<Arc<Share>>,
 }
 
-impl Waiting {
+impl WaitingRequests {
     pub(super) fn new() -> Self {
-        Self { groups: Arc::default(), places: Arc::new(Semaphore::new(Engine::MAX_WAITING)), shares: None }
+        Self { groups: Arc::default(), slots: Arc::new(Semaphore::new(Engine::MAX_WAITING)), shares: None }
     }
 
     /// Joins the group of the same request. Returns `None` if too many requests wait.
     pub(super) fn join(&self, key: GroupKey, until: Instant) -> Option<Member> {
         let share = self.shares.as_ref().map(|shares| shares.of(key.0.scope()));
         let mut groups = self.groups.lock().unwrap_or_else(PoisonError::into_inner);
-        let there = groups.get(&key).and_then(Weak::upgrade);
-        let is_first = there.is_none();
-        let group = there.unwrap_or_else(|| {
+        let existing = groups.get(&key).and_then(Weak::upgrade);
+        let is_first = existing.is_none();
+        let group = existing.unwrap_or_else(|| {
             let group = Arc::new(Group {
                 key: key.clone(),
                 waiting: self.clone(),
@@ -98,7 +98,7 @@ impl Waiting {
             group
         });
         drop(groups);
-        let mut member = Member { outcome: group.outcome.subscribe(), group, until, place: None, share };
+        let mut member = Member { outcome: group.outcome.subscribe(), group, until, slot: None, share };
         // The first member asks the store before it waits.
         (is_first || member.may_wait()).then_some(member)
     }
@@ -116,9 +116,9 @@ pub(super) enum Next<'g> {
 impl Member {
     /// Takes a place among the waiting requests. Returns `false` if there is none.
     pub(super) fn may_wait(&mut self) -> bool {
-        let places = &self.group.waiting.places;
-        self.place = self.place.take().or_else(|| Acquired::try_acquire(places, self.share.as_ref()));
-        self.place.is_some()
+        let slots = &self.group.waiting.slots;
+        self.slot = self.slot.take().or_else(|| Acquired::try_acquire(slots, self.share.as_ref()));
+        self.slot.is_some()
     }
 }
 
@@ -168,7 +168,7 @@ impl Group {
 
     fn forget(&self) {
         let mut groups = self.groups();
-        if groups.get(&self.key).is_some_and(|there| std::ptr::eq(there.as_ptr(), self)) {
+        if groups.get(&self.key).is_some_and(|existing| std::ptr::eq(existing.as_ptr(), self)) {
             groups.remove(&self.key);
         }
     }

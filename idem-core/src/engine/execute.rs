@@ -25,14 +25,17 @@ use crate::{
         cancel_safety::shield,
         ending::{Reported, Returned},
     },
-    verdict::{Caller, Facts, Note, bound, deaths_after, end_without_work, is_noted_in_advance, may_start},
+    verdict::{
+        Caller, EndNote, Facts, counts_crash_in_advance, crashed_runs_after, end_without_work, may_start,
+        worker_limit,
+    },
 };
 
 /// Boxed, because the engine would otherwise be compiled again for every handler.
 pub(super) type Work<E> = Box<dyn FnOnce(Operation) -> BoxFuture<'static, Result<Reported, E>> + Send>;
 
 /// Work that has its key, and has not started.
-pub(super) struct Start<E> {
+pub(super) struct RunTask<E> {
     pub(super) run: Arc<Run>,
     pub(super) admission: Admission,
     /// The journal as the claim has found it.
@@ -41,35 +44,37 @@ pub(super) struct Start<E> {
     pub(super) resent: bool,
     pub(super) is_restored: bool,
     /// `None` unless the caller is a relay.
-    pub(super) suspects: Option<Arc<Mutex<()>>>,
+    pub(super) crash_lock: Option<Arc<Mutex<()>>>,
     pub(super) work: Work<E>,
 }
 
-impl<E: 'static> Start<E> {
+impl<E: 'static> RunTask<E> {
     /// Returns what the caller gets, once the run has ended.
     pub(super) async fn run(self) -> Result<Answer, RunError<E>> {
-        let Self { run, admission, read, resent, is_restored, suspects, work } = self;
+        let Self { run, admission, read, resent, is_restored, crash_lock, work } = self;
         run.renew_late_claim().await;
         if is_restored {
-            run.distrust_keys();
+            run.assume_repeats();
         }
         if (resent || is_restored) && run.claim.fence().token > 1 {
-            run.doubt_unseen();
+            run.assume_lost_writes();
         }
         let facts = facts_at_start(&run, read.as_ref().ok(), resent);
-        let was_left = read.as_ref().is_ok_and(|journal| journal.tries.left);
+        let was_left_to_person = read.as_ref().is_ok_and(|journal| journal.tries.is_left_to_person);
         let may_run = match refusal(&run, read, &facts) {
             Some(error) => Err(error),
-            None if facts.caller == Caller::Worker => Box::pin(count_try(&run)).await,
-            None => match suspects {
-                Some(suspects) => Box::pin(relay_limits::may_run(&run, suspects, was_left)).await,
+            None if facts.caller == Caller::Worker => Box::pin(count_crash_in_advance(&run)).await,
+            None => match crash_lock {
+                Some(crash_lock) => {
+                    Box::pin(relay_limits::may_run(&run, crash_lock, was_left_to_person)).await
+                }
                 None => Ok(true),
             },
         };
         match may_run {
             Err(error) => abort(&run, facts, Err(error)).await,
             Ok(false) => abort(&run, facts, Ok(IN_PROGRESS)).await,
-            Ok(true) if facts.is_unseen => {
+            Ok(true) if facts.is_record_missing => {
                 // The first attempt may have done anything, so the whole operation is in doubt.
                 event::unseen(run.claim.id());
                 abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
@@ -89,9 +94,9 @@ impl<E: 'static> Start<E> {
 fn facts_at_start(run: &Run, journal: Option<&Journal>, resent: bool) -> Facts {
     Facts {
         reached: journal.map_or_else(|| encrypted::reached(run.claim.point()), Journal::reached),
-        was_given_up: journal.is_some_and(|it| it.is_given_up),
+        was_reported_not_done: journal.is_some_and(|it| it.is_reported_not_done),
         // The first owner has begun the operation, so no record existed before.
-        is_unseen: resent && run.claim.fence().token == 1,
+        is_record_missing: resent && run.claim.fence().token == 1,
         is_unreadable: journal.is_none(),
         ..run.facts_of_claim()
     }
@@ -124,25 +129,26 @@ fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Err
 }
 
 /// Counts a worker's run as a death until it returns, or leaves the operation to a person and returns `false`.
-async fn count_try(run: &Run) -> Result<bool, Error> {
+async fn count_crash_in_advance(run: &Run) -> Result<bool, Error> {
     let mut progress = run.lock().await;
     let facts = run.facts(&progress);
-    if let Some(bound) = bound(&facts) {
-        write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
+    if let Some(limit) = worker_limit(&facts) {
+        write_note(run, &mut progress, &facts, Some(EndNote::LeftToPerson(limit)), None).await;
         return Ok(false);
     }
-    progress.journal.tries.deaths += 1;
+    progress.journal.tries.crashed_runs += 1;
     progress.journal.tries.has_returned = false;
     let name = progress.journal.last_name();
-    run.settle_journal(&mut progress, &name).await.map(|()| true)
+    run.commit_journal(&mut progress, &name).await.map(|()| true)
 }
 
 /// Takes the count of a death back, since a call may outlast the drain of a process that stops cleanly.
-async fn uncount_try(run: Arc<Run>) {
+async fn withdraw_crash_count(run: Arc<Run>) {
     let Ok(mut progress) = run.lock_running().await else { return };
-    progress.journal.tries.deaths = progress.journal.tries.deaths.min(deaths_after(&run.facts(&progress)));
+    progress.journal.tries.crashed_runs =
+        progress.journal.tries.crashed_runs.min(crashed_runs_after(&run.facts(&progress)));
     let name = progress.journal.last_name();
-    let _ = run.settle_journal(&mut progress, &name).await;
+    let _ = run.commit_journal(&mut progress, &name).await;
 }
 
 /// Ends a run whose work has not started, and returns `answer`.
@@ -169,24 +175,24 @@ async fn run_work<E>(run: &Arc<Run>, admission: &Admission, work: Work<E>) -> Re
                 Returned::Panicked
             }
         },
-        never = run.keep_lease() => match never {},
-        () = stopped(run, admission) => Returned::Stopped,
-        _ = run.stranded.acquire() => Returned::Stopped,
+        never = run.heartbeat() => match never {},
+        () = must_drop_work(run, admission) => Returned::Dropped,
+        _ = run.transaction_lost.acquire() => Returned::Dropped,
     }
 }
 
 /// Waits until the engine drops work and this work does not call a provider.
-async fn stopped(run: &Arc<Run>, admission: &Admission) {
+async fn must_drop_work(run: &Arc<Run>, admission: &Admission) {
     admission.stopping().await;
     run.is_stopping.store(true, Ordering::Relaxed);
     // Without a call, the end of the run takes the count back.
-    if is_noted_in_advance(&run.facts_of_claim()) && run.calling().now_or_never().is_none() {
-        shield(uncount_try(Arc::clone(run))).await;
+    if counts_crash_in_advance(&run.facts_of_claim()) && run.call_permit().now_or_never().is_none() {
+        shield(withdraw_crash_count(Arc::clone(run))).await;
     }
-    let calling = run.calling().await;
+    let call_permit = run.call_permit().await;
     // A run that has lost its permit may also be in the middle of its effect.
     if run.permit(|permit| permit.as_ref().is_none_or(Permit::is_pinned)) {
-        drop(calling);
+        drop(call_permit);
         std::future::pending::<()>().await;
     }
 }

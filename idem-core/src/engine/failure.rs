@@ -8,7 +8,7 @@ use crate::{
     event::{self, Failure},
     journal::{Entry, Open},
     run::{Progress, Run},
-    verdict::{Caller, Facts, Note, Said, deaths_after},
+    verdict::{Caller, EndNote, Facts, WorkResult, crashed_runs_after},
 };
 
 pub(super) const DETACHED: &str = "the work returned while its `Operation` lives on elsewhere, such as in a \
@@ -19,11 +19,11 @@ const NOT_DONE: &str =
     "the work said that it did nothing, or an extractor refused, but the operation is open";
 
 /// Notes the mistakes that only the end of the work shows.
-pub(super) fn note_misuse(run: &Run, progress: &Progress, facts: &Facts, said: Said) {
+pub(super) fn note_misuse(run: &Run, progress: &Progress, facts: &Facts, result: WorkResult) {
     // A commit that failed has a cause of its own.
     let is_forgotten = facts.has_dropped_transaction && progress.objection.is_none();
-    if said == Said::Success && (is_forgotten || facts.is_detached) {
-        run.noted(Error::new(ErrorKind::Invalid, if is_forgotten { FORGOTTEN } else { DETACHED }));
+    if result == WorkResult::Success && (is_forgotten || facts.is_detached) {
+        run.note_error(Error::new(ErrorKind::Invalid, if is_forgotten { FORGOTTEN } else { DETACHED }));
     }
 }
 
@@ -31,25 +31,27 @@ pub(super) fn note_misuse(run: &Run, progress: &Progress, facts: &Facts, said: S
 pub(super) fn explain(
     run: &Run,
     progress: &Progress,
-    said: Said,
+    result: WorkResult,
     error: Option<&(dyn StdError + 'static)>,
 ) -> Option<Failure> {
     let (noted, of_work) = (run.failure(), |cause| Failure::of_work(cause, false));
-    Some(match said {
+    Some(match result {
         _ if noted.as_ref().is_some_and(Failure::is_permanent) => noted?,
-        Said::Panic => Failure::of_work("the work panicked", true),
-        Said::Stopped => Failure::of(&Error::new(ErrorKind::Unknown, "the engine stopped this run")),
-        Said::Error => error
+        WorkResult::Panic => Failure::of_work("the work panicked", true),
+        WorkResult::Dropped => Failure::of(&Error::new(ErrorKind::Unknown, "the engine stopped this run")),
+        WorkResult::Error => error
             .and_then(Failure::returned)
             .or(noted)
             .unwrap_or_else(|| of_work("the work returned an error")),
         // Such as an extractor that refuses a request: the client's mistake is no failure of the service.
-        Said::NotDone | Said::NotStarted => noted?,
-        Said::TryAgain => noted.unwrap_or_else(|| of_work("the work answered that the client has to retry")),
-        Said::Completed => {
+        WorkResult::NotDone | WorkResult::NotStarted => noted?,
+        WorkResult::TryAgain => {
+            noted.unwrap_or_else(|| of_work("the work answered that the client has to retry"))
+        }
+        WorkResult::Completed => {
             Failure::of(&Error::new(ErrorKind::Invalid, "the work returned the proof of another operation"))
         }
-        Said::Success | Said::Refusal => {
+        WorkResult::Success | WorkResult::Refusal => {
             let skipped = progress.check_end().err().map(|error| Failure::of(&error));
             skipped.or(noted).unwrap_or_else(|| Failure {
                 effect: progress.journal.open_names().next().map(Into::into),
@@ -64,10 +66,10 @@ pub(super) async fn write_note(
     run: &Run,
     progress: &mut Progress,
     facts: &Facts,
-    note: Option<Note>,
+    note: Option<EndNote>,
     failure: Option<Failure>,
 ) -> bool {
-    let keeps_cause = matches!(note, Some(Note::Error | Note::Blocked));
+    let keeps_cause = matches!(note, Some(EndNote::Error | EndNote::Blocked));
     let failure = failure.or_else(|| keeps_cause.then(|| Failure::of_work(NOT_DONE, false)));
     if let Some(failure) = failure.as_ref().filter(|failure| !failure.is_logged) {
         event::failed_in(&run.claim, failure, false);
@@ -82,23 +84,26 @@ pub(super) async fn write_note(
             journal.doubt(&effect, expected, false);
         }
     }
-    journal.tries.deaths = journal.tries.deaths.min(deaths_after(facts));
+    journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs_after(facts));
     let is_job_without_client = facts.frees_unused_key && (facts.is_queued || facts.caller == Caller::Worker);
     if is_job_without_client {
-        journal.tries.has_returned = !matches!(note, Some(Note::Failed { .. }));
+        journal.tries.has_returned = !matches!(note, Some(EndNote::Failed { .. }));
     }
     match note {
         None => return true,
-        Some(Note::Returned) => {}
-        Some(Note::Left(bound)) => event::left_to_person(&run.claim, &journal.leave(bound)),
-        Some(Note::Error) => journal.error = cause,
-        Some(Note::Blocked) => {
+        Some(EndNote::Returned) => {}
+        Some(EndNote::LeftToPerson(limit)) => {
+            event::left_to_person(&run.claim, &journal.leave_to_person(limit));
+        }
+        Some(EndNote::Error) => journal.error = cause,
+        Some(EndNote::Blocked) => {
             run.awaits_finding.store(journal.open() == Some(Open::Keyed), Ordering::Relaxed);
             journal.failure = cause;
         }
-        Some(Note::Failed { called, given_up }) => {
-            (journal.may_have_called, journal.is_given_up) = (journal.may_have_called || called, given_up);
+        Some(EndNote::Failed { called, reported_not_done }) => {
+            (journal.may_have_called, journal.is_reported_not_done) =
+                (journal.may_have_called || called, reported_not_done);
         }
     }
-    run.settle_journal(progress, "settled").await.is_ok()
+    run.commit_journal(progress, "settled").await.is_ok()
 }

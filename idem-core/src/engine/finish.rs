@@ -14,9 +14,9 @@ use crate::{
     journal::HANDLER,
     run::{
         Progress, Run,
-        ending::{Kept, Returned},
+        ending::{FinalResponse, Returned},
     },
-    verdict::{Caller, End, Facts, Objection, Reached, Said, Stage, Told, decide, meaning},
+    verdict::{Caller, CallerReply, End, Facts, Objection, Reached, Stage, WorkResult, decide, interpret},
 };
 
 /// Ends a run whose work has returned, and returns what its caller gets.
@@ -30,25 +30,25 @@ pub(super) async fn finish<E: 'static>(
         run.report("left");
         event::failed(Some(run.claim.id()), &Failure::of(&Error::new(ErrorKind::Invalid, DETACHED)), true);
         let facts = Facts { stage: Stage::StillCalling, ..run.facts_of_claim() };
-        let reply = decide(&facts, returned.said()).reply;
+        let reply = decide(&facts, returned.work_result()).reply;
         return uncommitted(reply, returned, Some(DETACHED));
     }
     let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
     let mut progress = run.lock().await;
     let facts = returned.add_to(Facts { is_detached, ..run.facts(&progress) });
-    let mut end = Conclusion { facts, said: returned.said(), cause: None };
+    let mut end = Conclusion { facts, result: returned.work_result(), cause: None };
     if matches!(progress.stage, Stage::Running) {
         end = write_end(run, &mut progress, &mut returned, facts).await;
     }
-    let reply = decide(&end.facts, end.said).reply;
+    let reply = decide(&end.facts, end.result).reply;
     debug_assert_eq!(
-        reply == Told::Committed,
-        progress.kept.is_some(),
+        reply == CallerReply::Committed,
+        progress.final_response.is_some(),
         "a caller gets the stored response exactly if its commit is definite"
     );
-    match (reply, &progress.kept) {
-        (Told::Committed, Some(kept)) => Ok(executed(run, kept, &returned)),
+    match (reply, &progress.final_response) {
+        (CallerReply::Committed, Some(final_response)) => Ok(executed(run, final_response, &returned)),
         (reply, _) => uncommitted(reply, returned, end.cause.as_deref()),
     }
 }
@@ -56,7 +56,7 @@ pub(super) async fn finish<E: 'static>(
 /// What is known once a run can write no more.
 struct Conclusion {
     facts: Facts,
-    said: Said,
+    result: WorkResult,
     /// Why no response is stored.
     cause: Option<String>,
 }
@@ -70,36 +70,36 @@ async fn write_end<E: 'static>(
     before: Facts,
 ) -> Conclusion {
     progress.is_ending = true;
-    let (said, is_withdrawn) = meaning(&before, returned.said());
+    let (result, is_withdrawn) = interpret(&before, returned.work_result());
     if is_withdrawn {
         progress.journal.not_called(HANDLER);
     }
-    note_misuse(run, progress, &before, said);
-    let response = returned.ending().filter(|_| matches!(said, Said::Success | Said::Refusal));
-    let kept = response.and_then(|ending| kept_of(run, progress, ending));
+    note_misuse(run, progress, &before, result);
+    let response = returned.ending().filter(|_| matches!(result, WorkResult::Success | WorkResult::Refusal));
+    let final_response = response.and_then(|ending| final_response_of(run, progress, ending));
     // If this fails, the start records may still be committed, and the verdict assumes that they are.
-    let _ = run.settle_earlier(progress).await;
+    let _ = run.commit_pending(progress).await;
 
-    let failure = explain(run, progress, said, returned.error());
+    let failure = explain(run, progress, result, returned.error());
     let mut facts = returned.add_to(Facts {
         is_detached: before.is_detached,
         cause: failure.as_ref().map(Failure::kind_of_cause),
         ..run.facts(progress)
     });
-    let verdict = decide(&facts, said);
+    let verdict = decide(&facts, result);
     let mut cause = None;
     if verdict.end != Some(End::Complete) {
         cause = failure.as_ref().map(Failure::text);
         facts.is_note_lost = !write_note(run, progress, &facts, verdict.note, failure).await;
-    } else if let Some(kept) = &kept
+    } else if let Some(final_response) = &final_response
         && (facts.has_dropped_transaction || facts.leaves_key_free)
         && facts.reached.must_finish()
     {
-        event::refused_after_effect(&run.claim, kept.stored.status());
+        event::refused_after_effect(&run.claim, final_response.stored.status());
     }
 
     facts.stage = progress.stage;
-    if let Some(end) = decide(&facts, said).end {
+    if let Some(end) = decide(&facts, result).end {
         debug_assert!(run.is_closed(), "no call begins after the last write");
         debug_assert!(
             end != End::Complete || progress.journal.reached() != Reached::OpenEffect,
@@ -109,53 +109,61 @@ async fn write_end<E: 'static>(
             facts.caller != Caller::Worker || matches!(end, End::Complete | End::ReleaseLease),
             "a worker neither fails nor frees a key, since the client would never hear of it"
         );
-        let _ = run.end(progress, end, kept).await;
+        let _ = run.end(progress, end, final_response).await;
     }
     // The store may have refused the response.
     facts.stage = progress.stage;
     facts.objection = facts.objection.or(progress.objection);
-    Conclusion { facts, said, cause }
+    Conclusion { facts, result, cause }
 }
 
 /// Returns the final response of the work as it is stored and sent, unless HTTP cannot carry it.
-fn kept_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<Kept> {
+fn final_response_of(run: &Run, progress: &mut Progress, ending: &Ending) -> Option<FinalResponse> {
     match ending {
-        Ending::Answer(answer) => {
-            if let Err(invalid) = answer.check_headers() {
-                run.noted(invalid.into());
+        Ending::Answer(response) => {
+            if let Err(invalid) = response.check_headers() {
+                run.note_error(invalid.into());
                 progress.objection = Some(Objection::Invalid);
                 return None;
             }
-            Some(run.kept(answer.clone()))
+            Some(run.final_response(response.clone()))
         }
-        Ending::NotKept { status } => Some(Kept { stored: StoredResponse::not_kept(*status), sent: None }),
+        Ending::NotKept { status } => {
+            Some(FinalResponse { stored: StoredResponse::not_kept(*status), sent: None })
+        }
         Ending::Completed(_) | Ending::Unfinished | Ending::NotDone | Ending::NotStarted => None,
     }
 }
 
 /// Returns what the caller gets if no response is committed. A known `cause` is logged already.
-fn uncommitted<E>(reply: Told, returned: Returned<E>, cause: Option<&str>) -> Result<Answer, RunError<E>> {
-    let is_reported = cause.is_some() || matches!(reply, Told::Unknown | Told::Corrupt);
+fn uncommitted<E>(
+    reply: CallerReply,
+    returned: Returned<E>,
+    cause: Option<&str>,
+) -> Result<Answer, RunError<E>> {
+    let is_reported = cause.is_some() || matches!(reply, CallerReply::Unknown | CallerReply::Corrupt);
     let (kind, message) = match (reply, returned) {
-        (Told::Own, Returned::Failed(error)) => return Err(RunError::Work(error)),
-        (Told::Own, _) => return Ok(Answer::Unfinished),
-        (Told::InProgress, _) => return Ok(IN_PROGRESS),
-        (Told::Panicked, _) => return Err(RunError::Panicked),
-        (Told::Corrupt, _) => (ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it"),
-        (Told::Unknown, Returned::Stopped) => {
+        (CallerReply::FromWork, Returned::Failed(error)) => return Err(RunError::Work(error)),
+        (CallerReply::FromWork, _) => return Ok(Answer::Unfinished),
+        (CallerReply::InProgress, _) => return Ok(IN_PROGRESS),
+        (CallerReply::Panicked, _) => return Err(RunError::Panicked),
+        (CallerReply::Corrupt, _) => {
+            (ErrorKind::Corrupt, "the record is corrupt; an operator has to examine it")
+        }
+        (CallerReply::Unknown, Returned::Dropped) => {
             (ErrorKind::Unknown, "the engine stopped this run; retry with the same key")
         }
-        (Told::Unknown | Told::Committed, _) => {
+        (CallerReply::Unknown | CallerReply::Committed, _) => {
             (ErrorKind::Unknown, "the end of the operation is not confirmed; retry with the same key")
         }
-        (Told::Objected(Objection::OpenEffect), _) => (
+        (CallerReply::Objected(Objection::OpenEffect), _) => (
             ErrorKind::EffectUnknown,
             "an effect may have been done, and the operation has not ended; retry with the same key",
         ),
-        (Told::Objected(Objection::RolledBack), _) => {
+        (CallerReply::Objected(Objection::RolledBack), _) => {
             (ErrorKind::RolledBack, "the transaction that was to end the operation was rolled back")
         }
-        (Told::Objected(Objection::Invalid), _) => {
+        (CallerReply::Objected(Objection::Invalid), _) => {
             (ErrorKind::Invalid, cause.unwrap_or("the response of the work was invalid"))
         }
     };
@@ -165,11 +173,12 @@ fn uncommitted<E>(reply: Told, returned: Returned<E>, cause: Option<&str>) -> Re
 }
 
 /// Returns the committed response, even if the work has returned another one.
-fn executed<E>(run: &Run, kept: &Kept, returned: &Returned<E>) -> Answer {
-    let Some(sent) = kept.sent.clone() else { return Answer::NotKept };
-    let differs = |answer: &StoredResponse| answer.status() != sent.status() || answer.body() != sent.body();
-    if matches!(returned.said(), Said::Error | Said::Panic)
-        || matches!(returned.ending(), Some(Ending::Answer(answer)) if differs(answer))
+fn executed<E>(run: &Run, final_response: &FinalResponse, returned: &Returned<E>) -> Answer {
+    let Some(sent) = final_response.sent.clone() else { return Answer::NotKept };
+    let differs =
+        |response: &StoredResponse| response.status() != sent.status() || response.body() != sent.body();
+    if matches!(returned.work_result(), WorkResult::Error | WorkResult::Panic)
+        || matches!(returned.ending(), Some(Ending::Answer(response)) if differs(response))
     {
         event::diverged(&run.claim);
     }

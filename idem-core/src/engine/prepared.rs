@@ -13,7 +13,7 @@ use tracing::{Instrument as _, Span};
 
 use super::{
     Answer, Engine, IN_PROGRESS, RunError,
-    claim::{Begin, Begun, full},
+    claim::{ClaimResult, Unclaimed, full},
     duplicates::{Member, Next, Outcome},
     execute::Work,
 };
@@ -24,7 +24,7 @@ use crate::{
     error::ErrorKind,
     event::{self, Failure},
     fingerprint::Fingerprints,
-    run::{Listed, claimed_start_record::first_mark},
+    run::{ListedOperation, claimed_start_record::first_start_record},
     store::{ClaimRequest, MAX_SPAN, StoredRequest},
 };
 
@@ -50,8 +50,8 @@ pub struct Prepared<'e> {
     policy: Policy,
     request: Option<StoredRequest>,
     route: Option<String>,
-    only: Option<Listed>,
-    suspects: Option<Arc<Mutex<()>>>,
+    listed: Option<ListedOperation>,
+    crash_lock: Option<Arc<Mutex<()>>>,
     permit: Option<Permit>,
     first: Option<FirstEffect>,
     resent: bool,
@@ -73,8 +73,8 @@ impl<'e> Prepared<'e> {
             policy: policy.clone(),
             request: None,
             route: None,
-            only: None,
-            suspects: None,
+            listed: None,
+            crash_lock: None,
             permit: None,
             first: None,
             resent: false,
@@ -148,14 +148,14 @@ impl<'e> Prepared<'e> {
     }
 
     /// Runs only this operation. If its record is gone, the claim would begin a new operation, which must not run.
-    pub(crate) fn only(mut self, operation: Listed) -> Self {
-        self.only = Some(operation);
+    pub(crate) fn listed(mut self, operation: ListedOperation) -> Self {
+        self.listed = Some(operation);
         self
     }
 
     /// Runs a job for a relay, which obeys a stop and the limit of deaths, and may have taken its permit already.
-    pub(crate) fn queued(self, permit: Option<Permit>, suspects: Arc<Mutex<()>>) -> Self {
-        Self { suspects: Some(suspects), permit, ..self }
+    pub(crate) fn queued(self, permit: Option<Permit>, crash_lock: Arc<Mutex<()>>) -> Self {
+        Self { crash_lock: Some(crash_lock), permit, ..self }
     }
 
     /// Runs the work, like [`Engine::run`].
@@ -203,16 +203,16 @@ impl<'e> Prepared<'e> {
         let wait = self.wait;
         let span = event::span(&self.id);
         let group = (self.id.clone(), self.fingerprints.clone());
-        let begin = self.into_begin(work, handler)?;
+        let unclaimed = self.into_unclaimed(work, handler)?;
         if wait.is_zero() {
-            return claim_once(begin, &span).await;
+            return claim_once(unclaimed, &span).await;
         }
         let Some(member) = engine.waiting.join(group, Instant::now() + wait) else { return Ok(IN_PROGRESS) };
-        claim_with_duplicates(engine, begin, member, &span).await
+        claim_with_duplicates(engine, unclaimed, member, &span).await
     }
 
     /// Checks the options, and builds the claim. `handler` stands for the code of the work.
-    fn into_begin<E>(self, work: Work<E>, handler: u64) -> Result<Begin<E>, Error> {
+    fn into_unclaimed<E>(self, work: Work<E>, handler: u64) -> Result<Unclaimed<E>, Error> {
         let Self {
             engine,
             id,
@@ -220,8 +220,8 @@ impl<'e> Prepared<'e> {
             policy,
             request,
             route,
-            only,
-            suspects,
+            listed,
+            crash_lock,
             permit,
             first,
             resent,
@@ -232,19 +232,19 @@ impl<'e> Prepared<'e> {
         claim.request = request;
         claim.handler = handler;
         if let Some(first) = first.filter(|_| !resent && !engine.is_restored && engine.store.takes_marks()) {
-            claim.mark = first_mark(first.name, first.effect, route.clone(), &policy)?;
+            claim.mark = first_start_record(first.name, first.effect, route.clone(), &policy)?;
         }
-        Ok(Begin {
+        Ok(Unclaimed {
             store: Arc::clone(&engine.store),
             admission: engine.admission_of(Some(claim.id.scope())),
             permit,
             policy,
             request: claim,
             route,
-            engine: engine.number,
+            engine_id: engine.id,
             is_restored: engine.is_restored,
-            only,
-            suspects,
+            listed,
+            crash_lock,
             resent,
             work,
         })
@@ -252,12 +252,12 @@ impl<'e> Prepared<'e> {
 }
 
 /// Claims the key for a caller that does not wait.
-async fn claim_once<E: Send + 'static>(begin: Begin<E>, span: &Span) -> Result<Answer, RunError<E>> {
-    match begin.run(None).instrument(span.clone()).await? {
-        Begun::Running(run) => run.answer().await,
-        Begun::NotFree(_, answer @ Answer::InProgress { .. }) => Ok(still_in_progress(answer, span)),
-        Begun::NotFree(_, answer) => Ok(answer),
-        Begun::Full => Err(full().into()),
+async fn claim_once<E: Send + 'static>(unclaimed: Unclaimed<E>, span: &Span) -> Result<Answer, RunError<E>> {
+    match unclaimed.run(None).instrument(span.clone()).await? {
+        ClaimResult::Running(run) => run.answer().await,
+        ClaimResult::NotFree(_, answer @ Answer::InProgress { .. }) => Ok(still_in_progress(answer, span)),
+        ClaimResult::NotFree(_, answer) => Ok(answer),
+        ClaimResult::Full => Err(full().into()),
     }
 }
 
@@ -265,7 +265,7 @@ async fn claim_once<E: Send + 'static>(begin: Begin<E>, span: &Span) -> Result<A
 /// only one of them asks the store.
 async fn claim_with_duplicates<E: Send + 'static>(
     engine: &Engine,
-    mut begin: Begin<E>,
+    mut unclaimed: Unclaimed<E>,
     mut member: Member,
     span: &Span,
 ) -> Result<Answer, RunError<E>> {
@@ -279,8 +279,8 @@ async fn claim_with_duplicates<E: Send + 'static>(
             Next::GiveUp => return Ok(still_in_progress(last, span)),
         };
         let is_first = query.pause.is_none();
-        let refusal = match begin.run(Some(&mut member)).instrument(span.clone()).await {
-            Ok(Begun::Running(run)) => {
+        let refusal = match unclaimed.run(Some(&mut member)).instrument(span.clone()).await {
+            Ok(ClaimResult::Running(run)) => {
                 if !is_first {
                     // The owner ended without a response, and this request takes over.
                     group.publish(Outcome::TryAgain);
@@ -290,22 +290,22 @@ async fn claim_with_duplicates<E: Send + 'static>(
                 drop(member); // it no longer waits
                 return run.answer().await;
             }
-            Ok(Begun::NotFree(again, answer @ Answer::InProgress { .. })) => {
+            Ok(ClaimResult::NotFree(again, answer @ Answer::InProgress { .. })) => {
                 query.pause();
                 drop(query);
                 if !member.may_wait() {
                     return Ok(still_in_progress(answer, span));
                 }
-                begin = again;
+                unclaimed = again;
                 last = answer;
                 continue;
             }
-            Ok(Begun::NotFree(_, answer)) => {
+            Ok(ClaimResult::NotFree(_, answer)) => {
                 group.publish(Outcome::Answer(answer.clone()));
                 return Ok(answer);
             }
             // The next duplicate may still have time to wait for a permit.
-            Ok(Begun::Full) => full(),
+            Ok(ClaimResult::Full) => full(),
             Err(error) => {
                 group.publish(Outcome::TryAgain);
                 error

@@ -9,26 +9,30 @@ use crate::{
     Error,
     error::ErrorKind,
     run::Run,
-    verdict::{Note, bound, is_takeover},
+    verdict::{EndNote, is_takeover, worker_limit},
 };
 
-/// The longest wait for the lock `suspects`. The run has its permit and its key meanwhile.
+/// The longest wait for the lock `crash_lock`. The run has its permit and its key meanwhile.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Returns whether a relay may run the job, and otherwise leaves it to a person. `was_left` says that the record
+/// Returns whether a relay may run the job, and otherwise leaves it to a person. `was_left_to_person` says that the record
 /// has that note already.
 ///
-/// If the last run never returned, this one counts as a death until it returns, and holds the lock `suspects`: one of
+/// If the last run never returned, this one counts as a death until it returns, and holds the lock `crash_lock`: one of
 /// the runs that have died together may have killed the others.
 ///
 /// # Errors
 /// Those of a checkpoint. `Unavailable` if the lock stays taken.
-pub(super) async fn may_run(run: &Run, suspects: Arc<Mutex<()>>, was_left: bool) -> Result<bool, Error> {
+pub(super) async fn may_run(
+    run: &Run,
+    crash_lock: Arc<Mutex<()>>,
+    was_left_to_person: bool,
+) -> Result<bool, Error> {
     let mut progress = run.lock().await;
     let facts = run.facts(&progress);
-    if let Some(bound) = bound(&facts) {
-        if !was_left {
-            write_note(run, &mut progress, &facts, Some(Note::Left(bound)), None).await;
+    if let Some(limit) = worker_limit(&facts) {
+        if !was_left_to_person {
+            write_note(run, &mut progress, &facts, Some(EndNote::LeftToPerson(limit)), None).await;
         }
         return Ok(false);
     }
@@ -39,11 +43,11 @@ pub(super) async fn may_run(run: &Run, suspects: Arc<Mutex<()>>, was_left: bool)
         // Nothing renews the lease before the work starts.
         let wait = WAIT.min(run.policy.lease_span() / 4);
         let busy = |_| Error::new(ErrorKind::Unavailable, "it waits for another job whose last run has died");
-        let alone = timeout(wait, suspects.lock_owned()).await.map_err(busy)?;
-        run.permit(|permit| permit.as_mut().map(|permit| permit.hold(alone)));
-        progress.journal.tries.deaths += 1;
+        let crash_guard = timeout(wait, crash_lock.lock_owned()).await.map_err(busy)?;
+        run.permit(|permit| permit.as_mut().map(|permit| permit.hold(crash_guard)));
+        progress.journal.tries.crashed_runs += 1;
     }
     progress.journal.tries.has_returned = false;
     let name = progress.journal.last_name();
-    run.settle_journal(&mut progress, &name).await.map(|()| true)
+    run.commit_journal(&mut progress, &name).await.map(|()| true)
 }

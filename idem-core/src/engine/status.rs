@@ -7,7 +7,7 @@ use crate::{
     Error, KeyId, KeyStatus, Policy,
     error::{ErrorKind, StoreErrorKind},
     event,
-    run::write_retry::{catch_panic, settle},
+    run::write_retry::{catch_panic, retry_until_known},
     store::{JOB, JOB_RETENTION},
     values::keyring::Unopened,
 };
@@ -66,7 +66,7 @@ impl Engine {
         let policy = if is_job { policy.clone().or_retention(JOB_RETENTION) } else { policy.clone() };
         policy.check()?;
         let cancel = || self.store.cancel_key(id, policy.retention_span());
-        let status = settle(policy.settle_within, "cancel_key", cancel).await?;
+        let status = retry_until_known(policy.settle_within, "cancel_key", cancel).await?;
         event::cancelled(id, status.name());
         readable(status, "cancel_key")
     }
@@ -74,8 +74,8 @@ impl Engine {
 
 /// Refuses an answer that the store has left sealed.
 fn readable(status: KeyStatus, call: &'static str) -> Result<KeyStatus, Error> {
-    if let KeyStatus::Done(answer) = &status
-        && let Some(value) = answer.sealed_answer()
+    if let KeyStatus::Done(response) = &status
+        && let Some(value) = response.sealed_answer()
     {
         return Err(Unopened::NoKey(value).at(call).into());
     }

@@ -10,7 +10,7 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Claimed, Run, claimed_start_record::EarlyMark, write_retry::settle_claim},
+    run::{Claimed, Run, claimed_start_record::ClaimedStartRecord, write_retry::claim_until_known},
     store::{ClaimOutcome, ClaimRequest},
     verdict::{Facts, end_without_work},
 };
@@ -25,12 +25,12 @@ pub(super) fn not_started(request: &ClaimRequest, message: &'static str) -> Erro
 #[expect(clippy::disallowed_methods, reason = "the permit bounds and drains this task")]
 pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, policy: Policy, permit: Permit) {
     // A repeat that begins the operation needs no mark.
-    let Some(mark) = request.mark.take() else { return };
+    let Some(requested) = request.mark.take() else { return };
     let withdrawing = async move {
         let last = Instant::now() + policy.max_execution;
         let (claim, sent) = loop {
             let next = Instant::now() + policy.settle_within;
-            match settle_claim(&*store, &request, policy.settle_within, true).await {
+            match claim_until_known(&*store, &request, policy.settle_within, true).await {
                 Ok((ClaimOutcome::Claimed(claim), sent)) => break (claim, sent),
                 Err(error) if error.kind() == StoreErrorKind::Unknown && next < last => {
                     sleep_until(next).await;
@@ -38,12 +38,12 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
                 Ok(_) | Err(_) => return,
             }
         };
-        let (early, blank) = EarlyMark::of(&claim, Some(mark), sent).unzip();
+        let (start_record, blank) = ClaimedStartRecord::of(&claim, Some(requested), sent).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued: false };
-        let run = Run::new(claimed, journal, early, 0, None);
+        let run = Run::new(claimed, journal, start_record, 0, None);
         let mut progress = run.lock().await;
         let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });
         let _ = run.end(&mut progress, end, None).await;

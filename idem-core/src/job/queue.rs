@@ -175,7 +175,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         &self,
         queued: &QueuedJob,
         permits: Permits,
-        suspects: Arc<Mutex<()>>,
+        crash_lock: Arc<Mutex<()>>,
     ) -> Result<(), Miss> {
         let dead = |invalid: Invalid| Miss::Dead(self.named(queued, &invalid.to_string()));
         let id = self.id_of(queued).map_err(dead)?;
@@ -186,14 +186,14 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
 
         let work = Arc::clone(&self.work);
         let encrypts = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&encrypts);
+        let encrypts_in_run = Arc::clone(&encrypts);
         let Permits { of_engine, of_job } = permits;
         let work = async move |op: Operation| {
             let _of_job = of_job;
-            told.store(op.run.claim.sealer.is_some(), Ordering::Relaxed);
+            encrypts_in_run.store(op.run.claim.sealer.is_some(), Ordering::Relaxed);
             work(op, input).await
         };
-        let answer = self.prepare(id, request).queued(of_engine, suspects).run(work).await;
+        let answer = self.prepare(id, request).queued(of_engine, crash_lock).run(work).await;
         if matches!(answer, Ok(Answer::InProgress { .. }))
             && matches!(self.status(queued).await, Ok(KeyStatus::NeedsRetry))
         {

@@ -45,7 +45,7 @@ impl Journal {
     /// `Invalid` if an earlier run, or an earlier call of this one, named another input.
     pub(crate) fn check_input(&self, label: Label<'_>) -> Result<(), Error> {
         // A name that is used twice has an error of its own.
-        let entry = self.entry(label.name).filter(|entry| !entry.is_blank() && !entry.passed);
+        let entry = self.entry(label.name).filter(|entry| !entry.is_blank() && !entry.is_consumed);
         match (entry.and_then(|entry| entry.input.as_deref()), label.input) {
             (Some(before), Some(now)) if before != now => Err(Error::new(ErrorKind::Invalid, OTHER_INPUT)),
             _ => Ok(()),
@@ -58,7 +58,7 @@ impl Journal {
     /// `Invalid` if this run already used the name, or if it is new and [`admit`](Self::admit) refuses it.
     pub(crate) fn begin(&mut self, label: Label<'_>, limits: Limits) -> Result<EntryState, Error> {
         match self.entry(label.name) {
-            Some(Entry { result: Some(_), passed: true, void: false, .. }) => {
+            Some(Entry { result: Some(_), is_consumed: true, void: false, .. }) => {
                 return Err(name_used(label.name));
             }
             Some(Entry { result: Some(result), .. }) => return Ok(EntryState::Result(result.clone())),
@@ -66,7 +66,7 @@ impl Journal {
             None => self.admit(&[label], limits)?,
         }
         self.is_extended |= label.input.is_some() || label.reference.is_some();
-        let entry = self.own(label.name);
+        let entry = self.entry_for_run(label.name);
         // An open effect keeps what was said about the call that may have happened.
         if entry.open.is_none() {
             (entry.input, entry.reference) = (label.input.map(Into::into), label.reference.map(Into::into));
@@ -75,18 +75,23 @@ impl Journal {
     }
 
     /// Checks that no earlier run has gone on after these entries had failed, as a handler with a fallback
-    /// does. `is_marked`: their calls have marks, so a blank entry was not done.
+    /// does. `needs_start_record`: their calls have marks, so a blank entry was not done.
     ///
     /// # Errors
     /// `EffectNotDone` or `EffectUnknown`, whichever the earlier run got.
-    pub(crate) fn check_not_passed_over(&self, labels: &[Label<'_>], is_marked: bool) -> Result<(), Error> {
+    pub(crate) fn check_not_passed_over(
+        &self,
+        labels: &[Label<'_>],
+        needs_start_record: bool,
+    ) -> Result<(), Error> {
         let Some(unused) = self.first_unused() else { return Ok(()) };
         let entries = || labels.iter().filter_map(|label| self.entry(label.name));
         // A void stays owed, whatever came after it.
-        let has_failed = |entry: &&Entry| entry.is_blank() && !self.owed_voids.contains(&entry.name);
+        let has_failed = |entry: &&Entry| entry.is_blank() && !self.pending_voids.contains(&entry.name);
         let Some(failed) = entries().find(has_failed) else { return Ok(()) };
-        let is_unknown =
-            |entry: &Entry| entry.open.is_some() || entry.is_blank() && !is_marked && !entry.was_refused;
+        let is_unknown = |entry: &Entry| {
+            entry.open.is_some() || entry.is_blank() && !needs_start_record && !entry.was_refused
+        };
         let kind =
             if entries().any(is_unknown) { ErrorKind::EffectUnknown } else { ErrorKind::EffectNotDone };
         let message = format!("`{}` is recorded and not reached yet: {PASSED_OVER}", unused.name);

@@ -54,7 +54,7 @@ impl Effect {
         Self { is_deferred: !matches!(self.repeat, Repeat::Never), ..self }
     }
 
-    pub(crate) fn is_marked(self) -> bool {
+    pub(crate) fn needs_start_record(self) -> bool {
         self.repeat != Repeat::Always
     }
 

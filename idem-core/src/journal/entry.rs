@@ -27,7 +27,7 @@ pub(crate) struct Entry {
     pub(crate) void: bool,
     /// Stored apart from the entry, since version 1 has no field for it.
     #[serde(skip)]
-    pub(crate) note: Option<Note>,
+    pub(crate) note: Option<FindingNote>,
     /// The last call was not done, as a decision says, or the call itself if it had no mark. Stored like the note.
     #[serde(skip)]
     pub(crate) was_refused: bool,
@@ -36,13 +36,13 @@ pub(crate) struct Entry {
     pub(crate) was_keyed: bool,
     /// This run has read or produced the result.
     #[serde(skip)]
-    pub(super) passed: bool,
+    pub(super) is_consumed: bool,
     /// This run has sent a result, a note, or a mark without a call after it, and the commit is not confirmed.
     #[serde(skip)]
-    pub(super) unsettled: bool,
+    pub(super) is_unconfirmed: bool,
     /// This run has begun the effect, or begun it again.
     #[serde(skip)]
-    pub(super) own: bool,
+    pub(super) is_begun_by_run: bool,
 }
 
 pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -67,7 +67,7 @@ pub(crate) enum Open {
 /// Says that the result of an effect is a finding that no run has read yet, or that it waits for one.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Note {
+pub(crate) struct FindingNote {
     /// The call is known to have succeeded.
     pub(crate) done: bool,
     /// The Rust type of the result.
@@ -106,17 +106,17 @@ impl Entry {
 
     /// Returns whether an earlier owner recorded it, and this run has not asked for it yet.
     pub(super) fn is_unused(&self) -> bool {
-        !self.passed && !self.own && !self.is_blank()
+        !self.is_consumed && !self.is_begun_by_run && !self.is_blank()
     }
 
     /// Returns whether it has a mark that no call has followed.
     pub(super) fn is_uncalled(&self) -> bool {
-        self.unsettled && self.open.is_some() && self.note.is_none()
+        self.is_unconfirmed && self.open.is_some() && self.note.is_none()
     }
 
     /// Returns whether its stored form can no longer change.
     pub(super) fn is_final(&self) -> bool {
-        self.result.is_some() && !self.unsettled && self.note.is_none()
+        self.result.is_some() && !self.is_unconfirmed && self.note.is_none()
     }
 
     pub(crate) fn is_finding(&self) -> bool {

@@ -15,7 +15,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::{Entry, Journal, MAX_EFFECTS, MAX_RESULT, Note, Open, Tries, encrypted, entry::is_default, void};
+use super::{
+    Entry, FindingNote, Journal, MAX_EFFECTS, MAX_RESULT, Open, Tries, encrypted, entry::is_default, void,
+};
 use crate::{
     Error,
     error::ErrorKind,
@@ -49,7 +51,7 @@ struct Stored {
 #[serde(default)]
 struct Notes {
     failure: Option<String>,
-    effects: BTreeMap<String, Note>,
+    effects: BTreeMap<String, FindingNote>,
     #[serde(skip_serializing_if = "is_default")]
     error: Option<String>,
     /// A number and no flag, so that it is void once an older release has added a result and kept the notes.
@@ -130,18 +132,18 @@ impl Journal {
         let results = effects.iter().filter(|entry| entry.result.is_some()).count();
         Ok(Self {
             is_version_4: effects.iter().any(|entry| entry.void || entry.key > 0),
-            owed_voids: void::owed(&effects),
-            lifts_mark: false,
+            pending_voids: void::pending(&effects),
+            lifts_repeat_ban: false,
             route,
             effects,
             checkpoint,
             is_extended: v > 1,
             failure: notes.failure,
             error: notes.error,
-            is_given_up: notes.given_up,
+            is_reported_not_done: notes.given_up,
             may_have_called: notes.called,
             tries: notes.worker,
-            witness: notes.witness,
+            not_done_engine: notes.witness,
             values: if notes.values == results { results } else { 0 },
             frozen: None,
         })
@@ -152,11 +154,11 @@ impl Journal {
         self.checkpoint += 1;
         let mut name = self
             .open_names()
-            .chain(self.owed_voids.iter().map(String::as_str))
+            .chain(self.pending_voids.iter().map(String::as_str))
             .next()
             .unwrap_or(name)
             .to_owned();
-        let is_left = self.tries.left || self.tries.is_stopped();
+        let is_left = self.tries.is_left_to_person || self.tries.is_stopped();
         if is_left || (self.failure.is_some() && self.open() != Some(Open::Never)) {
             name.insert_str(0, if is_left { STOPPED } else { "" });
             name.insert_str(0, BLOCKED);
@@ -184,10 +186,10 @@ impl Journal {
             effects: effects.collect(),
             error: self.error.clone().filter(|_| self.failure.is_none()),
             values: if self.values == self.results() { self.values } else { 0 },
-            given_up: self.is_given_up,
+            given_up: self.is_reported_not_done,
             called: self.may_have_called,
             worker: self.tries.clone(),
-            witness: self.witness,
+            witness: self.not_done_engine,
             refused: refused.map(|entry| entry.name.clone()).collect(),
         };
         if notes == Notes::default() {

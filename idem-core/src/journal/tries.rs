@@ -3,34 +3,34 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Journal, Open, entry::is_default};
-use crate::verdict::{BLOCKED_FROM_ROUND, Bound, MAX_DEATHS, MAX_ROUNDS};
+use crate::verdict::{BLOCKED_FROM_FINDING, MAX_CRASHED_RUNS, MAX_NOT_DONE_FINDINGS, WorkerLimit};
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Tries {
     /// A worker adds its run before the work starts, and takes it off when the work has returned.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) deaths: u32,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) rounds: u32,
+    #[serde(rename = "deaths", skip_serializing_if = "is_default")]
+    pub(crate) crashed_runs: u32,
+    #[serde(rename = "rounds", skip_serializing_if = "is_default")]
+    pub(crate) not_done_findings: u32,
     /// The tries in which something other than the work has responded. The result of a run does not reset
     /// them, since another process may still lead to a plain handler.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) misses: u32,
+    #[serde(rename = "misses", skip_serializing_if = "is_default")]
+    pub(crate) foreign_responses: u32,
     /// The last run of a job by a relay or a worker has returned. Each takes this back before it resumes the job.
     #[serde(rename = "returned", skip_serializing_if = "is_default")]
     pub(crate) has_returned: bool,
     /// A worker has met a bound. Any later run or decision takes this back, and the next worker judges anew.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) left: bool,
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) order: Option<Order>,
+    #[serde(rename = "left", skip_serializing_if = "is_default")]
+    pub(crate) is_left_to_person: bool,
+    #[serde(rename = "order", skip_serializing_if = "is_default")]
+    pub(crate) command: Option<OperatorCommand>,
 }
 
 /// The last time that somebody has stopped the operation, or has let the worker try again.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Order {
+pub(crate) struct OperatorCommand {
     pub(crate) stop: bool,
     /// Who, and why.
     pub(crate) text: String,
@@ -40,23 +40,24 @@ pub(crate) struct Order {
 
 impl Tries {
     pub(crate) fn is_stopped(&self) -> bool {
-        self.order.as_ref().is_some_and(|order| order.stop)
+        self.command.as_ref().is_some_and(|command| command.stop)
     }
 
     /// An order begins the counts anew.
-    pub(crate) fn after(&self, order: Order) -> Self {
-        Self { order: Some(order), has_returned: self.has_returned, ..Self::default() }
+    pub(crate) fn after(&self, command: OperatorCommand) -> Self {
+        Self { command: Some(command), has_returned: self.has_returned, ..Self::default() }
     }
 
-    pub(super) fn progress(&mut self) {
-        (self.deaths, self.rounds) = (0, 0);
+    pub(super) fn reset_after_result(&mut self) {
+        (self.crashed_runs, self.not_done_findings) = (0, 0);
     }
 
     /// Counts a miss, and returns whether the operation is now stopped.
-    pub(crate) fn miss(&mut self, most: u32) -> bool {
-        self.misses += 1;
-        if self.misses >= most {
-            self.order = Some(Order { stop: true, text: "stopped by the worker".to_owned(), at: 0 });
+    pub(crate) fn count_foreign_response(&mut self, most: u32) -> bool {
+        self.foreign_responses += 1;
+        if self.foreign_responses >= most {
+            self.command =
+                Some(OperatorCommand { stop: true, text: "stopped by the worker".to_owned(), at: 0 });
         }
         self.is_stopped()
     }
@@ -64,33 +65,35 @@ impl Tries {
 
 impl Journal {
     /// Notes that a reconciliation has found that none of the open effects happened. `error` is the last one.
-    pub(crate) fn count_round(&mut self, error: Option<String>) {
-        self.tries.rounds += 1;
+    pub(crate) fn count_not_done_finding(&mut self, error: Option<String>) {
+        self.tries.not_done_findings += 1;
         self.error = error;
-        if self.tries.rounds >= BLOCKED_FROM_ROUND {
+        if self.tries.not_done_findings >= BLOCKED_FROM_FINDING {
             self.failure =
                 Some(self.error.take().unwrap_or_else(|| "a call fails again and again".to_owned()));
         }
     }
 
     /// Leaves the operation to a person, and returns the cause.
-    pub(crate) fn leave(&mut self, bound: Bound) -> String {
-        let why = match bound {
-            Bound::Stopped => "an operator has stopped it".to_owned(),
-            Bound::Deaths => format!(
-                "{MAX_DEATHS} of its runs died without a new result; the request may kill its process, or the store was away"
+    pub(crate) fn leave_to_person(&mut self, limit: WorkerLimit) -> String {
+        let why = match limit {
+            WorkerLimit::Stopped => "an operator has stopped it".to_owned(),
+            WorkerLimit::Crashes => format!(
+                "{MAX_CRASHED_RUNS} of its runs died without a new result; the request may kill its process, or the store was away"
             ),
-            Bound::Rounds => {
-                format!("a call has failed at least {MAX_ROUNDS} times, and each time it did not happen")
+            WorkerLimit::NotDoneFindings => {
+                format!(
+                    "a call has failed at least {MAX_NOT_DONE_FINDINGS} times, and each time it did not happen"
+                )
             }
-            Bound::Age => {
+            WorkerLimit::Age => {
                 "the request is older than `Worker::max_age`, so it begins no first call".to_owned()
             }
         };
         let earlier = self.error.as_ref().filter(|error| !error.starts_with(LEFT));
         let cause =
             format!("{LEFT}{why}{}", earlier.map(|it| format!("; last error: {it}")).unwrap_or_default());
-        self.tries.left = true;
+        self.tries.is_left_to_person = true;
         self.failure.insert(cause).clone()
     }
 

@@ -31,39 +31,39 @@ impl Journal {
             }
             Some(_) if self.entry(&void).is_some() => return Err(super::name_used(&void)),
             Some(_) => {
-                self.own(name);
+                self.entry_for_run(name);
                 self.admit(&[Label::of(&void)], limits)?;
                 let Ok(marker) = to_raw_value(VOIDED) else {
                     return refused("the journal does not serialise");
                 };
-                self.lifts_mark |= self.own(name).open == Some(Open::Never);
+                self.lifts_repeat_ban |= self.entry_for_run(name).open == Some(Open::Never);
                 self.result(name, marker);
-                (self.own(name).void, self.is_version_4) = (true, true);
+                (self.entry_for_run(name).void, self.is_version_4) = (true, true);
                 // Now, so that no later entry comes before it.
-                self.own(&void);
-                self.owed_voids.push(void);
+                self.entry_for_run(&void);
+                self.pending_voids.push(void);
             }
         }
-        self.pass(name);
+        self.consume(name);
         Ok(())
     }
 
-    pub(crate) fn is_owed_void(&self, name: &str) -> bool {
-        self.owed_voids.iter().any(|void| void == name)
+    pub(crate) fn is_pending_void(&self, name: &str) -> bool {
+        self.pending_voids.iter().any(|void| void == name)
     }
 
     /// # Errors
     /// `EffectUnknown` while a void has no result, since the call that it undoes may stand.
     pub(crate) fn check_voided(&self) -> Result<(), Error> {
         let message = "the void has not succeeded yet, so the call before it may stand";
-        self.owed_voids
+        self.pending_voids
             .first()
             .map_or(Ok(()), |void| Err(Error::new(ErrorKind::EffectUnknown, message).in_effect(void)))
     }
 }
 
 /// Returns the voids that have no result.
-pub(super) fn owed(effects: &[Entry]) -> Vec<String> {
+pub(super) fn pending(effects: &[Entry]) -> Vec<String> {
     let voids = effects.iter().filter(|entry| entry.void).map(|entry| void_of(&entry.name));
     voids.filter(|void| !effects.iter().any(|entry| entry.name == *void && entry.result.is_some())).collect()
 }

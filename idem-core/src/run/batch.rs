@@ -42,7 +42,7 @@ impl Run {
         }
         effect.check(&self.policy)?;
         let labels: Vec<Label<'_>> = names.iter().map(EffectName::label).collect::<Result<_, _>>()?;
-        let _calling = self.calling().await?;
+        let _call_permit = self.call_permit().await?;
         let (mut results, open): (Vec<Option<T>>, _) = self.begin_batch(&labels, effect).await?;
         let missing = labels.into_iter().zip(items).zip(&mut results).filter(|(_, result)| result.is_none());
         // Repeats come first, since their window has begun in an earlier run.
@@ -74,11 +74,11 @@ impl Run {
                     failure = Some(Error::new(ErrorKind::Unknown, message));
                     break;
                 }
-                let calling = AssertUnwindSafe(async move {
+                let running = AssertUnwindSafe(async move {
                     let called = self.effect(None, label, effect, move |key| call(item, key)).await;
                     called.map(|value| *result = Some(value)).map_err(|error| error.in_effect(label.name))
                 });
-                calls.push(calling.catch_unwind());
+                calls.push(running.catch_unwind());
             }
             // Calls in flight go on after a failure, since a dropped call would be in doubt.
             let Some(called) = calls.next().await else { break };
@@ -105,13 +105,15 @@ impl Run {
         effect: Effect,
     ) -> Result<(Vec<Option<T>>, HashSet<&'a str>), Error> {
         let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
-        progress.has_asked = true;
+        progress.has_requested_effect = true;
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
-        let is_unseen = |label: &&Label<'a>| {
-            self.doubts(effect) && !progress.journal.vouches_for(label.name, self.engine)
+        let is_start_record_lost = |label: &&Label<'a>| {
+            self.may_lack_start_record(effect)
+                && !progress.journal.has_reliable_entry(label.name, self.engine_id)
         };
         // Together, since each doubt costs a decision and a retry.
-        let unseen: Vec<_> = labels.iter().filter(is_unseen).take(MAX_CONCURRENCY).copied().collect();
+        let doubtful: Vec<_> =
+            labels.iter().filter(is_start_record_lost).take(MAX_CONCURRENCY).copied().collect();
         for &label in labels {
             let failed = |error: Error| error.in_effect(label.name);
             if !names.insert(label.name) {
@@ -123,7 +125,7 @@ impl Run {
                 new.push(label);
                 EntryState::Nothing
             };
-            progress.meet(label.name, effect, &state);
+            progress.note_live_call(label.name, effect, &state);
             results.push(match state {
                 EntryState::Result(json) => {
                     replay(&mut progress, label.name, &json).map(Some).map_err(failed)
@@ -137,17 +139,17 @@ impl Run {
         }
         // Only now, so that one run reopens all wrong findings.
         let results = results.into_iter().collect::<Result<_, _>>()?;
-        progress.journal.check_not_passed_over(labels, effect.is_marked())?;
+        progress.journal.check_not_passed_over(labels, effect.needs_start_record())?;
         if !new.is_empty() {
             progress.journal.admit(&new, self.limits())?;
         }
         progress.journal.is_extended = true;
-        if !unseen.is_empty() {
+        if !doubtful.is_empty() {
             progress.check_blocked()?;
-            for &label in &unseen {
+            for &label in &doubtful {
                 progress.journal.begin(label, self.limits())?;
             }
-            return Err(self.put_in_doubt(&mut progress, &unseen).await);
+            return Err(self.put_in_doubt(&mut progress, &doubtful).await);
         }
         Ok((results, open))
     }

@@ -15,9 +15,9 @@ use crate::{
 
 /// A committed mark that no call has followed.
 #[derive(Debug)]
-pub(crate) struct EarlyMark {
+pub(crate) struct ClaimedStartRecord {
     /// `None` once a withdrawal was sent, which may arrive at any time.
-    mark: Option<(RecoveryPoint, Repeat)>,
+    checkpoint: Option<(RecoveryPoint, Repeat)>,
     /// When the claim was first sent.
     sent: Instant,
     /// The checkpoint without it. Its number is reserved.
@@ -25,7 +25,7 @@ pub(crate) struct EarlyMark {
 }
 
 /// Returns the first checkpoint of a run that begins with this effect, if the effect needs a mark.
-pub(crate) fn first_mark(
+pub(crate) fn first_start_record(
     name: &str,
     effect: Effect,
     route: Option<String>,
@@ -39,46 +39,54 @@ pub(crate) fn first_mark(
     };
     let mut journal = Journal::default();
     journal.resume(route);
-    Ok(Some((journal.mark(name, open)?, repeat)))
+    Ok(Some((journal.add_start_record(name, open)?, repeat)))
 }
 
-impl EarlyMark {
+impl ClaimedStartRecord {
     /// Returns the mark and the blank journal of its run, if the store has written it for this claim.
     pub(crate) fn of(
         claim: &Claim,
-        mark: Option<(RecoveryPoint, Repeat)>,
+        checkpoint: Option<(RecoveryPoint, Repeat)>,
         sent: Instant,
     ) -> Option<(Self, Journal)> {
         // A later owner finds the same bytes, and a call may have followed them.
-        let mark = mark.filter(|(point, _)| claim.fence().token == 1 && claim.point() == Some(point))?;
+        let checkpoint =
+            checkpoint.filter(|(point, _)| claim.fence().token == 1 && claim.point() == Some(point))?;
         let mut journal = Journal::unread(claim.checkpoint());
         let blank = journal.point("settled").ok()?;
-        Some((Self { mark: Some(mark), sent, blank }, journal))
+        Some((Self { checkpoint: Some(checkpoint), sent, blank }, journal))
     }
 }
 
 impl Progress {
     /// Takes the early mark in place of this checkpoint if they say the same. Returns when it was sent.
-    pub(super) fn take_early(&mut self, point: &RecoveryPoint, repeat: Repeat) -> Option<Instant> {
-        let is_same = |early: &mut EarlyMark| {
-            early.mark.as_ref().is_some_and(|mark| mark.0.data() == point.data() && mark.1 == repeat)
+    pub(super) fn take_claimed_start_record(
+        &mut self,
+        point: &RecoveryPoint,
+        repeat: Repeat,
+    ) -> Option<Instant> {
+        let is_same = |claimed: &mut ClaimedStartRecord| {
+            claimed
+                .checkpoint
+                .as_ref()
+                .is_some_and(|checkpoint| checkpoint.0.data() == point.data() && checkpoint.1 == repeat)
         };
-        self.early.take_if(is_same).map(|early| early.sent)
+        self.claimed_start_record.take_if(is_same).map(|claimed| claimed.sent)
     }
 }
 
 impl Run {
-    /// Withdraws the early mark, if there is one. The run must not end with it, so its end `is_owed` this write.
-    pub(crate) async fn withdraw_early(
+    /// Withdraws the early mark, if there is one. The run must not end with it, so its end `must_commit` this write.
+    pub(crate) async fn withdraw_claimed_start_record(
         &self,
         progress: &mut Progress,
-        is_owed: bool,
+        must_commit: bool,
     ) -> Result<(), StoreError> {
-        if let Some(early) = &mut progress.early {
-            early.mark = None;
-            let send = || self.store.checkpoint(&self.claim, &early.blank, Repeat::Always);
-            Box::pin(self.write(is_owed, "checkpoint", send)).await?;
-            progress.early = None;
+        if let Some(claimed) = &mut progress.claimed_start_record {
+            claimed.checkpoint = None;
+            let send = || self.store.checkpoint(&self.claim, &claimed.blank, Repeat::Always);
+            Box::pin(self.write(must_commit, "checkpoint", send)).await?;
+            progress.claimed_start_record = None;
         }
         Ok(())
     }

@@ -20,10 +20,10 @@ use crate::{
 
 impl Progress {
     /// Notes a call that may stand, after which the worker finishes a request of any age.
-    pub(super) fn meet(&mut self, name: &str, effect: Effect, state: &EntryState) {
+    pub(super) fn note_live_call(&mut self, name: &str, effect: Effect, state: &EntryState) {
         let is_voided = self.journal.entry(name).is_some_and(|entry| entry.void);
-        if effect.is_marked() && !is_voided && !matches!(state, EntryState::Nothing) {
-            self.met_calls.insert(name.to_owned());
+        if effect.needs_start_record() && !is_voided && !matches!(state, EntryState::Nothing) {
+            self.live_calls.insert(name.to_owned());
         }
     }
 }
@@ -31,10 +31,10 @@ impl Progress {
 impl Run {
     /// Returns the recorded result of an effect, or commits a mark, makes the call and commits the result.
     ///
-    /// `calling` is the permit for the call, or `None` if a batch holds it.
+    /// `call_permit` is the permit for the call, or `None` if a batch holds it.
     pub(crate) async fn effect<T, F, Fut>(
         self: &Arc<Self>,
-        calling: Option<OwnedSemaphorePermit>,
+        call_permit: Option<OwnedSemaphorePermit>,
         label: Label<'_>,
         effect: Effect,
         call: F,
@@ -47,44 +47,45 @@ impl Run {
         let name = label.name;
         let (key, open) = {
             let mut progress = self.lock_running().await?;
-            progress.has_asked = true;
-            let is_unseen = self.doubts(effect) && !progress.journal.vouches_for(name, self.engine);
-            let may_hide_call = self.may_hide_call(&progress, name, effect);
+            progress.has_requested_effect = true;
+            let is_start_record_lost = self.may_lack_start_record(effect)
+                && !progress.journal.has_reliable_entry(name, self.engine_id);
+            let may_have_unrecorded_call = self.may_have_unrecorded_call(&progress, name, effect);
             let state = self.begin_entry(&mut progress, label).await?;
-            progress.meet(name, effect, &state);
+            progress.note_live_call(name, effect, &state);
             let open = match state {
                 EntryState::Result(result) => return replay(&mut progress, name, &result),
                 EntryState::Open(open) => Some(open),
                 EntryState::Nothing => None,
             };
-            progress.journal.check_not_passed_over(&[label], effect.is_marked())?;
+            progress.journal.check_not_passed_over(&[label], effect.needs_start_record())?;
             // Such as a second provider, which would charge while the first charge may stand.
-            if effect.is_marked() && open.is_none() {
+            if effect.needs_start_record() && open.is_none() {
                 progress.journal.check_voided()?;
             }
-            if is_unseen {
+            if is_start_record_lost {
                 return Err(self.put_in_doubt(&mut progress, &[label]).await);
             }
-            let has_met_call = !progress.met_calls.is_empty() || progress.journal.is_owed_void(name);
-            if !may_call(&Facts { has_met_call, ..self.facts_of_claim() }) {
+            let has_live_call = !progress.live_calls.is_empty() || progress.journal.is_pending_void(name);
+            if !may_call(&Facts { has_live_call, ..self.facts_of_claim() }) {
                 (progress.was_denied_call, progress.is_blocked) = (true, true);
                 return Err(Error::new(ErrorKind::Invalid, "the request is too old; nothing was called"));
             }
             progress.journal.set_refused(name, false);
             effect.check(&self.policy)?;
-            self.mark(&mut progress, name, effect, open).await?;
+            self.commit_start_record(&mut progress, name, effect, open).await?;
             self.assert_may_call(&progress, name, effect, open);
-            progress.unmarked_calls += usize::from(!effect.is_marked());
-            (self.provider_key(&progress, name).repeated(open.is_some() || may_hide_call), open)
+            progress.repeatable_calls += usize::from(!effect.needs_start_record());
+            (self.provider_key(&progress, name).repeated(open.is_some() || may_have_unrecorded_call), open)
         };
-        // `mark` checks the clock last. No other await may delay the call.
+        // `commit_start_record` checks the clock last. No other await may delay the call.
         let outcome = call(key).await;
-        drop(calling);
+        drop(call_permit);
         if let Err(Fault::NotDone(why) | Fault::Unknown(why)) = &outcome {
             event::effect_failed(&self.claim, name, &**why);
         }
         let error = match outcome {
-            Ok(value) => return self.keep(name, value, Some(effect)).await,
+            Ok(value) => return self.store_result(name, value, Some(effect)).await,
             Err(Fault::NotDone(error)) if open.is_none() => {
                 // A failed write is repeated before the next effect and before the end of the run.
                 let _ = self.withdraw(name, effect).await;
@@ -103,10 +104,13 @@ impl Run {
     fn assert_may_call(&self, progress: &Progress, name: &str, effect: Effect, earlier: Option<Open>) {
         let entry = || progress.journal.entry(name);
         debug_assert!(
-            !effect.is_marked() || entry().is_some_and(|it| it.open.is_some()),
+            !effect.needs_start_record() || entry().is_some_and(|it| it.open.is_some()),
             "a keyed or at-most-once call has a start record"
         );
-        debug_assert!(!progress.journal.is_unsettled(), "all earlier writes are committed before a call");
+        debug_assert!(
+            !progress.journal.has_unconfirmed_write(),
+            "all earlier writes are committed before a call"
+        );
         debug_assert!(entry().is_none_or(|it| it.result.is_none()), "a call with a result is not repeated");
         debug_assert!(earlier != Some(Open::Never), "a call in doubt is not repeated");
         debug_assert!(!progress.is_blocked, "a blocked run calls nothing");
@@ -120,12 +124,12 @@ impl Run {
         F: FnOnce(ProviderKey) -> Fut + Send,
         Fut: Future<Output = Result<T, Fault>> + Send,
     {
-        let calling = self.calling().await?;
+        let call_permit = self.call_permit().await?;
         let key = {
             let mut progress = self.lock_running().await?;
             progress.check_blocked()?;
             progress.journal.void(name, self.limits()).map_err(|error| error.in_effect(name))?;
-            progress.met_calls.remove(name);
+            progress.live_calls.remove(name);
             self.provider_key(&progress, name)
         };
         // A void that was not done leaves the outcome of the effect as unknown as it was.
@@ -135,7 +139,7 @@ impl Run {
         };
         // This commits the journal before it calls.
         let void = void_of(name);
-        let voided = self.effect(Some(calling), Label::of(&void), Effect::repeatable(), call).await;
+        let voided = self.effect(Some(call_permit), Label::of(&void), Effect::repeatable(), call).await;
         voided.map_err(|error| error.in_effect(&void))
     }
 
@@ -145,7 +149,7 @@ impl Run {
 
     /// Marks the rest of the work as one effect that is never repeated.
     pub(crate) async fn at_most_once(&self) -> Result<(), Error> {
-        let _calling = self.calling().await?;
+        let _call_permit = self.call_permit().await?;
         let mut progress = self.lock_running().await?;
         progress.check_blocked()?;
         if !progress.journal.may_run_at_most_once() {
@@ -153,7 +157,7 @@ impl Run {
             return Err(Error::new(ErrorKind::Invalid, message));
         }
         let is_decided = progress.journal.entry(HANDLER).is_some_and(|entry| entry.was_refused);
-        if self.doubts(Effect::at_most_once()) && !is_decided {
+        if self.may_lack_start_record(Effect::at_most_once()) && !is_decided {
             return Err(self.put_in_doubt(&mut progress, &[Label::of(HANDLER)]).await);
         }
         // A draining engine must not drop the work after its mark.
@@ -163,7 +167,7 @@ impl Run {
         if is_decided {
             progress.journal.set_refused(HANDLER, false);
         }
-        self.mark(&mut progress, HANDLER, Effect::at_most_once(), None).await
+        self.commit_start_record(&mut progress, HANDLER, Effect::at_most_once(), None).await
     }
 
     /// Returns the recorded state of an effect or a step that is about to begin. All earlier writes are confirmed first.
@@ -177,7 +181,7 @@ impl Run {
             let message = "work that runs at most once cannot use effects or steps";
             return Err(Error::new(ErrorKind::Invalid, message));
         }
-        self.settle_earlier(progress).await?;
+        self.commit_pending(progress).await?;
         if let Err(error) = progress.journal.check_input(label) {
             progress.is_blocked = true;
             return Err(error);
@@ -185,13 +189,13 @@ impl Run {
         progress.journal.begin(label, self.limits())
     }
 
-    /// Calls [`settle_journal`](Self::settle_journal) if an earlier write is not confirmed. Returns the error for the work.
-    pub(crate) async fn settle_earlier(&self, progress: &mut Progress) -> Result<(), Error> {
-        if !progress.journal.is_unsettled() {
+    /// Calls [`commit_journal`](Self::commit_journal) if an earlier write is not confirmed. Returns the error for the work.
+    pub(crate) async fn commit_pending(&self, progress: &mut Progress) -> Result<(), Error> {
+        if !progress.journal.has_unconfirmed_write() {
             return Ok(());
         }
-        let results = progress.journal.holds_unsettled_result();
-        let Err(error) = self.settle_journal(progress, "settled").await else { return Ok(()) };
+        let results = progress.journal.has_unconfirmed_result();
+        let Err(error) = self.commit_journal(progress, "settled").await else { return Ok(()) };
         if !matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Unknown) {
             return Err(error);
         }
@@ -207,7 +211,7 @@ impl Run {
     }
 
     /// Commits the mark that the effect may start. The call may follow at once.
-    async fn mark(
+    async fn commit_start_record(
         &self,
         progress: &mut Progress,
         name: &str,
@@ -216,7 +220,7 @@ impl Run {
     ) -> Result<(), Error> {
         let (first, mut repeat) = match (effect.repeat, open) {
             (Repeat::Always, None)
-                if progress.journal.is_owed_void(name) && progress.journal.open() != Some(Open::Never) =>
+                if progress.journal.is_pending_void(name) && progress.journal.open() != Some(Open::Never) =>
             {
                 (None, Repeat::Again)
             }
@@ -233,20 +237,20 @@ impl Run {
         };
         loop {
             let point = match first {
-                Some(open) if repeat != Repeat::Again => progress.journal.mark(name, open)?,
+                Some(open) if repeat != Repeat::Again => progress.journal.add_start_record(name, open)?,
                 Some(_) | None => progress.journal.point(name)?,
             };
             debug_assert!(point.needs_sync(), "a start record waits for the disk");
-            let (sent, written) = match progress.take_early(&point, repeat) {
+            let (sent, written) = match progress.take_claimed_start_record(&point, repeat) {
                 Some(sent) => (sent, Ok(())),
                 None => (Instant::now(), self.checkpoint(progress, &point, repeat).await),
             };
-            let marked = written.and_then(|()| {
-                progress.journal.settled();
+            let committed = written.and_then(|()| {
+                progress.journal.confirm();
                 self.check_lease()
             });
-            if let Err(error) = marked {
-                return Err(self.uncalled(progress, name, first.is_some(), error).await);
+            if let Err(error) = committed {
+                return Err(self.abandon_call(progress, name, first.is_some(), error).await);
             }
             // A slow mark uses up the window of a keyed effect. Other effects have no window.
             if first == Some(Open::Never) || sent.elapsed() < self.policy.call_within {
@@ -257,10 +261,10 @@ impl Run {
     }
 
     /// Handles a mark that was not committed, or too late. The effect is not called.
-    async fn uncalled(&self, progress: &mut Progress, name: &str, first: bool, error: Error) -> Error {
+    async fn abandon_call(&self, progress: &mut Progress, name: &str, first: bool, error: Error) -> Error {
         if first {
             progress.journal.not_called(name);
-            let _ = self.settle_earlier(progress).await;
+            let _ = self.commit_pending(progress).await;
         }
         let (kind, message) = match (error.kind(), first) {
             (ErrorKind::Unavailable | ErrorKind::Unknown, true) => (
@@ -281,19 +285,19 @@ impl Run {
         let withdrawing = async move {
             let mut progress = run.lock_running().await?;
             progress.journal.not_called(&name);
-            progress.journal.set_refused(&name, !effect.is_marked());
+            progress.journal.set_refused(&name, !effect.needs_start_record());
             if effect == Effect::at_most_once() {
-                progress.journal.witness = run.engine;
+                progress.journal.not_done_engine = run.engine_id;
             }
-            progress.unmarked_calls -= usize::from(!effect.is_marked());
-            run.settle_earlier(&mut progress).await
+            progress.repeatable_calls -= usize::from(!effect.needs_start_record());
+            run.commit_pending(&mut progress).await
         };
         shield(withdrawing).await
     }
 
     /// Commits a checkpoint that confirms results and removes the marks of effects that were not called. Earlier checkpoints that
     /// arrive late cannot overwrite this one, because its number is higher.
-    pub(crate) async fn settle_journal(&self, progress: &mut Progress, name: &str) -> Result<(), Error> {
+    pub(crate) async fn commit_journal(&self, progress: &mut Progress, name: &str) -> Result<(), Error> {
         self.write_journal(progress, name, true).await
     }
 
@@ -304,15 +308,15 @@ impl Run {
         name: &str,
         needs_sync: bool,
     ) -> Result<(), Error> {
-        let mut settled = progress.journal.without_uncalled();
-        let point = settled.point(name)?.with_sync(needs_sync);
+        let mut journal_copy = progress.journal.without_uncalled();
+        let point = journal_copy.point(name)?.with_sync(needs_sync);
         debug_assert!(
-            settled.open().is_none() || settled.repeat() != Repeat::Always,
+            journal_copy.open().is_none() || journal_copy.repeat() != Repeat::Always,
             "a checkpoint does not lift the limit of an open effect"
         );
         progress.journal.skip_to(point.checkpoint());
-        self.checkpoint(progress, &point, settled.repeat()).await?;
-        progress.journal.replace(settled);
+        self.checkpoint(progress, &point, journal_copy.repeat()).await?;
+        progress.journal.replace(journal_copy);
         Ok(())
     }
 
@@ -324,13 +328,15 @@ impl Run {
         repeat: Repeat,
     ) -> Result<(), Error> {
         let send = || self.store.checkpoint(&self.claim, point, repeat);
-        let written = match self.withdraw_early(progress, false).await {
-            Ok(()) => self.write(progress.is_owed(), "checkpoint", send).await,
+        let written = match self.withdraw_claimed_start_record(progress, false).await {
+            Ok(()) => self.write(progress.must_commit(), "checkpoint", send).await,
             failed => failed,
         };
         match written {
             Ok(()) => Ok(()),
-            Err(error) if error.kind() == StoreErrorKind::ClaimLost => Err(self.failed(progress, error)),
+            Err(error) if error.kind() == StoreErrorKind::ClaimLost => {
+                Err(self.note_failed_write(progress, error))
+            }
             Err(error) => Err(error.into()),
         }
     }

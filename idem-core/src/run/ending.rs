@@ -5,7 +5,7 @@ use std::{any::Any, error::Error as StdError};
 use crate::{
     BoxError, Error, StoredResponse,
     error::ErrorKind,
-    verdict::{Denies, Facts, Said},
+    verdict::{Denial, Facts, WorkResult},
 };
 
 /// The value that the work of a run returns, which decides what becomes of the operation.
@@ -42,8 +42,8 @@ impl From<Completed> for Ending {
 }
 
 impl From<StoredResponse> for Ending {
-    fn from(answer: StoredResponse) -> Self {
-        if is_try_again(answer.status()) { Self::Unfinished } else { Self::Answer(answer) }
+    fn from(response: StoredResponse) -> Self {
+        if is_try_again(response.status()) { Self::Unfinished } else { Self::Answer(response) }
     }
 }
 
@@ -81,7 +81,7 @@ pub(crate) enum Returned<E> {
     Failed(E),
     Panicked,
     /// The engine dropped the work because the process stops.
-    Stopped,
+    Dropped,
 }
 
 impl<E> Returned<E> {
@@ -89,31 +89,31 @@ impl<E> Returned<E> {
         if let Self::Ended(reported) = self { Some(&reported.ending) } else { None }
     }
 
-    pub(crate) fn said(&self) -> Said {
-        let answered = |status| if status < 400 { Said::Success } else { Said::Refusal };
+    pub(crate) fn work_result(&self) -> WorkResult {
+        let by_status = |status| if status < 400 { WorkResult::Success } else { WorkResult::Refusal };
         match self {
             Self::Ended(reported) => match &reported.ending {
-                Ending::Completed(_) => Said::Completed,
-                Ending::Answer(answer) => answered(answer.status()),
-                Ending::NotKept { status } => answered(*status),
-                Ending::Unfinished => Said::TryAgain,
-                Ending::NotDone => Said::NotDone,
-                Ending::NotStarted => Said::NotStarted,
+                Ending::Completed(_) => WorkResult::Completed,
+                Ending::Answer(response) => by_status(response.status()),
+                Ending::NotKept { status } => by_status(*status),
+                Ending::Unfinished => WorkResult::TryAgain,
+                Ending::NotDone => WorkResult::NotDone,
+                Ending::NotStarted => WorkResult::NotStarted,
             },
-            Self::Failed(_) => Said::Error,
-            Self::Panicked => Said::Panic,
-            Self::Stopped => Said::Stopped,
+            Self::Failed(_) => WorkResult::Error,
+            Self::Panicked => WorkResult::Panic,
+            Self::Dropped => WorkResult::Dropped,
         }
     }
 
     pub(crate) fn add_to(&self, facts: Facts) -> Facts {
         let Self::Ended(reported) = self else { return facts };
-        let denies = match reported.error {
-            Some(ErrorKind::Unavailable) => Denies::Run,
-            Some(ErrorKind::EffectNotDone) => Denies::Work,
-            _ => Denies::Nothing,
+        let denial = match reported.error {
+            Some(ErrorKind::Unavailable) => Denial::Run,
+            Some(ErrorKind::EffectNotDone) => Denial::Work,
+            _ => Denial::Nothing,
         };
-        Facts { leaves_key_free: reported.leaves_key_free, denies, ..facts }
+        Facts { leaves_key_free: reported.leaves_key_free, denial, ..facts }
     }
 }
 
@@ -131,7 +131,7 @@ impl<E: 'static> Returned<E> {
 
 /// A final answer, before or after its commit.
 #[derive(Clone, Debug)]
-pub(crate) struct Kept {
+pub(crate) struct FinalResponse {
     /// The answer for the store.
     pub(crate) stored: StoredResponse,
     /// The answer for the caller. `None` if the engine does not have it.

@@ -16,7 +16,7 @@ impl Run {
                 None => Caller::Client,
             },
             is_queued: self.is_queued,
-            found: self.claim.found(),
+            prior_record: self.claim.prior_record(),
             earlier_owners: fence.token.saturating_sub(1),
             may_be_listed: is_stored
                 && (fence.token > 1 || self.started.elapsed() >= self.policy.lease_span()),
@@ -25,7 +25,7 @@ impl Run {
                 .as_ref()
                 .is_some_and(|listed| listed.operation != fence.operation),
             is_old: self.listed.as_ref().is_some_and(|listed| listed.is_old),
-            deaths: self.deaths,
+            crashed_runs: self.crashed_runs,
             ..Facts::default()
         }
     }
@@ -36,11 +36,11 @@ impl Run {
             reached: progress.journal.reached(),
             stage: progress.stage,
             is_stopped: progress.journal.tries.is_stopped(),
-            rounds: progress.journal.tries.rounds,
-            has_met_call: !progress.met_calls.is_empty(),
+            not_done_findings: progress.journal.tries.not_done_findings,
+            has_live_call: !progress.live_calls.is_empty(),
             was_denied_call: progress.was_denied_call,
-            has_asked: progress.has_asked,
-            has_unmarked_call: progress.unmarked_calls > 0,
+            has_requested_effect: progress.has_requested_effect,
+            has_repeatable_call: progress.repeatable_calls > 0,
             has_advanced: progress.journal.has_advanced(),
             has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),

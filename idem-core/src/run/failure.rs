@@ -13,7 +13,7 @@ use crate::{
 
 impl Run {
     /// Notes an error on its way to the work, which may hide it in an answer.
-    pub(crate) fn noted(&self, error: Error) -> Error {
+    pub(crate) fn note_error(&self, error: Error) -> Error {
         self.note_failure(Failure::of(&error));
         error.reported()
     }

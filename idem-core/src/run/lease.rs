@@ -80,7 +80,7 @@ impl Run {
     }
 
     /// Renews the lease until it is lost. Never returns, because the work may continue without a lease.
-    pub(crate) async fn keep_lease(self: &Arc<Self>) -> Infallible {
+    pub(crate) async fn heartbeat(self: &Arc<Self>) -> Infallible {
         let span = self.policy.lease_span();
         let last = Instant::now() + self.policy.max_execution;
         let mut next = Instant::now() + span / 3;
@@ -106,16 +106,16 @@ impl Run {
             } else {
                 // If the lease ended during a transaction, the row lock still protected it, and the store decides whether it can
                 // be renewed. The end of the run waits for this lock, so the renewal has a time limit.
-                let answered_by = if now < ends { ends } else { now + span / 12 };
-                let answered_by = answered_by.min(now + self.policy.settle_within);
+                let deadline = if now < ends { ends } else { now + span / 12 };
+                let deadline = deadline.min(now + self.policy.settle_within);
                 let run = Arc::clone(self);
                 // The lock is held until the store has answered. A renewal that arrives after the end would keep the key busy.
                 let renewal = async move {
                     let _progress = progress;
-                    run.renew(answered_by).await
+                    run.renew(deadline).await
                 };
-                let answered = shield(renewal).await;
-                next = if answered { now + span / 3 } else { Instant::now() + span / 12 };
+                let is_confirmed = shield(renewal).await;
+                next = if is_confirmed { now + span / 3 } else { Instant::now() + span / 12 };
             }
         }
         sleep_until(last).await;
@@ -123,13 +123,13 @@ impl Run {
             event::lease_over(&self.claim, true);
         }
         // A run that hangs must not block other runs.
-        self.leave();
+        self.release_permit();
         pending().await
     }
 
     /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in time.
-    pub(crate) async fn renew(&self, answered_by: Instant) -> bool {
-        self.renew_for(self.policy.lease_span(), answered_by, true).await
+    pub(crate) async fn renew(&self, deadline: Instant) -> bool {
+        self.renew_for(self.policy.lease_span(), deadline, true).await
     }
 
     /// Stands in for the heartbeat while the holder of the lock waits for the store. A failure says nothing, since
@@ -141,10 +141,10 @@ impl Run {
         }
     }
 
-    async fn renew_for(&self, span: Duration, answered_by: Instant, trusts_errors: bool) -> bool {
+    async fn renew_for(&self, span: Duration, deadline: Instant, trusts_errors: bool) -> bool {
         let sent = Instant::now();
         let renewal = catch_panic("renew", self.store.renew(&self.claim, span));
-        match timeout_at(answered_by, renewal).await {
+        match timeout_at(deadline, renewal).await {
             Ok(Ok(())) => {
                 self.lease.extend(span, sent);
                 return true;

@@ -7,43 +7,43 @@ use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origi
 
 impl Run {
     /// Says that an earlier owner may have come further than the record shows.
-    pub(crate) fn doubt_unseen(&self) {
-        self.distrust_keys();
+    pub(crate) fn assume_lost_writes(&self) {
+        self.assume_repeats();
         let claim = &self.claim;
         // Only the decision "not done" removes a recovery point. It does not cover an owner who came after it.
         let is_decided =
             claim.checkpoint() > 0 && claim.point().is_none() && claim.origin() != Origin::TakenOver;
-        self.doubts_unseen.store(!is_decided, Ordering::Relaxed);
+        self.may_lack_writes.store(!is_decided, Ordering::Relaxed);
     }
 
     /// Says that any call may have been made before, also after a decision.
-    pub(crate) fn distrust_keys(&self) {
-        self.distrusts_keys.store(true, Ordering::Relaxed);
+    pub(crate) fn assume_repeats(&self) {
+        self.treats_calls_as_repeats.store(true, Ordering::Relaxed);
     }
 
     /// Returns whether such an effect is in doubt unless the journal vouches for it.
-    pub(super) fn doubts(&self, effect: Effect) -> bool {
-        effect == Effect::at_most_once() && self.doubts_unseen.load(Ordering::Relaxed)
+    pub(super) fn may_lack_start_record(&self, effect: Effect) -> bool {
+        effect == Effect::at_most_once() && self.may_lack_writes.load(Ordering::Relaxed)
     }
 
     /// Returns whether a call may have been made that the journal does not show as open.
-    pub(super) fn may_hide_call(&self, progress: &Progress, name: &str, effect: Effect) -> bool {
+    pub(super) fn may_have_unrecorded_call(&self, progress: &Progress, name: &str, effect: Effect) -> bool {
         let entry = progress.journal.entry(name);
-        if !effect.is_marked() && (entry.is_some() || self.claim.fence().token > 1) {
+        if !effect.needs_start_record() && (entry.is_some() || self.claim.fence().token > 1) {
             return true;
         }
-        self.distrusts_keys.load(Ordering::Relaxed)
+        self.treats_calls_as_repeats.load(Ordering::Relaxed)
     }
 
     /// Marks effects as if they had been called, and returns the error for the work.
     pub(super) async fn put_in_doubt(&self, progress: &mut Progress, labels: &[Label<'_>]) -> Error {
         event::unmarked(self.claim.id(), labels.first().map(|label| label.name));
         for label in labels {
-            progress.journal.suspect(label.name);
+            progress.journal.doubt_uncalled(label.name);
         }
         progress.objection = Some(Objection::OpenEffect);
         // If this write fails, the next retry finds no entry either.
-        let _ = self.settle_earlier(progress).await;
+        let _ = self.commit_pending(progress).await;
         let message = "an earlier attempt may have done the effect, and its start record may be lost; nothing was called";
         Error::new(ErrorKind::EffectUnknown, message).reported()
     }

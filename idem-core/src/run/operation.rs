@@ -63,7 +63,7 @@ impl Operation {
     /// Treats a worker's run like that of a resent request. Not a stable interface.
     #[doc(hidden)]
     pub fn doubt_unseen(&self) {
-        self.run.doubt_unseen();
+        self.run.assume_lost_writes();
     }
 
     /// Says that this code cannot finish the operation. From now on the run begins nothing and stores no
@@ -74,14 +74,14 @@ impl Operation {
     /// Dropping the future leaves the run free to continue.
     pub async fn block(&self, cause: &str) {
         self.run.lock().await.is_blocked = true;
-        self.run.noted(Error::new(ErrorKind::Invalid, cause.to_owned()));
+        self.run.note_error(Error::new(ErrorKind::Invalid, cause.to_owned()));
     }
 
     /// Counts a try of the worker that has not reached the work, but may have run other code. With the last of
     /// `tries`, it [blocks](Self::block), and no worker runs it again without an operator. Not a stable interface.
     #[doc(hidden)]
     pub async fn stop_worker_after(&self, tries: u32, cause: &str) {
-        if self.run.lock().await.journal.tries.miss(tries) {
+        if self.run.lock().await.journal.tries.count_foreign_response(tries) {
             self.block(cause).await;
         }
     }
@@ -171,10 +171,10 @@ impl Operation {
         Fut: Future<Output = Result<T, Fault>> + Send,
     {
         let (run, name) = (&self.run, name.into());
-        let failed = |error: Error| run.noted(error.in_effect(&name.name));
+        let failed = |error: Error| run.note_error(error.in_effect(&name.name));
         let label = name.label().map_err(|invalid| failed(invalid.into()))?;
-        let calling = run.calling().await.map_err(failed)?;
-        run.effect(Some(calling), label, effect, call).await.map_err(failed)
+        let call_permit = run.call_permit().await.map_err(failed)?;
+        run.effect(Some(call_permit), label, effect, call).await.map_err(failed)
     }
 
     /// Runs one [`effect`](Self::effect) for each name and item, with at most `concurrency` calls at a time
@@ -225,9 +225,9 @@ impl Operation {
         // Boxed, because the compiler cannot prove `Send` for a future whose type has a closure over references.
         let list = list.into_iter().map(|(name, item)| (name.into(), item)).unzip();
         let run = &self.run;
-        Box::pin(
-            async move { run.batch(list, effect, concurrency, call).await.map_err(|error| run.noted(error)) },
-        )
+        Box::pin(async move {
+            run.batch(list, effect, concurrency, call).await.map_err(|error| run.note_error(error))
+        })
     }
 
     /// Gives up the effect with this name after `EffectUnknown`, and voids it at its provider.
@@ -270,7 +270,7 @@ impl Operation {
         F: FnOnce(ProviderKey) -> Fut + Send,
         Fut: Future<Output = Result<T, Fault>> + Send,
     {
-        self.run.void(name, call).await.map_err(|error| self.run.noted(error))
+        self.run.void(name, call).await.map_err(|error| self.run.note_error(error))
     }
 
     /// Commits `value` and returns it. A later run gets the first run's value, and its own is dropped.
@@ -329,7 +329,7 @@ impl Operation {
         Fut: Future<Output = Result<T, BoxError>> + Send,
     {
         let (run, name) = (&self.run, name.into());
-        let failed = |error: Error| run.noted(error.in_effect(&name.name));
+        let failed = |error: Error| run.note_error(error.in_effect(&name.name));
         let label = name.label().map_err(|invalid| failed(invalid.into()))?;
         run.record(label, read).await.map_err(failed)
     }
@@ -350,7 +350,7 @@ impl Operation {
     /// # Cancel safety
     /// If the future is dropped, the start record is withdrawn at the end of the run.
     pub async fn at_most_once(&mut self) -> Result<(), Error> {
-        self.run.at_most_once().await.map_err(|error| self.run.noted(error))
+        self.run.at_most_once().await.map_err(|error| self.run.note_error(error))
     }
 
     /// Ends the operation with a response and commits it. The client gets this response even if the work
@@ -381,11 +381,11 @@ impl Operation {
                 return Err(error);
             }
             if progress.journal.deferred().is_some() {
-                run.settle_earlier(&mut progress).await?;
+                run.commit_pending(&mut progress).await?;
             }
-            run.end(&mut progress, End::Complete, Some(run.kept(response))).await
+            run.end(&mut progress, End::Complete, Some(run.final_response(response))).await
         };
-        shield(ending).await.map_err(|error| self.run.noted(error))?;
+        shield(ending).await.map_err(|error| self.run.note_error(error))?;
         Ok(Completed::proof())
     }
 }

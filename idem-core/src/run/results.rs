@@ -27,7 +27,7 @@ impl Run {
         Fut: Future<Output = Result<T, BoxError>> + Send,
     {
         {
-            let _calling = self.calling().await?;
+            let _call_permit = self.call_permit().await?;
             let mut progress = self.lock_running().await?;
             if let Some(recorded) = self.begin_without_call(&mut progress, label).await? {
                 return Ok(recorded);
@@ -38,7 +38,7 @@ impl Run {
             Error::new(ErrorKind::EffectNotDone, "the read failed; retry with the same key")
                 .with_source(error)
         })?;
-        self.keep(label.name, value, None).await
+        self.store_result(label.name, value, None).await
     }
 
     /// Begins a step or a recorded value, or returns its result from an earlier run.
@@ -59,7 +59,7 @@ impl Run {
     /// Commits a result, even if the caller is dropped.
     ///
     /// If the result of a call cannot be stored, the effect is in doubt: a repeat would only fail again.
-    pub(super) async fn keep<T>(
+    pub(super) async fn store_result<T>(
         self: &Arc<Self>,
         name: &str,
         value: T,
@@ -84,20 +84,20 @@ impl Run {
         called: Option<Effect>,
     ) -> Result<(), Error> {
         let (run, name) = (Arc::clone(self), name.to_owned());
-        let keeping = async move {
+        let committing = async move {
             let mut progress = run.lock_running().await?;
             let journal = &mut progress.journal;
             // The provider has a keyed result too, so losing it is like a crash during the call. But an operator
             // may read a record whose lease is over, and decide on that version.
             let is_keyed = called.is_some_and(|effect| matches!(effect.repeat, Repeat::Until(_)));
-            let needs_sync = !is_keyed || journal.is_unsettled() || run.lease.is_over();
+            let needs_sync = !is_keyed || journal.has_unconfirmed_write() || run.lease.is_over();
             match encoded.and_then(|json| journal.check_room(json.get().len(), run.limits()).map(|()| json)) {
                 Ok(json) if called.is_some() => journal.result(&name, json),
                 Ok(json) => journal.value(&name, json),
                 Err(invalid) if called.is_some() => {
                     journal.doubt(&name, expected, true);
                     // A failed write is repeated before the next effect and before the end of the run.
-                    let _ = run.settle_earlier(&mut progress).await;
+                    let _ = run.commit_pending(&mut progress).await;
                     let message =
                         format!("the call succeeded, but an operator has to enter its result: {invalid}");
                     return Err(Error::new(ErrorKind::Invalid, message));
@@ -110,8 +110,8 @@ impl Run {
             Ok((progress, name))
         };
         // Only a caller that has stayed gets the result. One that was dropped may ask for it again.
-        let (mut progress, name) = shield(keeping).await?;
-        progress.journal.pass(&name);
+        let (mut progress, name) = shield(committing).await?;
+        progress.journal.consume(&name);
         Ok(())
     }
 }
@@ -123,14 +123,14 @@ pub(super) fn replay<T: DeserializeOwned>(
     result: &RawValue,
 ) -> Result<T, Error> {
     if progress.journal.entry(name).is_some_and(|entry| entry.void) {
-        progress.journal.pass(name);
+        progress.journal.consume(name);
         let message = "an earlier run has begun to void the call, so it is not repeated; void it again";
         return Err(Error::new(ErrorKind::EffectUnknown, message));
     }
     // An error of serde may quote the result, so only the position is used.
     let column = match serde_json::from_str(result.get()) {
         Ok(value) => {
-            progress.journal.pass(name);
+            progress.journal.consume(name);
             return Ok(value);
         }
         Err(error) => error.column(),

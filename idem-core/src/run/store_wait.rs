@@ -10,7 +10,7 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{Progress, Run, write_retry::settle};
+use super::{Progress, Run, write_retry::retry_until_known};
 use crate::{
     error::{StoreError, StoreErrorKind},
     event,
@@ -29,20 +29,20 @@ pub(crate) enum Stall {
 
 impl Progress {
     /// Returns whether giving up would leave work unbooked, or leave a doubt about a call that was never made.
-    pub(crate) fn is_owed(&self) -> bool {
+    pub(crate) fn must_commit(&self) -> bool {
         if self.is_ending { self.journal.reached() } else { self.journal.reached_by_calls() }.must_finish()
     }
 }
 
 impl Run {
-    /// Sends a write until its outcome is known: for `settle_within`, or until `max_execution` if it `is_owed`.
+    /// Sends a write until its outcome is known: for `settle_within`, or until `max_execution` if it `must_commit`.
     /// The caller holds the lock on the record.
     ///
     /// # Errors
-    /// The errors of [`settle`].
+    /// The errors of [`retry_until_known`].
     pub(crate) async fn write<F, Fut>(
         &self,
-        is_owed: bool,
+        must_commit: bool,
         name: &'static str,
         call: F,
     ) -> Result<(), StoreError>
@@ -52,9 +52,11 @@ impl Run {
     {
         let mut was_unknown = false;
         loop {
-            let Err(error) = settle(self.policy.settle_within, name, &call).await else { return Ok(()) };
+            let Err(error) = retry_until_known(self.policy.settle_within, name, &call).await else {
+                return Ok(());
+            };
             was_unknown |= error.kind() == StoreErrorKind::Unknown;
-            if is_owed && Box::pin(self.writes_again(&error)).await {
+            if must_commit && Box::pin(self.wait_to_write_again(&error)).await {
                 continue;
             }
             if was_unknown && error.kind() == StoreErrorKind::Unavailable {
@@ -66,8 +68,8 @@ impl Run {
 
     /// Returns whether a write is sent again after `settle_within`. A lease that is over is no reason to stop,
     /// since the store accepts the write until another owner has come.
-    pub(crate) async fn writes_again(&self, error: &StoreError) -> bool {
-        if !self.may_outwait(error) {
+    pub(crate) async fn wait_to_write_again(&self, error: &StoreError) -> bool {
+        if !self.may_wait_out(error) {
             return false;
         }
         self.stall(Stall::Write, Some(error));
@@ -76,7 +78,7 @@ impl Run {
         true
     }
 
-    fn may_outwait(&self, error: &StoreError) -> bool {
+    fn may_wait_out(&self, error: &StoreError) -> bool {
         matches!(error.kind(), StoreErrorKind::Unavailable | StoreErrorKind::Unknown)
             && self.started.elapsed() < self.policy.max_execution
     }
@@ -104,15 +106,15 @@ impl Run {
 #[derive(Clone)]
 pub struct Patience {
     run: Arc<Run>,
-    is_owed: bool,
+    must_commit: bool,
     since: Instant,
-    moved: Instant,
+    last_progress: Instant,
 }
 
 impl Patience {
     pub(crate) fn of(run: &Arc<Run>, progress: &Progress) -> Self {
         let now = Instant::now();
-        Self { run: Arc::clone(run), is_owed: progress.is_owed(), since: now, moved: now }
+        Self { run: Arc::clone(run), must_commit: progress.must_commit(), since: now, last_progress: now }
     }
 
     /// Returns the request that claimed the key.
@@ -122,7 +124,7 @@ impl Patience {
 
     /// Returns whether the run has done something that only its transaction can book.
     pub fn is_owed(&self) -> bool {
-        self.is_owed
+        self.must_commit
     }
 
     /// Awaits one attempt to begin the transaction, and renews the lease meanwhile.
@@ -130,8 +132,8 @@ impl Patience {
         tokio::select! {
             biased;
             done = attempt => done,
-            never = self.keep_lease(), if self.is_owed => match never {},
-            never = self.stall_later(), if self.is_owed => match never {},
+            never = self.heartbeat(), if self.must_commit => match never {},
+            never = self.stall_later(), if self.must_commit => match never {},
         }
     }
 
@@ -140,10 +142,14 @@ impl Patience {
     pub async fn tries_again(&mut self, error: &StoreError, has_moved: bool) -> bool {
         let run = &self.run;
         if has_moved {
-            self.moved = Instant::now();
+            self.last_progress = Instant::now();
         }
-        let is_stuck = self.moved.elapsed() >= run.policy.lease_span();
-        if !self.is_owed || is_stuck || !run.may_outwait(error) || run.is_stopping.load(Ordering::Relaxed) {
+        let is_stuck = self.last_progress.elapsed() >= run.policy.lease_span();
+        if !self.must_commit
+            || is_stuck
+            || !run.may_wait_out(error)
+            || run.is_stopping.load(Ordering::Relaxed)
+        {
             return false;
         }
         if self.since.elapsed() >= run.policy.settle_within {
@@ -153,7 +159,7 @@ impl Patience {
         true
     }
 
-    async fn keep_lease(&self) -> Infallible {
+    async fn heartbeat(&self) -> Infallible {
         loop {
             Box::pin(self.run.renew_while_waiting()).await;
             sleep_until(Instant::now() + self.run.policy.lease_span() / 12).await;
@@ -170,6 +176,6 @@ impl Patience {
 
 impl fmt::Debug for Patience {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Patience").field("is_owed", &self.is_owed).finish_non_exhaustive()
+        f.debug_struct("Patience").field("is_owed", &self.must_commit).finish_non_exhaustive()
     }
 }

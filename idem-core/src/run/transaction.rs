@@ -17,7 +17,7 @@ use crate::{
     run::{
         ProgressGuard, Run,
         cancel_safety::shield,
-        ending::{Completed, Kept},
+        ending::{Completed, FinalResponse},
         store_wait::Patience,
         write_retry::catch_panic,
     },
@@ -47,7 +47,7 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 pub struct InTransaction {
     run: Arc<Run>,
     progress: ProgressGuard,
-    _calling: OwnedSemaphorePermit,
+    _call_permit: OwnedSemaphorePermit,
 }
 
 impl Operation {
@@ -62,7 +62,10 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_transaction(self) -> Result<InTransaction, Error> {
-        Ok(InTransaction::join(Arc::clone(&self.run), false).await.map_err(|error| self.run.noted(error))?.0)
+        Ok(InTransaction::join(Arc::clone(&self.run), false)
+            .await
+            .map_err(|error| self.run.note_error(error))?
+            .0)
     }
 
     /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
@@ -77,13 +80,13 @@ impl Operation {
     pub async fn join_transaction_with_results(
         self,
     ) -> Result<(InTransaction, Option<RecoveryPoint>), Error> {
-        InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.noted(error))
+        InTransaction::join(Arc::clone(&self.run), true).await.map_err(|error| self.run.note_error(error))
     }
 }
 
 impl InTransaction {
     async fn join(run: Arc<Run>, takes_results: bool) -> Result<(Self, Option<RecoveryPoint>), Error> {
-        let calling = run.calling().await?;
+        let call_permit = run.call_permit().await?;
         let mut progress = run.lock_running().await?;
         if let Err(error) = run.check_own_end(&progress) {
             progress.objection = Some(Objection::Invalid);
@@ -92,24 +95,24 @@ impl InTransaction {
         let deferred = takes_results.then(|| progress.journal.deferred_point()).flatten();
         let deferred = deferred.map(|point| run.claim.stored_point(point)).transpose()?;
         if deferred.is_none() {
-            run.settle_earlier(&mut progress).await?;
+            run.commit_pending(&mut progress).await?;
         }
         progress.dropped_transaction = true; // until a call completes it or rolls it back
-        Ok((Self::begin(run, progress, calling).await?, deferred))
+        Ok((Self::begin(run, progress, call_permit).await?, deferred))
     }
 
     /// Keeps the lock on the record of the run, so that no renewal is in progress or follows.
     async fn begin(
         run: Arc<Run>,
         mut progress: ProgressGuard,
-        calling: OwnedSemaphorePermit,
+        call_permit: OwnedSemaphorePermit,
     ) -> Result<Self, Error> {
-        if let Err(error) = run.withdraw_early(&mut progress, false).await {
-            return Err(run.failed(&mut progress, error));
+        if let Err(error) = run.withdraw_claimed_start_record(&mut progress, false).await {
+            return Err(run.note_failed_write(&mut progress, error));
         }
         // The store lets a paused owner hold the row only for the rest of the lease.
         run.renew_if_overdue().await;
-        Ok(Self { run, progress, _calling: calling })
+        Ok(Self { run, progress, _call_permit: call_permit })
     }
 
     /// Returns how long to wait for the transaction. Not a stable interface.
@@ -139,8 +142,8 @@ impl InTransaction {
         let run = Arc::clone(&self.run);
         async move {
             let reason = lost.await;
-            run.noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(reason));
-            run.stranded.close();
+            run.note_error(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(reason));
+            run.transaction_lost.close();
         }
     }
 
@@ -181,25 +184,25 @@ impl InTransaction {
     {
         if let Err(invalid) = response.check_headers() {
             self.progress.objection = Some(Objection::Invalid);
-            return Err(self.run.noted(invalid.into()));
+            return Err(self.run.note_error(invalid.into()));
         }
-        let kept = self.run.kept(response);
-        let commit = commit(self.claim().stored_answer(&kept.stored));
+        let final_response = self.run.final_response(response);
+        let commit = commit(self.claim().stored_answer(&final_response.stored));
         #[cfg(feature = "__probe")]
         let commit = super::probe::commit(self.claim(), None, commit);
         let (run, mut progress) = self.committing()?;
         let owner = Arc::clone(&run);
         let committing = async move {
             let mut committed = catch_panic("commit", commit).await;
-            let kept = loop {
+            let final_response = loop {
                 let unknown = match committed {
-                    Ok(()) => break kept,
+                    Ok(()) => break final_response,
                     Err(error) if error.kind() == StoreErrorKind::Unknown => error,
                     Err(error) => return Err(run.failed_in_transaction(&mut progress, error, true)),
                 };
-                match Box::pin(run.settle_commit(&mut progress, unknown)).await? {
-                    Outcome::Ended(stored) if stored == kept.stored => break kept,
-                    Outcome::Ended(stored) => break Kept { sent: Some(stored.clone()), stored },
+                match Box::pin(run.find_commit_outcome(&mut progress, unknown)).await? {
+                    Outcome::Ended(stored) if stored == final_response.stored => break final_response,
+                    Outcome::Ended(stored) => break FinalResponse { sent: Some(stored.clone()), stored },
                     Outcome::StillOwned(_) => {}
                 }
                 let Some(commit) = again().map(Box::pin) else {
@@ -208,11 +211,11 @@ impl InTransaction {
                 };
                 committed = catch_panic("commit", commit).await;
             };
-            run.note_completed(&mut progress, kept);
-            run.tell_that_it_ended();
+            run.note_completed(&mut progress, final_response);
+            run.notify_store_of_end();
             Ok(())
         };
-        shield(committing).await.map_err(|error| owner.noted(error))?;
+        shield(committing).await.map_err(|error| owner.note_error(error))?;
         Ok(Completed::proof())
     }
 
@@ -220,7 +223,7 @@ impl InTransaction {
     ///
     /// The error is `ClaimLost` if the store returned it, and `RolledBack` if the client may try again.
     pub fn failed(mut self, error: StoreError) -> Error {
-        self.run.noted(self.run.failed_in_transaction(&mut self.progress, error, true))
+        self.run.note_error(self.run.failed_in_transaction(&mut self.progress, error, true))
     }
 
     /// Returns the operation after the transaction was rolled back.

@@ -20,18 +20,22 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 ///
 /// # Errors
 /// A definite error of the store. When the time is over, `Unknown` if an attempt may have happened, else `Unavailable`.
-pub(crate) async fn settle<T, F, Fut>(within: Duration, name: &'static str, call: F) -> Result<T, StoreError>
+pub(crate) async fn retry_until_known<T, F, Fut>(
+    within: Duration,
+    name: &'static str,
+    call: F,
+) -> Result<T, StoreError>
 where
     T: Send,
     F: Fn() -> Fut + Send,
     Fut: Future<Output = Result<T, StoreError>> + Send,
 {
-    let mut reissue = Reissue::within(within);
+    let mut retry = Retry::within(within);
     loop {
-        match timeout_at(reissue.deadline, catch_panic(name, call())).await {
+        match timeout_at(retry.deadline, catch_panic(name, call())).await {
             Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(error)) => reissue.after(error).await?,
-            Err(_) => reissue.after(reissue.unanswered(name)).await?,
+            Ok(Err(error)) => retry.after(error).await?,
+            Err(_) => retry.after(retry.timed_out(name)).await?,
         }
     }
 }
@@ -43,23 +47,23 @@ where
 /// than an open connection. `is_own` says that this caller already had the claim, so an earlier attempt may have happened.
 ///
 /// # Errors
-/// The errors of [`settle`].
-pub(crate) async fn settle_claim(
+/// The errors of [`retry_until_known`].
+pub(crate) async fn claim_until_known(
     store: &dyn KeyStore,
     request: &ClaimRequest,
     within: Duration,
     is_own: bool,
 ) -> Result<(ClaimOutcome, Instant), StoreError> {
-    let mut reissue = Reissue { unknown: is_own, ..Reissue::within(within) };
+    let mut retry = Retry { unknown: is_own, ..Retry::within(within) };
     loop {
         let sent = Instant::now();
-        match timeout_at(reissue.deadline, catch_panic("claim", store.claim(request))).await {
+        match timeout_at(retry.deadline, catch_panic("claim", store.claim(request))).await {
             Ok(Ok(outcome)) => return Ok((outcome.readable("claim")?, sent)),
-            Ok(Err(error)) if error.kind() == StoreErrorKind::Unavailable && !reissue.unknown => {
+            Ok(Err(error)) if error.kind() == StoreErrorKind::Unavailable && !retry.unknown => {
                 return Err(error);
             }
-            Ok(Err(error)) => reissue.after(error).await?,
-            Err(_) => reissue.after(reissue.unanswered("claim")).await?,
+            Ok(Err(error)) => retry.after(error).await?,
+            Err(_) => retry.after(retry.timed_out("claim")).await?,
         }
     }
 }
@@ -74,7 +78,7 @@ pub(crate) async fn catch_panic<T>(
     })
 }
 
-struct Reissue {
+struct Retry {
     deadline: Instant,
     pause: Duration,
     unknown: bool,
@@ -82,13 +86,13 @@ struct Reissue {
     reason: Option<String>,
 }
 
-impl Reissue {
+impl Retry {
     fn within(within: Duration) -> Self {
         Self { deadline: Instant::now() + within, pause: FIRST_PAUSE, unknown: false, reason: None }
     }
 
     /// The deadline has cut an attempt short, which most likely waited for the same thing as the one before.
-    fn unanswered(&self, name: &'static str) -> StoreError {
+    fn timed_out(&self, name: &'static str) -> StoreError {
         let error = StoreError::new(StoreErrorKind::Unknown, name);
         match &self.reason {
             Some(reason) => error.because(format!("no answer in time; before that, {reason}")),
@@ -139,7 +143,8 @@ mod tests {
             first.call_once(|| {});
             Err(StoreError::new(StoreErrorKind::Unavailable, "complete").because("the write lock is held"))
         };
-        let error = settle::<(), _, _>(Duration::from_secs(10), "complete", call).await.unwrap_err();
+        let error =
+            retry_until_known::<(), _, _>(Duration::from_secs(10), "complete", call).await.unwrap_err();
         assert_eq!(error.kind(), StoreErrorKind::Unknown);
         assert!(error.to_string().contains("the write lock is held"), "{error}");
     }

@@ -15,7 +15,7 @@ use crate::{
     journal::encrypted::Sealer,
     store::{RecoveryPoint, Repeat, StoredRequest},
     values::{keyring::Unopened, policy::MAX_SPAN},
-    verdict::Found,
+    verdict::PriorRecord,
 };
 
 /// The shortest lease that a store accepts: one millisecond.
@@ -236,12 +236,12 @@ impl Claim {
         self.point.as_ref()
     }
 
-    pub(crate) fn found(&self) -> Found {
+    pub(crate) fn prior_record(&self) -> PriorRecord {
         match self.origin {
-            Origin::New | Origin::Expired => Found::FreeKey,
-            Origin::Retried => Found::FailedRecord,
-            Origin::TakenOver => Found::Abandoned,
-            Origin::Reissued => Found::OwnClaim,
+            Origin::New | Origin::Expired => PriorRecord::FreeKey,
+            Origin::Retried => PriorRecord::FailedRecord,
+            Origin::TakenOver => PriorRecord::Abandoned,
+            Origin::Reissued => PriorRecord::OwnClaim,
         }
     }
 

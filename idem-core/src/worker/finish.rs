@@ -18,7 +18,7 @@ use crate::{
     BoxError, Engine, Operation, Policy,
     engine::{Answer, Reported, RunError},
     fingerprint::Fingerprints,
-    run::Listed,
+    run::ListedOperation,
     store::Record,
     verdict::pause_in_minutes,
 };
@@ -50,8 +50,8 @@ pub struct Handler {
     is_fallback: bool,
 }
 
-type Work = Arc<dyn Fn(Bytes) -> Result<Begin, BoxError> + Send + Sync>;
-type Begin = Box<dyn FnOnce(Operation) -> Working + Send>;
+type Work = Arc<dyn Fn(Bytes) -> Result<StartWork, BoxError> + Send + Sync>;
+type StartWork = Box<dyn FnOnce(Operation) -> Working + Send>;
 type Working = Pin<Box<dyn Future<Output = Result<Reported, BoxError>> + Send>>;
 
 impl Handler {
@@ -69,7 +69,7 @@ impl Handler {
         E: Into<BoxError>,
     {
         let work = Arc::new(work);
-        let begin = move |data| -> Result<Begin, BoxError> {
+        let begin = move |data| -> Result<StartWork, BoxError> {
             let (work, request) = (Arc::clone(&work), decode(data)?);
             Ok(Box::new(move |operation| {
                 let working = work(operation, request);
@@ -103,36 +103,37 @@ impl Handler {
     ) -> Result<bool, BoxError> {
         let Some(request) = &seen.request else { return Ok(false) };
         let tries = seen.journal().map(|journal| journal.tries).unwrap_or_default();
-        if stuck_for < Duration::from_mins(pause_in_minutes(tries.rounds)) {
+        if stuck_for < Duration::from_mins(pause_in_minutes(tries.not_done_findings)) {
             return Err("its call fails after each finding, so the next one has to wait".into());
         }
-        let ordered =
-            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(tries.order.map_or(0, |it| it.at)));
-        let wanted = seen.created_at.max(ordered.unwrap_or(seen.created_at));
+        let commanded =
+            SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(tries.command.map_or(0, |it| it.at)));
+        let wanted = seen.created_at.max(commanded.unwrap_or(seen.created_at));
         let is_old =
             (seen.lease_until + stuck_for).duration_since(wanted).is_ok_and(|age| age > worker.max_age);
-        let returned = worker.memory.returned(seen.operation, seen.token);
-        let deaths = returned.map_or(tries.deaths, |before| before.min(tries.deaths));
+        let returned = worker.history.returned(seen.operation, seen.token);
+        let crashed_runs = returned.map_or(tries.crashed_runs, |before| before.min(tries.crashed_runs));
         // One of the runs that have died together may have killed the others, so these now run one at a time.
-        let alone = if deaths > 0 { Some(Arc::clone(&worker.suspect).lock_owned().await) } else { None };
+        let crash_guard =
+            if crashed_runs > 0 { Some(Arc::clone(&worker.crash_lock).lock_owned().await) } else { None };
         // The error may quote the request.
         let work = (self.work)(request.data().clone()).map_err(|_| "the stored request does not decode")?;
         let (running, limit) = (Arc::clone(&self.runs), self.policy.max_execution);
         let encrypts = Arc::new(AtomicBool::new(false));
-        let (told, memory) = (Arc::clone(&encrypts), Arc::clone(&worker.memory));
+        let (encrypts_in_run, history) = (Arc::clone(&encrypts), Arc::clone(&worker.history));
         let work = move |operation: Operation| {
-            told.store(operation.run.claim.sealer.is_some(), Ordering::Relaxed);
+            encrypts_in_run.store(operation.run.claim.sealer.is_some(), Ordering::Relaxed);
             let fence = operation.fence();
             let mut working = work(operation);
             async move {
                 let ended = timeout(limit, &mut working).await;
                 // A handler that hangs for longer does not keep its place.
-                drop((running, alone));
+                drop((running, crash_guard));
                 let ended = match ended {
                     Ok(ended) => ended,
                     Err(_) => working.await,
                 };
-                memory.note_return(fence, deaths);
+                history.note_return(fence, crashed_runs);
                 ended
             }
         };
@@ -142,8 +143,8 @@ impl Handler {
             let least = policy.lease_span().saturating_add(policy.settle_within);
             policy = policy.retention(seen.retention().max(least));
         }
-        let listed = Listed { operation: seen.operation, is_old, deaths: returned };
-        match self.engine.prepare(seen.id, same, &policy).only(listed).run(work).await {
+        let listed = ListedOperation { operation: seen.operation, is_old, crashed_runs: returned };
+        match self.engine.prepare(seen.id, same, &policy).listed(listed).run(work).await {
             Ok(Answer::Executed(_) | Answer::NotKept | Answer::Replayed(_)) => Ok(true),
             Ok(Answer::InProgress { .. } | Answer::InDoubt { .. } | Answer::Mismatch) => Ok(false),
             Ok(Answer::Unfinished) => Err("the handler gave no final response".into()),

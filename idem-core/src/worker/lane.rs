@@ -14,7 +14,7 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::{sync::Mutex, time::Instant};
 use uuid::Uuid;
 
-use super::{Duty, Report, Worker, in_time};
+use super::{LaneWork, Report, Worker, with_timeout};
 use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 
 /// The pause after the first failure of an operation, which doubles up to [`LONGEST_PAUSE`].
@@ -23,14 +23,14 @@ const FIRST_PAUSE: Duration = Duration::from_mins(1);
 const LONGEST_PAUSE: Duration = Duration::from_mins(5);
 /// A pass of a lane ends after so many operations in a row that it did not settle: the provider is away, or another process has
 /// settled them.
-const MOST_UNSETTLED: u32 = 8;
+const MAX_FAILURES_IN_A_ROW: u32 = 8;
 
 pub(super) struct Lane {
-    pub(super) duty: Duty,
+    pub(super) work: LaneWork,
     /// The lock is taken while the lane is busy.
     pub(super) backoff: Arc<Mutex<Backoff>>,
     /// The number of operations that have failed. They are at the beginning of each list, and must not hide the others.
-    pub(super) put_off: AtomicU32,
+    pub(super) postponed: AtomicU32,
 }
 
 /// The operations that have failed, with the time of their next try and their last pause.
@@ -38,45 +38,45 @@ pub(super) struct Lane {
 pub(super) struct Backoff(HashMap<(KeyId, OperationId), (Instant, Duration)>);
 
 impl Lane {
-    pub(super) fn new(duty: Duty) -> Self {
-        Self { duty, backoff: Arc::default(), put_off: AtomicU32::new(0) }
+    pub(super) fn new(work: LaneWork) -> Self {
+        Self { work, backoff: Arc::default(), postponed: AtomicU32::new(0) }
     }
 
     /// Takes up the operations whose turn has come, until too many of them in a row are not settled.
     pub(super) async fn work(&self, worker: &Worker, backoff: &mut Backoff, mut stuck: Vec<Stuck>) -> Report {
-        let at_once = worker.at_once.saturating_sub(self.duty.running()).max(1);
-        for stuck in stuck.iter().filter(|stuck| worker.memory.is_given_back(stuck)) {
+        let at_once = worker.at_once.saturating_sub(self.work.running()).max(1);
+        for stuck in stuck.iter().filter(|stuck| worker.history.is_stop_lifted(stuck)) {
             backoff.0.remove(&name(stuck));
         }
         backoff.keep_due(&mut stuck);
-        let trying: Vec<_> = stuck.into_iter().map(|stuck| self.settle(worker, stuck)).collect();
+        let trying: Vec<_> = stuck.into_iter().map(|stuck| self.try_catching_panic(worker, stuck)).collect();
         let mut trying = stream::iter(trying).buffer_unordered(at_once);
         let (mut report, mut in_a_row) = (Report::default(), 0);
-        while in_a_row < MOST_UNSETTLED
+        while in_a_row < MAX_FAILURES_IN_A_ROW
             && let Some((stuck, settled)) = trying.next().await
         {
-            event::tended(self.duty.name(), &stuck.id, &settled);
+            event::tended(self.work.name(), &stuck.id, &settled);
             in_a_row += 1;
             match settled {
                 Ok(true) => {
                     report.settled += 1;
                     in_a_row = 0;
                 }
-                Ok(false) if !stuck.in_doubt && matches!(self.duty, Duty::LookUp { .. }) => {
-                    backoff.put_off(&stuck);
+                Ok(false) if !stuck.in_doubt && matches!(self.work, LaneWork::ReconcileEffect { .. }) => {
+                    backoff.postpone(&stuck);
                 }
                 Ok(false) => {}
                 Err(_) => {
                     report.unsettled += 1;
-                    backoff.put_off(&stuck);
+                    backoff.postpone(&stuck);
                 }
             }
         }
-        self.put_off.store(u32::try_from(backoff.0.len()).unwrap_or(u32::MAX), Ordering::Relaxed);
+        self.postponed.store(u32::try_from(backoff.0.len()).unwrap_or(u32::MAX), Ordering::Relaxed);
         report
     }
 
-    async fn settle(&self, worker: &Worker, stuck: Stuck) -> (Stuck, Result<bool, BoxError>) {
+    async fn try_catching_panic(&self, worker: &Worker, stuck: Stuck) -> (Stuck, Result<bool, BoxError>) {
         let trying = AssertUnwindSafe(self.try_once(worker, &stuck)).catch_unwind();
         let settled = trying.await.unwrap_or_else(|_| Err("a reconciliation or a handler panicked".into()));
         (stuck, settled)
@@ -85,35 +85,35 @@ impl Lane {
     /// Returns `false` if the record has changed since it was listed, or if another owner has the key.
     async fn try_once(&self, worker: &Worker, stuck: &Stuck) -> Result<bool, BoxError> {
         // The list has only names, so that memory does not grow with the number of operations that wait.
-        let Some(seen) = in_time(stuck.find(&*worker.store)).await? else { return Ok(false) };
+        let Some(seen) = with_timeout(stuck.find(&*worker.store)).await? else { return Ok(false) };
         if let Some(value) = seen.sealed().pop() {
             return Err(format!("{value}, and this process lacks that key, or the value was changed").into());
         }
-        match &self.duty {
-            Duty::Finish(handler) => {
-                let Some(seen) = worker.look_up_first(seen, stuck).await? else { return Ok(false) };
-                worker.memory.note_try(stuck.operation);
-                let finished = in_time(handler.finish(worker, seen, stuck.stuck_for)).await;
+        match &self.work {
+            LaneWork::Finish(handler) => {
+                let Some(seen) = worker.reconcile_before_run(seen, stuck).await? else { return Ok(false) };
+                worker.history.note_try(stuck.operation);
+                let finished = with_timeout(handler.finish(worker, seen, stuck.stuck_for)).await;
                 // A person may lift a stop of this try before the next list.
                 if !matches!(finished, Ok(true))
-                    && let Ok(Some(now)) = in_time(worker.store.find(&stuck.id)).await
+                    && let Ok(Some(now)) = with_timeout(worker.store.find(&stuck.id)).await
                     && Stuck::of(&now, now.lease_until).is_stopped()
                 {
-                    worker.memory.note_stop(stuck.operation);
+                    worker.history.note_stop(stuck.operation);
                 }
                 finished
             }
-            Duty::LookUp { .. } => worker.look_up_effects(&seen, stuck.in_doubt).await,
-            Duty::LookUpAnswer(look) => worker.look_up_handler(&seen, look).await,
+            LaneWork::ReconcileEffect { .. } => worker.reconcile_open_effects(&seen, stuck.in_doubt).await,
+            LaneWork::ReconcileHandler(ask) => worker.reconcile_open_handler(&seen, ask).await,
         }
     }
 }
 
-impl Duty {
+impl LaneWork {
     /// The name in metrics.
     fn name(&self) -> &'static str {
         match self {
-            Self::LookUp { .. } | Self::LookUpAnswer(_) => "look_up",
+            Self::ReconcileEffect { .. } | Self::ReconcileHandler(_) => "look_up",
             Self::Finish(_) => "finish",
         }
     }
@@ -121,7 +121,7 @@ impl Duty {
     /// The number of handlers that still run after an earlier pass.
     pub(super) fn running(&self) -> usize {
         match self {
-            Self::LookUp { .. } | Self::LookUpAnswer(_) => 0,
+            Self::ReconcileEffect { .. } | Self::ReconcileHandler(_) => 0,
             Self::Finish(handler) => handler.running(),
         }
     }
@@ -135,12 +135,12 @@ impl Backoff {
         // An operation is not listed during a try and its grace.
         self.0.retain(|name, (at, pause)| now < *at + *pause * 2 || listed.contains(name));
         stuck.retain(|stuck| self.0.get(&name(stuck)).is_none_or(|(at, _)| now >= *at));
-        let place = Uuid::new_v4().as_u128() % (stuck.len().max(1) as u128);
-        stuck.rotate_left(usize::try_from(place).unwrap_or_default());
+        let offset = Uuid::new_v4().as_u128() % (stuck.len().max(1) as u128);
+        stuck.rotate_left(usize::try_from(offset).unwrap_or_default());
         stuck.sort_by_key(|stuck| self.0.contains_key(&name(stuck)));
     }
 
-    fn put_off(&mut self, stuck: &Stuck) {
+    fn postpone(&mut self, stuck: &Stuck) {
         let last = self.0.get(&name(stuck)).map(|(_, pause)| *pause);
         let pause = last.map_or(FIRST_PAUSE, |pause| (pause * 2).min(LONGEST_PAUSE));
         self.0.insert(name(stuck), (Instant::now() + pause, pause));

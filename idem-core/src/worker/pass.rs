@@ -38,13 +38,15 @@ impl Worker {
     #[cfg(feature = "__probe")]
     #[doc(hidden)]
     pub fn end_pauses(&self) {
-        let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        for mut backoff in self.lanes.values().chain(met.values()).flat_map(|lane| lane.backoff.try_lock()) {
+        let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        for mut backoff in
+            self.lanes.values().chain(fallback_lanes.values()).flat_map(|lane| lane.backoff.try_lock())
+        {
             *backoff = super::lane::Backoff::default();
         }
     }
 
-    pub(super) async fn keep_tending(&self) {
+    pub(super) async fn run_passes(&self) {
         let mut lanes = FuturesUnordered::new();
         loop {
             let next = Instant::now() + self.every;
@@ -78,18 +80,22 @@ impl Worker {
     /// Lists the stuck operations, and returns the lanes that have one to do. A lane that is still busy with its last list gets no
     /// other.
     async fn due(&self) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
-        let put_off = {
-            let met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-            self.lanes.values().chain(met.values()).map(|lane| lane.put_off.load(Ordering::Relaxed)).max()
+        let postponed = {
+            let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
+            self.lanes
+                .values()
+                .chain(fallback_lanes.values())
+                .map(|lane| lane.postponed.load(Ordering::Relaxed))
+                .max()
         };
-        let stuck = self.store.stuck(LISTED.saturating_add(put_off.unwrap_or_default())).await?;
+        let stuck = self.store.stuck(LISTED.saturating_add(postponed.unwrap_or_default())).await?;
         event::stuck(&stuck);
         self.findings.keep_listed(&stuck);
-        self.memory.note_list(&stuck);
+        self.history.note_list(&stuck);
         let mut by_lane: HashMap<WaitsFor, (Arc<Lane>, Vec<Stuck>)> = HashMap::new();
         for stuck in stuck
             .into_iter()
-            .filter(|stuck| stuck.stuck_for >= self.grace || self.memory.is_given_back(stuck))
+            .filter(|stuck| stuck.stuck_for >= self.grace || self.history.is_stop_lifted(stuck))
         {
             let is_left = stuck.is_stopped() && !stuck.in_doubt;
             let is_foreign = self.is_foreign(&stuck);
@@ -107,7 +113,7 @@ impl Worker {
         }
         let lanes = by_lane.into_iter().filter_map(move |(waits_for, (lane, stuck))| {
             let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
-            if lane.duty.running() >= self.at_once {
+            if lane.work.running() >= self.at_once {
                 warn!(?waits_for, "handlers that hang hold all permits; the other operations wait");
                 return None;
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde::{Serialize, de::DeserializeOwned};
 use tracing::error;
 
-use super::{Case, Duty, Finding, Lane, OpenEffect, WaitsFor, Worker};
+use super::{Case, Finding, Lane, LaneWork, OpenEffect, WaitsFor, Worker};
 use crate::{BoxError, StoredResponse, journal::effect::EffectName, store::Record};
 
 const TWICE: &str = "this name has two reconciliations, so its doubts are left to a person; give each provider \
@@ -32,8 +32,8 @@ impl Worker {
         F: FnOnce(OpenEffect) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
-        let duty = Duty::look_up(move |open| ask.clone()(open), false);
-        self.reconciliation(WaitsFor::pattern(effect.name.into_owned()), duty)
+        let work = LaneWork::reconcile_effect(move |open| ask.clone()(open), false);
+        self.reconciliation(WaitsFor::pattern(effect.name.into_owned()), work)
     }
 
     /// Like [`reconcile`](Self::reconcile), and it also asks about a keyed effect within its window, as soon as the
@@ -50,7 +50,7 @@ impl Worker {
     {
         self.reconciliation(
             WaitsFor::pattern(effect.name.into_owned()),
-            Duty::look_up(move |open| ask.clone()(open), true),
+            LaneWork::reconcile_effect(move |open| ask.clone()(open), true),
         )
     }
 
@@ -65,8 +65,8 @@ impl Worker {
         F: FnOnce(Record) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
     {
-        let duty = Duty::look_up_answer(move |record| ask.clone()(record));
-        self.reconciliation(WaitsFor::Answer(route.into()), duty)
+        let work = LaneWork::reconcile_handler(move |record| ask.clone()(record));
+        self.reconciliation(WaitsFor::Answer(route.into()), work)
     }
 
     /// An older form of [`reconcile`](Self::reconcile). `look` gets only the
@@ -81,7 +81,7 @@ impl Worker {
     {
         self.reconciliation(
             WaitsFor::Effect(effect.name.into_owned()),
-            Duty::look_up(move |open| look(open.case), false),
+            LaneWork::reconcile_effect(move |open| look(open.case), false),
         )
     }
 
@@ -94,7 +94,10 @@ impl Worker {
         F: Fn(OpenEffect) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
-        self.reconciliation(WaitsFor::pattern(pattern.name.into_owned()), Duty::look_up(look, false))
+        self.reconciliation(
+            WaitsFor::pattern(pattern.name.into_owned()),
+            LaneWork::reconcile_effect(look, false),
+        )
     }
 
     /// An older form of [`reconcile_handler`](Self::reconcile_handler). `look`
@@ -106,20 +109,20 @@ impl Worker {
         F: Fn(Record) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
     {
-        self.reconciliation(WaitsFor::Answer(route.into()), Duty::look_up_answer(look))
+        self.reconciliation(WaitsFor::Answer(route.into()), LaneWork::reconcile_handler(look))
     }
 
-    fn reconciliation(mut self, waits_for: WaitsFor, mut duty: Duty) -> Self {
+    fn reconciliation(mut self, waits_for: WaitsFor, mut work: LaneWork) -> Self {
         if self.lanes.contains_key(&waits_for) {
             error!(?waits_for, "{TWICE}");
-            duty = match waits_for {
-                WaitsFor::Answer(_) => Duty::look_up_answer(async |_| Err(TWICE.into())),
+            work = match waits_for {
+                WaitsFor::Answer(_) => LaneWork::reconcile_handler(async |_| Err(TWICE.into())),
                 WaitsFor::Effect(_) | WaitsFor::Prefix(_) | WaitsFor::Client(_) => {
-                    Duty::look_up::<(), _, _>(async |_| Err(TWICE.into()), false)
+                    LaneWork::reconcile_effect::<(), _, _>(async |_| Err(TWICE.into()), false)
                 }
             };
         }
-        self.lanes.insert(waits_for, Arc::new(Lane::new(duty)));
+        self.lanes.insert(waits_for, Arc::new(Lane::new(work)));
         self
     }
 }

@@ -12,7 +12,7 @@ use futures_util::FutureExt as _;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 
-use super::{Duty, Worker, in_time, waits_for::WaitsFor};
+use super::{LaneWork, Worker, waits_for::WaitsFor, with_timeout};
 use crate::{
     BoxError, KeyId, Policy, StoredResponse,
     admin::{Decided, Decision, Doubt, Notes, Stuck},
@@ -94,9 +94,9 @@ impl<T> fmt::Debug for Finding<T> {
     }
 }
 
-type Found<T> = Pin<Box<dyn Future<Output = Result<Option<T>, BoxError>> + Send>>;
-pub(super) type Effect = Box<dyn Fn(OpenEffect) -> Found<Box<RawValue>> + Send + Sync>;
-pub(super) type Answer = Box<dyn Fn(Record) -> Found<StoredResponse> + Send + Sync>;
+type Asking<T> = Pin<Box<dyn Future<Output = Result<Option<T>, BoxError>> + Send>>;
+pub(super) type AskAboutEffect = Box<dyn Fn(OpenEffect) -> Asking<Box<RawValue>> + Send + Sync>;
+pub(super) type AskAboutHandler = Box<dyn Fn(Record) -> Asking<StoredResponse> + Send + Sync>;
 
 /// The findings about operations that wait for more. A store settles all effects of an operation at once.
 ///
@@ -117,30 +117,30 @@ impl Findings {
     }
 }
 
-impl Duty {
-    pub(super) fn look_up<T, F, Fut>(look: F, is_early: bool) -> Self
+impl LaneWork {
+    pub(super) fn reconcile_effect<T, F, Fut>(ask: F, is_early: bool) -> Self
     where
         T: Serialize + DeserializeOwned,
         F: Fn(OpenEffect) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
     {
-        let look: Effect = Box::new(move |case| {
-            let asking = look(case);
+        let ask: AskAboutEffect = Box::new(move |case| {
+            let asking = ask(case);
             Box::pin(async move {
-                let Some(result) = found(asking).await? else { return Ok(None) };
+                let Some(result) = await_finding(asking).await? else { return Ok(None) };
                 // Otherwise the next run could not read it, or would read another value.
                 Ok(Some(round_trip(&result, Policy::MAX_RESULT)?.0))
             })
         });
-        Self::LookUp { look, is_early }
+        Self::ReconcileEffect { ask, is_early }
     }
 
-    pub(super) fn look_up_answer<F, Fut>(look: F) -> Self
+    pub(super) fn reconcile_handler<F, Fut>(ask: F) -> Self
     where
         F: Fn(Record) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = Result<Finding<StoredResponse>, BoxError>> + Send + 'static,
     {
-        Self::LookUpAnswer(Box::new(move |record| Box::pin(found(look(record)))))
+        Self::ReconcileHandler(Box::new(move |record| Box::pin(await_finding(ask(record)))))
     }
 }
 
@@ -148,7 +148,11 @@ impl Worker {
     /// Looks up each open effect of a record that has no finding yet, and settles them when all have one.
     ///
     /// Returns `false` if the record has changed, or if it is not in doubt and there is nothing to decide.
-    pub(super) async fn look_up_effects(&self, seen: &Record, is_in_doubt: bool) -> Result<bool, BoxError> {
+    pub(super) async fn reconcile_open_effects(
+        &self,
+        seen: &Record,
+        is_in_doubt: bool,
+    ) -> Result<bool, BoxError> {
         let mut doubt = match Doubt::of(seen) {
             Err(_) if !is_in_doubt => return Ok(false),
             doubt => doubt?,
@@ -156,8 +160,8 @@ impl Worker {
         let (notes, version) = (Notes::of(seen), (seen.operation, seen.version));
         for effect in doubt.open() {
             let lane = self.lane_for(&WaitsFor::Effect(effect.clone()));
-            let look = match lane.as_ref().map(|(_, lane)| &lane.duty) {
-                Some(Duty::LookUp { look, is_early }) if is_in_doubt || *is_early => look,
+            let ask = match lane.as_ref().map(|(_, lane)| &lane.work) {
+                Some(LaneWork::ReconcileEffect { ask, is_early }) if is_in_doubt || *is_early => ask,
                 _ if !is_in_doubt => return Ok(false),
                 _ => {
                     return Err(
@@ -174,7 +178,7 @@ impl Worker {
             let known = self.findings.all().get(&version).and_then(|known| known.get(&effect).cloned());
             let finding = match known {
                 Some(finding) => finding,
-                None => look(open).await?,
+                None => ask(open).await?,
             };
             doubt = match &finding {
                 Some(result) => doubt.happened(&effect, result)?,
@@ -190,7 +194,7 @@ impl Worker {
     /// Asks about the open calls of a blocked operation before its next run, and returns the record for that run.
     ///
     /// In a lane of its own, the question would race with the runs, and each run would void its answer.
-    pub(super) async fn look_up_first(
+    pub(super) async fn reconcile_before_run(
         &self,
         seen: Record,
         stuck: &Stuck,
@@ -198,7 +202,7 @@ impl Worker {
         if self.lane_for_blocked(stuck).is_none() {
             return Ok(Some(seen));
         }
-        let asking = AssertUnwindSafe(self.look_up_effects(&seen, false)).catch_unwind();
+        let asking = AssertUnwindSafe(self.reconcile_open_effects(&seen, false)).catch_unwind();
         let settled = asking.await.unwrap_or_else(|_| Err("a reconciliation panicked".into()));
         if !matches!(settled, Ok(false)) {
             event::tended("look_up", &seen.id, &settled);
@@ -207,19 +211,23 @@ impl Worker {
             return Ok(Some(seen));
         }
         let is_as_decided = |now: &Record| (now.operation, now.version) == (seen.operation, seen.version + 1);
-        Ok(in_time(self.store.find(&seen.id)).await?.filter(is_as_decided))
+        Ok(with_timeout(self.store.find(&seen.id)).await?.filter(is_as_decided))
     }
 
     /// Looks up a whole handler. If it did nothing, this worker runs it if it can, and the next request otherwise.
-    pub(super) async fn look_up_handler(&self, seen: &Record, look: &Answer) -> Result<bool, BoxError> {
+    pub(super) async fn reconcile_open_handler(
+        &self,
+        seen: &Record,
+        ask: &AskAboutHandler,
+    ) -> Result<bool, BoxError> {
         let route = seen.request.as_ref().map(|request| WaitsFor::Client(request.route().to_owned()));
-        let decision = match look(seen.clone()).await? {
-            Some(answer) => Decision::Complete(answer),
+        let decision = match ask(seen.clone()).await? {
+            Some(response) => Decision::Complete(response),
             None if route.is_some_and(|route| self.lane_for(&route).is_some()) => {
                 let mut journal = seen.journal()?;
                 let error = journal.failure.take().or(journal.error.take());
                 journal.settle(HANDLER, None);
-                journal.count_round(error);
+                journal.count_not_done_finding(error);
                 Decision::Resume(journal.point("settled")?)
             }
             None => Decision::NotDone,
@@ -242,15 +250,15 @@ impl Worker {
                 resolved => resolved.map(|()| true),
             }
         };
-        in_time(resolving).await
+        with_timeout(resolving).await
     }
 }
 
 /// Asks the provider. Returns `None` if it did not happen.
-async fn found<T>(
+async fn await_finding<T>(
     asking: impl Future<Output = Result<Finding<T>, BoxError>> + Send,
 ) -> Result<Option<T>, BoxError> {
-    match in_time(asking).await? {
+    match with_timeout(asking).await? {
         Finding::Happened(result) => Ok(Some(result)),
         Finding::DidNotHappen => Ok(None),
         Finding::StillUnknown => Err("the provider cannot tell yet".into()),

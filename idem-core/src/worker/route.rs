@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tracing::error;
 
-use super::{Duty, Handler, Lane, WaitsFor, Worker};
+use super::{Handler, Lane, LaneWork, WaitsFor, Worker};
 use crate::store::StoredRequest;
 
 /// A handler that `resumable` or `at_most_once` has wrapped, for [`Worker::route`]. `S` is its state.
@@ -80,7 +80,7 @@ impl Worker {
     /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (the completer).
     #[must_use]
     pub fn finish(mut self, route: impl Into<String>, handler: Handler) -> Self {
-        let lane = Lane::new(Duty::Finish(Box::new(handler)));
+        let lane = Lane::new(LaneWork::Finish(Box::new(handler)));
         self.lanes.insert(WaitsFor::Client(route.into()), Arc::new(lane));
         self
     }

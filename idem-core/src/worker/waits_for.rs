@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, PoisonError};
 
-use super::{Duty, Lane, Worker};
+use super::{Lane, LaneWork, Worker};
 use crate::{
     admin::Stuck,
     journal::{BLOCKED, HANDLER, STOPPED},
@@ -59,7 +59,7 @@ impl Worker {
     pub(super) fn lane_for_blocked(&self, stuck: &Stuck) -> Option<(WaitsFor, Arc<Lane>)> {
         let effect = effect_of(stuck).filter(|_| stuck.is_blocked())?.to_owned();
         let lane = self.lane_for(&WaitsFor::Effect(effect));
-        lane.filter(|(_, lane)| matches!(lane.duty, Duty::LookUp { is_early: true, .. }))
+        lane.filter(|(_, lane)| matches!(lane.work, LaneWork::ReconcileEffect { is_early: true, .. }))
     }
 
     /// The lane with exactly this name, or else the one with the longest prefix of an effect's name, or else a
@@ -76,8 +76,8 @@ impl Worker {
         }
         let is_route = matches!(wanted, WaitsFor::Client(route) if !route.starts_with(JOB));
         let handler = self.fallback.as_ref().filter(|_| is_route)?;
-        let mut met = self.met.lock().unwrap_or_else(PoisonError::into_inner);
-        let new = || Arc::new(Lane::new(Duty::Finish(Box::new(handler.for_one_route()))));
-        Some((wanted.clone(), Arc::clone(met.entry(wanted.clone()).or_insert_with(new))))
+        let mut fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let new = || Arc::new(Lane::new(LaneWork::Finish(Box::new(handler.for_one_route()))));
+        Some((wanted.clone(), Arc::clone(fallback_lanes.entry(wanted.clone()).or_insert_with(new))))
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     event,
     run::{
         Progress, Run, Stage,
-        write_retry::{catch_panic, settle_claim},
+        write_retry::{catch_panic, claim_until_known},
     },
     store::ClaimOutcome,
     verdict::Objection,
@@ -48,28 +48,28 @@ impl Run {
             event::failure(self.claim.id(), &error);
             return Error::from(error).reported();
         }
-        self.failed(progress, error)
+        self.note_failed_write(progress, error)
     }
 
     /// Finds out the outcome of a commit that was not answered, by repeating the claim.
     ///
     /// A read is not enough, because it does not see a commit in progress. The claim writes the record, so it waits for the
     /// transaction that holds the row, and its answer is final.
-    pub(super) async fn settle_commit(
+    pub(super) async fn find_commit_outcome(
         &self,
         progress: &mut Progress,
         unknown: StoreError,
     ) -> Result<Outcome, Error> {
         event::unknown(unknown.operation());
         let within = self.policy.settle_within;
-        let settled = loop {
-            match settle_claim(&*self.store, &self.request, within, true).await {
-                Err(error) if progress.is_owed() && self.writes_again(&error).await => {}
-                settled => break settled,
+        let outcome = loop {
+            match claim_until_known(&*self.store, &self.request, within, true).await {
+                Err(error) if progress.must_commit() && self.wait_to_write_again(&error).await => {}
+                outcome => break outcome,
             }
         };
-        match settled {
-            Ok((ClaimOutcome::Completed(answer), _)) => Ok(Outcome::Ended(answer)),
+        match outcome {
+            Ok((ClaimOutcome::Completed(response), _)) => Ok(Outcome::Ended(response)),
             Ok((ClaimOutcome::Claimed(claim), sent)) if claim.fence() == self.claim.fence() => {
                 self.lease.extend(self.policy.lease_span(), sent);
                 Ok(Outcome::StillOwned(claim.checkpoint()))
@@ -85,7 +85,7 @@ impl Run {
             )) => Err(self.lost_in_transaction(progress)),
             Err(error) => {
                 let corrupt = error.kind() == StoreErrorKind::Corrupt;
-                let error = self.failed(progress, error);
+                let error = self.note_failed_write(progress, error);
                 if !corrupt {
                     progress.stage = Stage::Unconfirmed;
                 }
@@ -97,10 +97,10 @@ impl Run {
     }
 
     pub(super) fn lost_in_transaction(&self, progress: &mut Progress) -> Error {
-        self.failed(progress, StoreError::new(StoreErrorKind::ClaimLost, "commit"))
+        self.note_failed_write(progress, StoreError::new(StoreErrorKind::ClaimLost, "commit"))
     }
 
-    /// Renews the lease if less than a third is left. [`keep_lease`](Self::keep_lease) does not renew it during a transaction.
+    /// Renews the lease if less than a third is left. [`heartbeat`](Self::heartbeat) does not renew it during a transaction.
     pub(super) async fn renew_if_overdue(&self) {
         let span = self.policy.lease_span() / 3;
         if self.lease.ends_within(span) {
@@ -110,7 +110,7 @@ impl Run {
 
     /// Tells a cache in front of the store to delete its entry, without a delay for the answer.
     #[expect(clippy::disallowed_methods, reason = "no caller waits for this notice, and it may get lost")]
-    pub(super) fn tell_that_it_ended(&self) {
+    pub(super) fn notify_store_of_end(&self) {
         let (store, claim) = (Arc::clone(&self.store), Arc::clone(&self.claim));
         drop(tokio::spawn(async move { store.ended(&claim).await }));
     }

@@ -110,19 +110,19 @@ impl Operation {
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn join_step<T: DeserializeOwned>(&mut self, name: &str) -> Result<Step<T>, Error> {
-        InStep::join(&self.run, name).await.map_err(|error| self.run.noted(error.in_effect(name)))
+        InStep::join(&self.run, name).await.map_err(|error| self.run.note_error(error.in_effect(name)))
     }
 }
 
 impl InStep {
     async fn join<T: DeserializeOwned>(run: &Arc<Run>, name: &str) -> Result<Step<T>, Error> {
-        let calling = run.calling().await?;
+        let call_permit = run.call_permit().await?;
         let mut progress = run.lock_running().await?;
-        progress.has_asked = true;
+        progress.has_requested_effect = true;
         if let Some(recorded) = run.begin_without_call(&mut progress, Label::of(name)).await? {
             return Ok(Step::Recorded(recorded));
         }
-        let inner = InTransaction::begin(Arc::clone(run), progress, calling).await?;
+        let inner = InTransaction::begin(Arc::clone(run), progress, call_permit).await?;
         Ok(Step::Begun(Self { inner, name: name.to_owned() }))
     }
 
@@ -147,7 +147,7 @@ impl InStep {
         C: Future<Output = Result<(), StoreError>> + Send + 'static,
     {
         let owner = Arc::clone(&self.inner.run);
-        let failed = |error: Error| owner.noted(error.in_effect(&self.name));
+        let failed = |error: Error| owner.note_error(error.in_effect(&self.name));
         let (encoded, value) =
             round_trip(&value, owner.policy.max_result).map_err(|why| failed(why.into()))?;
         let journal = &mut self.inner.progress.journal;
@@ -161,7 +161,7 @@ impl InStep {
         let point = next.point(&self.name).map_err(failed)?;
         // The number counts as used even if the commit fails.
         journal.skip_to(point.checkpoint());
-        next.pass(&self.name);
+        next.consume(&self.name);
         let (number, repeat) = (point.checkpoint(), next.repeat());
         let commit = commit(owner.claim.stored_point(point).map_err(|why| failed(why.into()))?, repeat);
         #[cfg(feature = "__probe")]
@@ -171,7 +171,7 @@ impl InStep {
             match catch_panic("commit", commit).await {
                 Ok(()) => {}
                 Err(error) if error.kind() == StoreErrorKind::Unknown => {
-                    match run.settle_commit(&mut progress, error).await? {
+                    match run.find_commit_outcome(&mut progress, error).await? {
                         Outcome::StillOwned(reached) if reached >= number => {}
                         Outcome::StillOwned(_) => return Err(Error::new(ErrorKind::RolledBack, ROLLED_BACK)),
                         // An owner does not end its operation during a step.
@@ -191,14 +191,14 @@ impl InStep {
 
     /// Reports that the work of the step failed and that its transaction is rolled back.
     pub fn not_done(self, error: BoxError) -> Error {
-        self.inner
-            .run
-            .noted(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).in_effect(&self.name))
+        self.inner.run.note_error(
+            Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(error).in_effect(&self.name),
+        )
     }
 
     /// Reports that the transaction failed and is rolled back, like [`InTransaction::failed`].
     pub fn failed(mut self, error: StoreError) -> Error {
         let error = self.inner.run.failed_in_transaction(&mut self.inner.progress, error, false);
-        self.inner.run.noted(error.in_effect(&self.name))
+        self.inner.run.note_error(error.in_effect(&self.name))
     }
 }

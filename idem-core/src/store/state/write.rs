@@ -275,7 +275,7 @@ pub fn check_resolve(seen: &Record, decision: &Decision, retention: Duration) ->
     };
     // The next run would repeat a forgotten effect. After a final answer there is no next run.
     if !matches!(decision, Decision::Complete(_))
-        && seen.journal().is_ok_and(|journal| !journal.is_kept_by(left))
+        && seen.journal().is_ok_and(|journal| !journal.is_preserved_by(left))
     {
         return Err(StoreError::new(StoreErrorKind::Invalid, "resolve").because(
             "this decision would forget a recorded effect or step; settle each open effect with `Doubt`",

@@ -7,8 +7,8 @@ use crate::{
     rule::Rule,
     sometimes::Sometimes,
     verdict::{
-        Caller, Denies, End, Facts, Found, Reached, Said, Told, bound, decide, end_without_work, may_call,
-        may_start,
+        Caller, CallerReply, Denial, End, Facts, PriorRecord, Reached, WorkResult, decide, end_without_work,
+        may_call, may_start, worker_limit,
     },
     world::{At, Attempt},
 };
@@ -56,11 +56,11 @@ impl Model {
             } else {
                 u64::from(attempt.fence.token) - 1
             },
-            has_asked: attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled),
+            has_requested_effect: attempt.ran != 0 && !self.breaks(Rule::FreeNothingCalled),
             is_old: self.is_worker(number)
                 && self.bounds.handler == Handler::OldRequest
                 && !self.breaks(Rule::OldNotCalled),
-            has_met_call: self
+            has_live_call: self
                 .effects
                 .iter()
                 .zip(attempt.journal.0)
@@ -74,16 +74,16 @@ impl Model {
     }
 
     /// The last write after the handler has returned.
-    pub(crate) fn end(&self, number: Number, attempt: &Attempt, said: Said) -> At {
-        last_write(decide(&self.facts(number, attempt), said).end.expect("the run has not ended"))
+    pub(crate) fn end(&self, number: Number, attempt: &Attempt, result: WorkResult) -> At {
+        last_write(decide(&self.facts(number, attempt), result).end.expect("the run has not ended"))
     }
 
     /// The same for a handler that says that it did nothing.
     pub(crate) fn nothing_done(&self, number: Number, attempt: &Attempt) -> At {
         let journal =
             if self.breaks(Rule::FreeNothingRecorded) { Journal::default() } else { attempt.journal };
-        let said = if self.is_whole_handler() { Said::NotStarted } else { Said::NotDone };
-        let at = self.end(number, &Attempt { journal, ..*attempt }, said);
+        let result = if self.is_whole_handler() { WorkResult::NotStarted } else { WorkResult::NotDone };
+        let at = self.end(number, &Attempt { journal, ..*attempt }, result);
         if at != At::Free {
             self.reached(Sometimes::NotFreed);
         }
@@ -92,20 +92,26 @@ impl Model {
 
     /// Whether the client gets the handler's own response, which says that a refused call was not done.
     pub(crate) fn hears_not_done(&self, number: Number, attempt: &Attempt) -> bool {
-        let facts = Facts { denies: Denies::Work, ..self.facts(number, attempt) };
-        attempt.refused && decide(&facts, Said::TryAgain).reply == Told::Own
+        let facts = Facts { denial: Denial::Work, ..self.facts(number, attempt) };
+        attempt.refused && decide(&facts, WorkResult::TryAgain).reply == CallerReply::FromWork
     }
 
-    /// The last write if the handler may not start after this claim. `was_given_up` stands for the journal's note.
-    pub(crate) fn refusal(&self, number: Number, attempt: &Attempt, was_given_up: bool) -> Option<At> {
-        let found = match attempt.at {
-            At::Take(seen) if seen.how == How::Retried => Found::FailedRecord,
-            At::Take(seen) if seen.how == How::TakenOver => Found::Abandoned,
-            At::Take(seen) if seen.how == How::Reissued => Found::OwnClaim,
-            _ => Found::FreeKey,
+    /// The last write if the handler may not start after this claim. `was_reported_not_done` stands for the journal's note.
+    pub(crate) fn refusal(
+        &self,
+        number: Number,
+        attempt: &Attempt,
+        was_reported_not_done: bool,
+    ) -> Option<At> {
+        let prior_record = match attempt.at {
+            At::Take(seen) if seen.how == How::Retried => PriorRecord::FailedRecord,
+            At::Take(seen) if seen.how == How::TakenOver => PriorRecord::Abandoned,
+            At::Take(seen) if seen.how == How::Reissued => PriorRecord::OwnClaim,
+            _ => PriorRecord::FreeKey,
         };
         let is_other_operation = attempt.fence.token == 1;
-        let facts = Facts { found, is_other_operation, was_given_up, ..self.facts(number, attempt) };
-        (!may_start(&facts) || bound(&facts).is_some()).then(|| last_write(end_without_work(&facts)))
+        let facts =
+            Facts { prior_record, is_other_operation, was_reported_not_done, ..self.facts(number, attempt) };
+        (!may_start(&facts) || worker_limit(&facts).is_some()).then(|| last_write(end_without_work(&facts)))
     }
 }
