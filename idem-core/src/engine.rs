@@ -2,8 +2,8 @@
 //!
 //! # Metrics
 //!
-//! Metrics use the [`metrics`] facade, and log lines use [`tracing`]. Each label has a fixed set of values. Log lines name a
-//! record by 8 hex digits of a digest, so they contain no key, body or fingerprint.
+//! Metrics use the [`metrics`] facade, and log lines use [`tracing`]. Each label has a fixed set of values.
+//! Log lines name a record by 8 hex digits of a digest, so they contain no key, body or fingerprint.
 //!
 //! | metric | kind | labels | counts |
 //! |---|---|---|---|
@@ -67,8 +67,8 @@ const IN_PROGRESS: Answer = Answer::InProgress { retry_after: Duration::from_sec
 
 /// An engine that claims a key, runs the work once in a task of its own, and ends the operation.
 ///
-/// Cloning is cheap. Clones share the limit for running work, and are drained together. The engine holds no connection,
-/// transaction or lock while the work runs.
+/// Cloning is cheap. Clones share the limit for running work, and are drained together. The engine holds no
+/// connection, transaction or lock while the work runs.
 ///
 /// ```
 /// # #[cfg(feature = "__test")] {
@@ -94,7 +94,8 @@ pub struct Engine {
     admission: Admission,
     shares: Option<Arc<Shares>>,
     waiting: WaitingRequests,
-    /// Random and never zero. A restored backup has only the notes of other engines.
+    /// Random and never zero. A journal notes which engine saw a call fail, and a restored backup has only
+    /// the ids of other engines.
     id: u32,
     is_restored: bool,
 }
@@ -118,7 +119,8 @@ impl Engine {
         }
     }
 
-    /// Limits the number of runs that are in progress. The default is [`Self::MAX_RUNNING`], the minimum is 1.
+    /// Limits the number of runs that are in progress. The default is [`Self::MAX_RUNNING`], the minimum is
+    /// 1.
     ///
     /// At the limit, the engine still returns stored responses. Other requests wait for a permit if they
     /// [may](Prepared::wait), first come, first served. Otherwise they are refused with `Unavailable` and
@@ -147,11 +149,12 @@ impl Engine {
         self
     }
 
-    /// Says that the store was restored from a backup, so that any request or job may have run before without a
-    /// trace. Default: off. Keep it on only for as long as requests and messages from before the restore can come.
+    /// Says that the store was restored from a backup, so that any request or job may have run before without
+    /// a trace. Default: off. Keep it on only for as long as requests and messages from before the restore
+    /// can come.
     ///
-    /// [`ProviderKey::is_repeat`] is then always true, so a handler takes no 400 for a decline, and such an operation
-    /// stays open. Every run that finds a record counts as [a retry whose start record may be
+    /// [`ProviderKey::is_repeat`] is then always true, so a handler takes no 400 for a decline, and such an
+    /// operation stays open. Every run that finds a record counts as [a retry whose start record may be
     /// lost](Prepared::resent). At-most-once work whose whole record is lost still runs again, unless its
     /// caller says that it is a retry.
     #[must_use]
@@ -203,12 +206,14 @@ impl Engine {
         self.prepare(id, same, policy).run(work).await
     }
 
-    /// Prepares a run with more options than [`run`](Self::run) has, such as the headers to store and the request to store.
+    /// Prepares a run with more options than [`run`](Self::run) has, such as the headers to store and the
+    /// request to store.
     pub fn prepare(&self, id: KeyId, same: Fingerprints, policy: &Policy) -> Prepared<'_> {
         Prepared::new(self, id, same, policy)
     }
 
-    /// Stops accepting runs and waits for the runs in progress. Returns the number of runs that are still in progress.
+    /// Stops accepting runs and waits for the runs in progress. Returns the number of runs that are still in
+    /// progress.
     ///
     /// For the time `within`, runs may finish by themselves. Then the engine drops the remaining work and
     /// ends the leases, so that the next request can resume their operations. Work that runs at most once
@@ -264,8 +269,8 @@ pub enum Answer {
         /// The start of the doubt, by the clock of the store.
         since: SystemTime,
     },
-    /// The key was used for a different request. Or its operation had failed when its content was dropped for its age:
-    /// [`Engine::status`] and [`Prepared::replay_tombstones`] tell these apart.
+    /// The key was used for a different request. Or its operation had failed when its content was dropped for
+    /// its age: [`Engine::status`] and [`Prepared::replay_tombstones`] tell these apart.
     Mismatch,
 }
 

@@ -29,11 +29,12 @@ const CHANGES: &str = "the result of a job is not read back from JSON unchanged,
 
 type Work<I> = Arc<dyn Fn(Operation, I) -> BoxFuture<'static, Result<Ending, BoxError>> + Send + Sync>;
 
-/// A kind of work that runs once for each key, such as the renewal of a subscription or the payout of a message.
+/// A kind of work that runs once for each key, such as the renewal of a subscription or the payout of a
+/// message.
 ///
-/// The input `I` is stored with the claim, so a [worker](crate::worker::Worker::job) finishes a job whose process has died. The
-/// result `O` is stored too, and every later run with the key returns it. To run a job after a commit, emit its
-/// [`message`](Self::message). Cloning is cheap.
+/// The input `I` is stored with the claim, so a [worker](crate::worker::Worker::job) finishes a job whose
+/// process has died. The result `O` is stored too, and every later run with the key returns it. To run a job
+/// after a commit, emit its [`message`](Self::message). Cloning is cheap.
 ///
 /// ```
 /// # #[cfg(feature = "__test")] {
@@ -86,8 +87,8 @@ pub enum JobError {
     /// The key was cancelled or erased before anything was done. The job does not run while the key is kept.
     #[error("the key is cancelled: nothing was done, and the job does not run")]
     Cancelled,
-    /// The job has ended, and its result is not known: it was dropped, erased or too large, or an operator has
-    /// given a response that is no result.
+    /// The job has ended, and its result is not known: it was dropped, erased or too large, or an operator
+    /// has given a response that is no result.
     #[error(
         "the job has ended and has no stored result; look up whether it was done, and use no new key before"
     )]
@@ -102,12 +103,12 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Creates a job. `name` is stored with each key, so **under another name every key runs again**. It stands for
-    /// one job in the whole table, over all services that share it.
+    /// Creates a job. `name` is stored with each key, so **under another name every key runs again**. It
+    /// stands for one job in the whole table, over all services that share it.
     ///
-    /// `work` follows the rules of a handler that runs again: it makes calls with [`Operation::effect`], and writes
-    /// rows in steps or in the transaction of its store's `begin`, which it ends with `finish`. The closure is
-    /// cloned for each run. An error is never final, so return a definite refusal as a result.
+    /// `work` follows the rules of a handler that runs again: it makes calls with [`Operation::effect`], and
+    /// writes rows in steps or in the transaction of its store's `begin`, which it ends with `finish`. The
+    /// closure is cloned for each run. An error is never final, so return a definite refusal as a result.
     pub fn new<F, Fut>(engine: &Engine, name: &str, work: F) -> Self
     where
         F: FnOnce(Operation, I) -> Fut + Clone + Send + Sync + 'static,
@@ -115,10 +116,10 @@ where
     {
         let work = move |op: Operation, input| {
             op.run.free_if_unused();
-            // If the work has committed its result, this is the same one.
+            // If the work has committed its result itself, it returns the same result here.
             let ending = |result: Result<O, BoxError>| {
                 let result = result?;
-                // It may have charged, so this is no reason to fail.
+                // The work may have charged, so a result that changes in JSON is no reason to fail.
                 if round_trip(&result, usize::MAX).is_err() {
                     warn!(result = type_name::<O>(), "{CHANGES}");
                 }
@@ -157,8 +158,8 @@ where
         Ok(KeyId::new(Scope::new(&*self.name)?, key))
     }
 
-    /// Cancels a key under which nothing was done, for as long as the job keeps its keys. Returns the status afterwards:
-    /// anything but `Cancelled` means that a run has come first, and nothing was changed.
+    /// Cancels a key under which nothing was done, for as long as the job keeps its keys. Returns the status
+    /// afterwards: anything but `Cancelled` means that a run has come first, and nothing was changed.
     ///
     /// # Errors
     /// Those of [`Engine::cancel`]. `Invalid` if [`run`](Self::run) does not take this key.
@@ -175,9 +176,9 @@ where
 
     /// Runs the job once for this key, or returns the result of an earlier run.
     ///
-    /// The key is text, a number, or a tuple such as `(subscription, period)`. The input is stored as JSON of at most
-    /// 256 KiB, and the work gets the value that is read back from it. If another run has the key, this does not
-    /// wait. After a failure that has done nothing, the key is free for any input.
+    /// The key is text, a number, or a tuple such as `(subscription, period)`. The input is stored as JSON of
+    /// at most 256 KiB, and the work gets the value that is read back from it. If another run has the key,
+    /// this does not wait. After a failure that has done nothing, the key is free for any input.
     ///
     /// # Errors
     /// Each [`JobError`] means that the job is not known to be done.
@@ -189,7 +190,7 @@ where
         key: K,
         input: I,
     ) -> impl Future<Output = Result<O, JobError>> + Send + use<'_, I, O, K> {
-        // Here, so that the key need not be `Send`.
+        // The key is encoded outside the future, so that it need not be `Send`.
         let prepared = self.id(key).and_then(|id| Ok((id, self.request(input)?)));
         async move {
             let (id, (request, input)) = prepared.map_err(|invalid| JobError::Invalid(invalid.into()))?;

@@ -44,12 +44,12 @@ pub(crate) struct Journal {
     pub(crate) failure: Option<String>,
     /// The last error of a call or a commit. It stays until a result is added.
     pub(crate) error: Option<String>,
-    /// The client was told that nothing was done, so only its retry may begin an effect.
+    /// The client was told that nothing was done, so only its own retry may begin an effect, and no worker.
     pub(crate) is_reported_not_done: bool,
-    /// A call without a mark may have happened, so the key cannot be cancelled.
+    /// A repeatable call, which has no start record, may have happened, so the key cannot be cancelled.
     pub(crate) may_have_called: bool,
     pub(crate) tries: Tries,
-    /// The engine that has last seen an at-most-once call end as not done.
+    /// The id of the engine that last saw an at-most-once call end as not done.
     pub(crate) not_done_engine: u32,
     /// How many of the results are recorded values, if all of them are.
     values: usize,
@@ -59,9 +59,11 @@ pub(crate) struct Journal {
     is_version_4: bool,
     /// The names of the voids that have no result.
     pending_voids: Vec<String>,
-    /// The next checkpoint voids an at-most-once call, whose mark would keep the void from being repeated.
+    /// The next checkpoint voids an at-most-once call. It lifts that call's ban on repeats, which would also
+    /// keep the void from being repeated.
     lifts_repeat_ban: bool,
-    /// Shared, so that a copy of a long journal is cheap.
+    /// The final entries of a long journal, which are encoded only once. Shared, so that a copy of the
+    /// journal is cheap.
     frozen: Option<Arc<Frozen>>,
     /// The entries that are not frozen, in the order of their start.
     effects: Vec<Entry>,
@@ -77,12 +79,13 @@ impl Journal {
         self.freeze();
     }
 
-    /// An empty journal after this checkpoint, for a record whose journal could not be read.
+    /// Returns an empty journal after this checkpoint, for a record whose journal could not be read.
     pub(crate) fn unread(checkpoint: u64) -> Self {
         Self { checkpoint, ..Self::default() }
     }
 
-    /// Returns the strictest rule of all open effects. An effect is open if it may have started and has no result.
+    /// Returns the strictest rule of all open effects. An effect is open if it may have started and has no
+    /// result.
     pub(crate) fn open(&self) -> Option<Open> {
         self.effects.iter().filter_map(|entry| entry.open).max()
     }
@@ -107,7 +110,7 @@ impl Journal {
         self.reached_with(|_| true)
     }
 
-    /// The same without the marks that no call has followed.
+    /// Like [`reached`](Self::reached), but ignores the start records that no call has followed.
     pub(crate) fn reached_by_calls(&self) -> Reached {
         self.reached_with(|entry| !entry.is_uncalled())
     }
@@ -131,7 +134,8 @@ impl Journal {
         frozen + self.effects.iter().filter(|entry| entry.result.is_some()).count()
     }
 
-    /// Returns whether `later` still has every result of this journal. `None` is also refused while a named effect is open.
+    /// Returns whether `later` still has every result of this journal. `None` is also refused while a named
+    /// effect is open.
     pub(crate) fn is_preserved_by(&self, later: Option<&RecoveryPoint>) -> bool {
         if later.is_none() && self.open_names().any(|name| name != HANDLER) {
             return false;
@@ -141,8 +145,8 @@ impl Journal {
         self.recorded().all(|(name, result)| result.is_none() || later.get(name) == Some(&result))
     }
 
-    /// Returns whether the effect has an entry that a restored backup cannot explain: it is open or has a result,
-    /// or it was not done by a decision, or by a call of this engine.
+    /// Returns whether the effect has an entry that a restored backup cannot explain: it is open or has a
+    /// result, or it was not done by a decision, or by a call of this engine.
     pub(crate) fn has_reliable_entry(&self, name: &str, engine_id: u32) -> bool {
         self.entry(name).is_some_and(|it| {
             !it.is_blank() || it.is_begun_by_run || it.was_refused || self.not_done_engine == engine_id
@@ -154,7 +158,7 @@ impl Journal {
         self.entries().any(|entry| entry.is_begun_by_run && entry.result.is_some())
     }
 
-    /// Returns whether the commit of a mark or a result is not confirmed.
+    /// Returns whether the commit of a start record or a result is not confirmed.
     pub(crate) fn has_unconfirmed_write(&self) -> bool {
         self.effects.iter().any(|entry| entry.is_unconfirmed)
     }
@@ -187,12 +191,14 @@ impl Journal {
         if self.effects.iter().any(|entry| entry.open.is_some() && entry.note.is_some()) {
             return Repeat::Never;
         }
-        // A provider that has forgotten the key may confirm a void and do nothing, so a void keeps its call's window.
+        // A provider that has forgotten the key may confirm a void and do nothing, so a void keeps its call's
+        // window.
         let keeps = self.open().is_some() || (!self.pending_voids.is_empty() && !self.lifts_repeat_ban);
         if keeps { Repeat::Keep } else { Repeat::Always }
     }
 
-    /// Notes that this run has the result of an effect. A finding counts as an ordinary result from now on.
+    /// Notes that the work has got the result of an effect. A finding counts as an ordinary result from now
+    /// on.
     pub(crate) fn consume(&mut self, name: &str) {
         if let Some(entry) = self.effects.iter_mut().find(|entry| entry.name == name) {
             (entry.is_consumed, entry.note) = (true, None);
@@ -204,7 +210,8 @@ impl Journal {
         }
     }
 
-    /// Returns the next checkpoint, with the first mark of an effect. Call [`confirm`](Self::confirm) after its commit.
+    /// Adds the first start record of an effect, and returns the checkpoint that stores it. Call
+    /// [`confirm`](Self::confirm) after its commit.
     pub(crate) fn add_start_record(&mut self, name: &str, open: Open) -> Result<RecoveryPoint, Error> {
         let entry = self.entry_for_run(name);
         debug_assert!(
@@ -230,12 +237,13 @@ impl Journal {
         self.values += 1;
     }
 
-    /// Notes whether a call without a mark is known not to be done. The next checkpoint stores it.
+    /// Notes whether a call without a start record is known not to be done. The next checkpoint stores that.
     pub(crate) fn set_refused(&mut self, name: &str, was_refused: bool) {
         self.entry_for_run(name).was_refused = was_refused;
     }
 
-    /// Puts an effect in doubt that has no usable result of the type `expected`. `done`: its call succeeded.
+    /// Puts an effect in doubt that has no usable result of the type `expected`. `done` says that its call
+    /// succeeded.
     pub(crate) fn doubt(&mut self, name: &str, expected: &str, done: bool) {
         let entry = self.entry_for_run(name);
         (entry.open, entry.result, entry.is_unconfirmed) = (Some(Open::Never), None, true);
@@ -244,7 +252,8 @@ impl Journal {
         note.expected = Some(expected[..expected.floor_char_boundary(160)].to_owned());
     }
 
-    /// Puts an effect in doubt that this run has not called. The note keeps the mark from being withdrawn.
+    /// Puts an effect in doubt that this run has not called. The empty note keeps the start record from being
+    /// withdrawn.
     pub(crate) fn doubt_uncalled(&mut self, name: &str) {
         let entry = self.entry_for_run(name);
         (entry.open, entry.note, entry.is_unconfirmed) =
@@ -263,7 +272,7 @@ impl Journal {
         self.freeze();
     }
 
-    /// Notes that an effect was not called, so that its mark can be removed.
+    /// Notes that an effect was not called, so that the next checkpoint removes its start record.
     pub(crate) fn not_called(&mut self, name: &str) {
         if let Some(entry) = self.effects.iter_mut().find(|entry| entry.name == name && entry.open.is_some())
         {
@@ -296,7 +305,7 @@ impl Journal {
         self.entry(name).map_or(0, |entry| entry.key)
     }
 
-    /// Returns a copy without the marks of effects that were not called.
+    /// Returns a copy without the start records of effects that were not called.
     pub(crate) fn without_uncalled(&self) -> Self {
         let mut copy = self.clone();
         for entry in copy.effects.iter_mut().filter(|entry| entry.is_uncalled()) {
@@ -331,7 +340,7 @@ impl Journal {
         self.frozen.as_ref().map_or(0, |frozen| frozen.entries.len()) + self.effects.len()
     }
 
-    /// Returns the entry of an effect without a final result, or a new one, as begun by this run.
+    /// Returns the entry of an effect that is not frozen, or adds one, and notes that this run has begun it.
     #[expect(clippy::indexing_slicing, reason = "the entry was just found or added")]
     fn entry_for_run(&mut self, name: &str) -> &mut Entry {
         let at = self.effects.iter().position(|entry| entry.name == name).unwrap_or_else(|| {

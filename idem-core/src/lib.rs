@@ -1,4 +1,5 @@
-//! The state machine of idempotency keys, the [`KeyStore`] trait, and the engine that runs work once for each key.
+//! The state machine of idempotency keys, the [`KeyStore`] trait, and the engine that runs work once for each
+//! key.
 //!
 //! | task | start with |
 //! |---|---|
@@ -25,7 +26,8 @@
     )
 )]
 
-// tests/verification/schedules builds this crate so that every lock, channel and await is a step of a schedule.
+// tests/verification/schedules builds this crate so that every lock, channel and await is a step of a
+// schedule.
 #[cfg(all(test, idem_schedules))]
 extern crate idem_schedules as tokio;
 #[cfg(all(test, idem_schedules))]

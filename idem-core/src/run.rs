@@ -1,4 +1,5 @@
-//! One run of an operation, which controls which task may write the record.
+//! One run of an operation: its state, the lock that decides which task may write the record, and its last
+//! write.
 
 mod batch;
 pub(crate) mod cancel_safety;
@@ -44,47 +45,52 @@ use ending::FinalResponse;
 use lease::Lease;
 use store_wait::Stall;
 
+/// The state of one run, which the work, the heartbeat and the engine share.
 pub(crate) struct Run {
     pub(crate) store: Arc<dyn KeyStore>,
     pub(crate) claim: Arc<Claim>,
-    /// The request of the claim. If the commit of a transaction is not answered, the run repeats the claim to learn the outcome.
+    /// The request that claimed the key. If the reply to a commit is lost, the run sends this claim again to
+    /// learn the outcome.
     pub(crate) request: ClaimRequest,
     pub(crate) policy: Policy,
     pub(crate) lease: Lease,
-    /// `None` for a client.
+    /// The operation that the worker means to finish. `None` unless the caller is a worker.
     listed: Option<ListedOperation>,
-    /// As in [`Facts`](crate::verdict::Facts).
+    /// The caller is a relay, which runs a queued job.
     is_queued: bool,
-    /// The random number of the engine.
+    /// The random id of the engine.
     engine_id: u32,
-    /// The deaths that the claim has found.
+    /// The count of crashed runs that the journal had at the claim.
     crashed_runs: u32,
     /// An earlier run has left a start record or a result.
     pub(crate) has_effects: bool,
-    /// The `Operation` holds a clone.
+    /// The `Operation` holds a clone, so the reference count says whether it still exists.
     pub(crate) handle: Arc<()>,
-    /// The engine drains, and waits for the calls in flight.
+    /// The engine is draining, and waits for the calls in flight. A batch begins no further call.
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
     pub(crate) transaction_lost: Semaphore,
-    /// The work has begun to collect the writes of a transaction.
+    /// The work has begun to collect the writes of a transaction, so a success without that commit is
+    /// refused.
     pub(crate) expects_transaction: AtomicBool,
-    /// As in [`Facts`](crate::verdict::Facts).
+    /// The work is a job, whose key becomes free after a failure that has done nothing.
     frees_unused_key: AtomicBool,
-    /// Its end is committed.
+    /// The last write of the run is committed.
     has_ended: AtomicBool,
     /// Set when the caller should no longer wait for this run.
     stall: watch::Sender<Option<Stall>>,
-    /// The record may lack the last writes of an earlier owner.
+    /// The record may lack the last writes of an earlier owner, as after a failover or a restore.
     may_lack_writes: AtomicBool,
-    /// The run has left the operation blocked, with a keyed call open.
+    /// The run has left the operation blocked with a keyed call open, so a reconciliation should ask about
+    /// that call.
     pub(crate) awaits_finding: AtomicBool,
-    /// Every call counts as a repeat.
+    /// Every call counts as a repeat, because an earlier call may have left no trace in the record.
     treats_calls_as_repeats: AtomicBool,
     failure: StdMutex<Option<Failure>>,
     started: Instant,
     permit: StdMutex<Option<Permit>>,
-    /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work has returned.
+    /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work
+    /// has returned.
     calls: Arc<Semaphore>,
     /// Only the task that holds this lock may write the record.
     progress: Arc<Mutex<Progress>>,
@@ -106,7 +112,7 @@ pub(crate) struct Claimed {
 pub(crate) struct ListedOperation {
     pub(crate) operation: OperationId,
     pub(crate) is_old: bool,
-    /// The deaths before the last run, if the worker has seen that run return.
+    /// The count of crashed runs before the last run, if this worker has seen that run return.
     pub(crate) crashed_runs: Option<u32>,
 }
 
@@ -125,17 +131,19 @@ pub(crate) struct Progress {
     pub(crate) dropped_transaction: bool,
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
-    /// The work has asked for an effect or a step.
+    /// The work has asked for an effect or a step, even one that was recorded or not done.
     pub(crate) has_requested_effect: bool,
-    /// The keyed and at-most-once effects to which the work has come, that are open or have a result, and are not voided.
+    /// The keyed and at-most-once effects that the work has asked for, and that are open or have a result,
+    /// and are not voided.
     live_calls: std::collections::HashSet<String>,
-    /// As in [`Facts`](crate::verdict::Facts).
+    /// The worker was refused the first call of a request that is too old.
     was_denied_call: bool,
-    /// The calls without a start record that have begun, and are not known to have failed.
+    /// The number of repeatable calls that have begun, and are not known to have failed.
     pub(crate) repeatable_calls: usize,
     /// The work has returned.
     pub(crate) is_ending: bool,
-    /// The effects whose findings did not decode, each with the type that was asked for.
+    /// The effects whose findings did not decode, each with the type that the work asked for. The end of the
+    /// run puts them in doubt again.
     pub(crate) reopen: Vec<(String, &'static str)>,
 }
 
@@ -160,7 +168,8 @@ impl Progress {
 pub(crate) type ProgressGuard = OwnedMutexGuard<Progress>;
 
 impl Run {
-    /// Creates the run of a claim. `claimed_start_record` is a start record that the claim has committed.
+    /// Creates the run of a claim. `claimed_start_record` is a start record that was committed with the
+    /// claim.
     pub(crate) fn new(
         claimed: Claimed,
         journal: Journal,
@@ -199,7 +208,8 @@ impl Run {
         })
     }
 
-    /// Like [`Progress::check_end`], for work that ends the operation itself. It may do so over an open effect.
+    /// Like [`Progress::check_end`], for work that completes the operation itself. Such work may do so
+    /// although an effect is open, which is logged.
     pub(crate) fn check_own_end(&self, progress: &Progress) -> Result<(), Error> {
         progress.check_end()?;
         if progress.journal.reached_by_calls() == Reached::OpenEffect {
@@ -213,7 +223,7 @@ impl Run {
         Arc::clone(&self.progress).lock_owned().await
     }
 
-    /// Waits for the lock on the record, for the work.
+    /// Waits for the lock on the record, on behalf of the work.
     ///
     /// # Errors
     /// `ClaimLost` once the operation has ended.
@@ -225,7 +235,8 @@ impl Run {
         Err(Error::new(ErrorKind::ClaimLost, "the operation has already ended"))
     }
 
-    /// Returns a permit for a call. While the permit exists, the engine neither drops the work nor releases the lease.
+    /// Returns a permit for a call. While the permit exists, the engine neither drops the work nor releases
+    /// the lease.
     ///
     /// # Errors
     /// `ClaimLost` if the work has returned and the operation was moved into another task.
@@ -327,7 +338,7 @@ impl Run {
         progress.final_response = Some(final_response);
     }
 
-    /// Notes an end that is committed, with its name in metrics.
+    /// Notes that the last write is committed. `name` is the label in metrics.
     fn note_end(&self, progress: &mut Progress, name: &'static str, stage: Stage) {
         debug_assert!(!matches!(progress.stage, Stage::Completed | Stage::Released), "a run ends once");
         self.report(name);
@@ -339,13 +350,14 @@ impl Run {
         event::ended(&self.claim, end, self.started.elapsed(), self.policy.lease_span());
     }
 
-    /// Frees the permit of this run in the engine.
+    /// Stops renewing the lease, and frees this run's permit in the engine.
     pub(crate) fn release_permit(&self) {
         self.lease.lose();
         drop(self.permit(Option::take));
     }
 
-    /// Notes that a write failed for good. After a refusal by the store, the run can still end in another way.
+    /// Notes that a write failed for good. After a refusal by the store, the run can still end in another
+    /// way.
     pub(crate) fn note_failed_write(&self, progress: &mut Progress, error: StoreError) -> Error {
         if error.kind() == StoreErrorKind::ClaimLost {
             event::claim_lost(&self.claim, error.operation());

@@ -1,33 +1,34 @@
 //! How a run ends: its last write, what its caller gets, and what the journal notes.
 //!
-//! For example, a client's first run charges a card, records the result, and then returns 503. It has
-//! [`Reached::Result`], and the work has said [`WorkResult::TryAgain`]. That response is not final, and the charge
-//! must not be forgotten, so [`decide`] chooses [`End::ReleaseLease`]: a retry or a worker resumes the
-//! operation. The journal gets [`EndNote::Error`], and the client gets the work's own 503. Before the charge,
-//! the same response would have led to [`End::Fail`]. docs/concepts.md explains the terms.
+//! For example, a client's first run charges a card, records the result, and then returns 503. The operation
+//! has [`Reached::Result`], and the work's result is [`WorkResult::TryAgain`]. That response is not final,
+//! and the charge must not be forgotten, so [`decide`] chooses [`End::ReleaseLease`]: a retry or a worker
+//! resumes the operation. The journal gets [`EndNote::Error`], and the client gets the work's own 503. Before
+//! the charge, the same response would have led to [`End::Fail`]. docs/concepts.md explains the terms.
 //!
-//! The engine gathers the [`Facts`] and asks [`may_start`] and [`worker_limit`]. Then it runs the work, and passes
-//! its result through [`interpret`]. Since each write can fail, `finish` asks [`decide`] three times:
+//! The engine gathers the [`Facts`] and asks [`may_start`] and [`worker_limit`]. Then it runs the work, and
+//! passes the result through [`interpret`]. Since each write can fail, the engine asks [`decide`] three
+//! times:
 //!
 //! 1. What does the journal note? The engine writes that note.
 //! 2. What is the last write, now that the note is stored or lost? The engine makes that write.
 //! 3. What does the caller get, now that the store has confirmed that write, refused it, or not responded?
 //!
-//! Nothing here waits, locks or reads a clock. The model in tests/verification includes this file, so it imports
-//! nothing.
+//! Nothing here waits, locks or reads a clock. The model in tests/verification includes this module, so the
+//! module imports nothing from the rest of the crate.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "the rules are lists in which the first match counts")]
 
 /// How far an operation has come, by its journal. The highest variant that applies counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Reached {
-    /// An effect that was not done, and a step that was rolled back, add nothing.
+    /// Nothing is recorded. An effect that was not done, and a step that was rolled back, do not count.
     #[default]
     Nothing,
     /// Recorded values, which change nothing outside the journal.
     Values,
-    /// A repeatable call, which has no start record, may have been made: an earlier run made one without learning
-    /// its outcome, or an owner died.
+    /// A repeatable call, which has no start record, may have been made: an earlier run made one without
+    /// learning its outcome, or an owner died.
     PerhapsCalled,
     /// An effect or a step has a result.
     Result,
@@ -38,12 +39,13 @@ pub(crate) enum Reached {
 }
 
 impl Reached {
-    /// Whether a failed key has the status "unknown", and can be cancelled.
+    /// Returns whether a failed record at this point has the status "unknown", and can be cancelled.
     pub(crate) fn is_nothing_done(self) -> bool {
         self <= Self::Values
     }
 
-    /// Whether the operation stays in progress until it has a response, so that a worker or an operator sees it.
+    /// Returns whether the operation stays in progress until it has a response, so that a worker or an
+    /// operator sees it.
     pub(crate) fn must_finish(self) -> bool {
         self >= Self::Result
     }
@@ -59,7 +61,7 @@ pub(crate) enum Caller {
     Worker,
 }
 
-/// What the claim of this run has found.
+/// The state in which this run's claim found the record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PriorRecord {
     /// No record, or an expired one.
@@ -68,7 +70,8 @@ pub(crate) enum PriorRecord {
     FailedRecord,
     /// An operation in progress whose lease was over.
     Abandoned,
-    /// Itself, since its first reply was lost. What it had found then is not known.
+    /// The record of this same claim, which was sent again because the store's first reply was lost. The
+    /// state before the first attempt is not known.
     OwnClaim,
 }
 
@@ -81,19 +84,22 @@ pub(crate) enum WorkResult {
     Refusal,
     /// A response that asks for a retry: 408, 425, 429 or 5xx.
     TryAgain,
-    /// "This run did nothing", as from `Problem::not_done` or an extractor. It says nothing about earlier runs.
+    /// "This run did nothing", as from `Problem::not_done` or an extractor. It says nothing about earlier
+    /// runs.
     NotDone,
     /// "No run has started the work", from a wrapper of a handler that runs at most once.
     NotStarted,
-    /// The proof of a commit. While this run is still [`Stage::Running`], it is that of another operation.
+    /// `Completed`, the proof of a commit. If this run is still [`Stage::Running`], the proof belongs to
+    /// another operation.
     Completed,
     Error,
     Panic,
-    /// Nothing: the engine has dropped the work, as when the process stops.
+    /// The work has not returned: the engine has dropped it, as when the process stops.
     Dropped,
 }
 
-/// What the text of a `TryAgain` or `NotDone` response tells the client.
+/// What a `TryAgain` or `NotDone` response tells the client was not done. That may be untrue for the
+/// operation as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Denial {
     #[default]
@@ -115,8 +121,8 @@ pub(crate) enum Objection {
     Invalid,
 }
 
-/// The kind of the run's failure: its first permanent one, or else its last. Each result but `NotDone` and
-/// `NotStarted` has one, which counts only if no response is stored.
+/// The kind of the run's failure: its first permanent failure, or else its last. Every [`WorkResult`] but
+/// `NotDone` and `NotStarted` has a cause, which counts only if no response is stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     /// The same code would fail in the same way.
@@ -136,7 +142,7 @@ pub(crate) enum Stage {
     StillCalling,
     /// A response is committed, by the work itself or as the last write.
     Completed,
-    /// The run has ended without a response, as an earlier verdict on these facts has said.
+    /// The run has ended without a response, and the store has confirmed that last write.
     Released,
     /// Another owner has the key.
     ClaimLost,
@@ -145,44 +151,48 @@ pub(crate) enum Stage {
     Unconfirmed,
 }
 
+/// Everything that the rules need to know about a run. A fact that nobody sets is `false`.
 #[derive(Clone, Copy, Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Facts {
     pub(crate) reached: Reached,
     pub(crate) stage: Stage,
     pub(crate) caller: Caller,
-    /// The client is a relay, which runs a queued job. It obeys a stop and the limit of deaths, like a worker.
+    /// The caller is a relay, which runs a queued job. Like a worker, a relay obeys an operator's stop and
+    /// the limit of crashed runs.
     pub(crate) is_queued: bool,
     pub(crate) prior_record: PriorRecord,
-    /// The owners and the operators' decisions that the operation has had before this run.
+    /// The number of owners and of operators' decisions that the operation has had before this run.
     pub(crate) earlier_owners: u64,
-    /// The request is stored, and a lease may have ended before or during this run. So a worker may have seen the
-    /// operation as abandoned, and be about to claim it.
+    /// The request is stored, and a lease may have ended before or during this run. So a worker may have seen
+    /// the operation as abandoned, and be about to claim it.
     pub(crate) may_be_listed: bool,
 
-    /// The worker's claim has met another operation than the one that it had listed.
+    /// The worker's claim has found another operation under the key than the one that the worker had listed.
     pub(crate) is_other_operation: bool,
-    /// The journal has the note `reported_not_done` of [`EndNote::Failed`].
+    /// The journal says that the client was told that nothing was done; see [`EndNote::Failed`].
     pub(crate) was_reported_not_done: bool,
-    /// The client has sent the request before, and yet the store had no record of it. The engine then writes the
-    /// start record of an at-most-once handler, and runs nothing.
+    /// The client has sent the request before, and yet the store had no record of it. The engine then writes
+    /// the start record of an at-most-once handler, and runs nothing.
     pub(crate) is_record_missing: bool,
-    /// The claim was confirmed only after its caller had got an error. The journal is readable.
+    /// The store confirmed the claim only after the caller had got an error. The journal is readable.
     pub(crate) is_claim_late: bool,
-    /// The journal is sealed with another key, or does not decode. `reached` is what its outside shows.
+    /// The journal is encrypted with another key, or does not decode. `reached` is then what its unencrypted
+    /// part shows.
     pub(crate) is_unreadable: bool,
 
     /// An operator has stopped the operation.
     pub(crate) is_stopped: bool,
-    /// The runs of workers and relays before this one that have neither returned nor added a result.
+    /// How many earlier runs of workers and relays have neither returned nor added a result.
     pub(crate) crashed_runs: u32,
     /// How often a reconciliation has found "did not happen" since the last result.
     pub(crate) not_done_findings: u32,
-    /// The request is above the worker's age limit.
+    /// The request is older than the worker's `max_age`.
     pub(crate) is_old: bool,
-    /// The work has come to a keyed or at-most-once effect that has a result or is open.
+    /// The work has asked for a keyed or at-most-once effect that has a result or is open, and is not voided.
+    /// So money may have moved.
     pub(crate) has_live_call: bool,
-    /// [`may_call`] has said no.
+    /// [`may_call`] has refused a call of this run.
     pub(crate) was_denied_call: bool,
 
     /// The work has asked for an effect of any kind or a step, even one that was recorded or not done.
@@ -195,16 +205,17 @@ pub(crate) struct Facts {
     pub(crate) has_dropped_transaction: bool,
     /// The work has moved its `Operation` into a task that outlives it.
     pub(crate) is_detached: bool,
-    /// One that the engine has met during the run. A call that was not done is none.
+    /// An objection that arose during the run. A call that was definitely not done raises no objection.
     pub(crate) objection: Option<Objection>,
     pub(crate) cause: Option<Cause>,
 
-    /// The response is a 4xx that asks not to be stored. [`interpret`] says whether it is too late for that.
+    /// The response is a 4xx that asks not to be stored. [`interpret`] ignores that wish once an effect or a
+    /// step has begun.
     pub(crate) leaves_key_free: bool,
     pub(crate) denial: Denial,
     /// The work is a job, whose next run may come with another input.
     pub(crate) frees_unused_key: bool,
-    /// The store has not taken the note of an earlier verdict on these facts.
+    /// The write of this run's [`EndNote`] has failed.
     pub(crate) is_note_lost: bool,
 }
 
@@ -215,11 +226,12 @@ pub(crate) enum End {
     Complete,
     /// Any request with this key begins a new operation.
     Free,
-    /// The record is failed. No worker runs it. The same request runs the work again, and another one gets 422.
-    /// The key can be cancelled if [`Reached::is_nothing_done`], counting this run's note.
+    /// The record is failed. No worker runs it. The same request runs the work again, and another one gets
+    /// 422. The key can be cancelled if [`Reached::is_nothing_done`], counting this run's note.
     Fail,
-    /// The operation stays in progress. A retry resumes it, or a worker if the request is stored, and repeats an
-    /// open keyed effect. If an at-most-once effect or handler is open, it is in doubt instead: retries get 409.
+    /// The operation stays in progress. A retry resumes it, or a worker if the request is stored, and repeats
+    /// an open keyed effect. If an at-most-once effect or handler is open, it is in doubt instead: retries
+    /// get 409.
     ReleaseLease,
 }
 
@@ -242,18 +254,21 @@ pub(crate) enum CallerReply {
     Objected(Objection),
 }
 
-/// What the journal gets before the last write.
+/// The note that is added to the journal before the last write of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EndNote {
-    /// The cause, as the last error.
+    /// The cause of the failure, as the operation's last error.
     Error,
-    /// The cause, with which operators see the operation as blocked. Retries and the worker still run it.
+    /// The cause of the failure, with which operators see the operation as blocked. Retries and the worker
+    /// still run the operation.
     Blocked,
-    /// `called` makes the operation [`Reached::PerhapsCalled`]. `reported_not_done` stops a worker that has listed it.
+    /// The record is about to be failed. `called` makes the operation [`Reached::PerhapsCalled`].
+    /// `reported_not_done` keeps a worker that has already listed the operation from running it.
     Failed { called: bool, reported_not_done: bool },
-    /// Only that the run has not died. Every other note says so too, with [`crashed_runs_after`].
+    /// Says only that the run has returned, and so has not crashed. Every other note says that too.
     Returned,
-    /// Blocked, and no worker runs it until an operator or a retry has changed the record.
+    /// The operation is blocked, and no worker runs it until an operator or a client's retry has changed the
+    /// record.
     LeftToPerson(WorkerLimit),
 }
 
@@ -277,11 +292,11 @@ pub(crate) struct Verdict {
 /// After so many earlier owners, work that fails without a new result counts as blocked.
 const BLOCKED_AFTER: u64 = 2;
 pub(crate) const MAX_CRASHED_RUNS: u32 = 3;
-/// From this round on, the operation counts as blocked between its calls.
+/// From this number of findings "did not happen" on, the operation counts as blocked between its calls.
 pub(crate) const BLOCKED_FROM_FINDING: u32 = 3;
 pub(crate) const MAX_NOT_DONE_FINDINGS: u32 = 5;
 
-/// Returns why a worker or a relay that [may start](may_start) must not run the work.
+/// Returns why a worker or a relay must leave the operation to a person, or `None` if it may run the work.
 pub(crate) fn worker_limit(facts: &Facts) -> Option<WorkerLimit> {
     match facts.caller {
         _ if facts.is_queued && facts.is_stopped => Some(WorkerLimit::Stopped),
@@ -296,14 +311,15 @@ pub(crate) fn worker_limit(facts: &Facts) -> Option<WorkerLimit> {
     }
 }
 
-/// Returns whether the work may make a call that is not open. Only the work shows whether a recorded result is
-/// that of a charge, or that of a step or a quote.
+/// Returns whether the work may make a call. A worker makes no first call for an old request. The journal
+/// alone cannot decide this: only the work shows whether a recorded result is that of a charge, or that of a
+/// step or a quote.
 pub(crate) fn may_call(facts: &Facts) -> bool {
     !facts.is_old || facts.has_live_call
 }
 
-/// Returns the minutes from the end of a call to the next one. A provider whose calls fail while its look-up works
-/// may be back in an hour.
+/// Returns the minutes that the worker waits between a failed call and the next one. A provider whose calls
+/// fail while its reconciliation works may be back in an hour.
 pub(crate) fn pause_in_minutes(not_done_findings: u32) -> u64 {
     match not_done_findings {
         3 => 10,
@@ -312,8 +328,8 @@ pub(crate) fn pause_in_minutes(not_done_findings: u32) -> u64 {
     }
 }
 
-/// Returns the deaths that count after a run has returned. Work that has asked for nothing may not have reached
-/// the code that kills.
+/// Returns the count of crashed runs to store after a run has returned. Work that has asked for no effect or
+/// step may not have reached the code that crashes, so the count stays.
 pub(crate) fn crashed_runs_after(facts: &Facts) -> u32 {
     if facts.has_requested_effect { 0 } else { facts.crashed_runs }
 }
@@ -323,12 +339,13 @@ pub(crate) fn is_takeover(facts: &Facts) -> bool {
     facts.earlier_owners > 0 && facts.prior_record != PriorRecord::FailedRecord
 }
 
-/// Returns whether the journal says that this run has died, until the run notes that it has returned.
+/// Returns whether the run is counted as crashed before its work starts. A crashed process can write nothing,
+/// so the run takes the count back when it returns.
 pub(crate) fn counts_crash_in_advance(facts: &Facts) -> bool {
     facts.caller == Caller::Worker || (facts.is_queued && is_takeover(facts))
 }
 
-/// Decides how a run ends whose work has returned. `result` is what [`interpret`] has made of its result.
+/// Decides how a run ends whose work has returned. `result` comes from [`interpret`].
 ///
 /// Only `stage`, `objection` and `is_note_lost` change between the engine's three questions.
 pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
@@ -342,7 +359,7 @@ pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
         Stage::Unconfirmed => return without_write(CallerReply::Unknown),
     }
     let objection = objection(facts, result);
-    // An owner that died may have made a repeatable call too. One that failed has left its own note.
+    // An owner that died may have made a repeatable call too. An owner that failed has left its own note.
     let called = (facts.has_repeatable_call || is_takeover(facts)) && facts.reached < Reached::PerhapsCalled;
     let end = match result {
         WorkResult::Success | WorkResult::Refusal if objection.is_none() => End::Complete,
@@ -351,16 +368,18 @@ pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
         // A worker fails no record, since the client would never hear of it.
         _ if facts.reached.must_finish() || facts.caller == Caller::Worker => End::ReleaseLease,
         WorkResult::NotStarted => End::Free,
-        // Only then is it certain that no provider was called under this key.
+        // Only in a first run without an effect or a step is it certain that no provider was called under
+        // this key.
         WorkResult::NotDone if facts.earlier_owners == 0 && !facts.has_requested_effect => End::Free,
         _ if facts.frees_unused_key && facts.reached.is_nothing_done() && !called => End::Free,
-        // Without its note, the failed record could be cancelled.
+        // Without the note about the call, the failed record could be cancelled.
         _ if called && facts.is_note_lost => End::ReleaseLease,
         _ => End::Fail,
     };
     let note = match end {
         End::ReleaseLease if facts.was_denied_call => Some(EndNote::LeftToPerson(WorkerLimit::Age)),
-        // A worker has counted its run as a death in advance, and a relay would count the next one.
+        // A worker has counted its run as crashed in advance, and a relay would count the next run as
+        // crashed.
         End::ReleaseLease => note_of_cause(facts, result)
             .or((facts.caller == Caller::Worker || facts.is_queued).then_some(EndNote::Returned)),
         End::Fail if called || facts.may_be_listed => {
@@ -368,8 +387,9 @@ pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
         }
         End::Complete | End::Free | End::Fail => None,
     };
-    // A client that reads "not done" may order again, while a worker finishes this operation. Without a stored
-    // request, "an effect was not done" is true and asks for the retry that is needed, but "nothing ran" is false.
+    // A client that reads "not done" may order again, while a worker finishes this operation. Without a
+    // stored request, "an effect was not done" is true and asks for the retry that is needed, but "nothing
+    // ran" is false.
     let is_denied = match facts.denial {
         Denial::Nothing => false,
         Denial::Work => facts.caller == Caller::ClientWithStoredRequest,
@@ -382,10 +402,11 @@ pub(crate) fn decide(facts: &Facts, result: WorkResult) -> Verdict {
     Verdict { end: Some(end), reply, note }
 }
 
-/// Returns what a result of the work means, and whether the start record of an at-most-once handler is withdrawn.
+/// Returns what a result of the work means, and whether the start record of an at-most-once handler is
+/// withdrawn.
 ///
-/// The engine withdraws it before it calls [`decide`]. Then the operation has reached `Nothing` again, unless the
-/// write has failed.
+/// The engine withdraws the start record before it calls [`decide`]. Then the operation has reached `Nothing`
+/// again, unless that write has failed.
 pub(crate) fn interpret(facts: &Facts, result: WorkResult) -> (WorkResult, bool) {
     let is_too_late =
         facts.has_requested_effect || matches!(facts.reached, Reached::Result | Reached::OpenEffect);
@@ -412,10 +433,10 @@ fn objection(facts: &Facts, result: WorkResult) -> Option<Objection> {
     }
 }
 
-/// The reply as long as no response is committed.
+/// Returns the caller's reply if no response is committed.
 fn reply(result: WorkResult, objection: Option<Objection>) -> CallerReply {
     match (result, objection) {
-        // It goes to the code that has called the engine, and is no response for a client.
+        // The work's error goes to the code that has called the engine, and is no response for a client.
         (WorkResult::Error, _) => CallerReply::FromWork,
         (_, Some(Objection::OpenEffect)) => CallerReply::Objected(Objection::OpenEffect),
         // The work may have made a repeatable call.
@@ -429,7 +450,7 @@ fn reply(result: WorkResult, objection: Option<Objection>) -> CallerReply {
 }
 
 fn note_of_cause(facts: &Facts, result: WorkResult) -> Option<EndNote> {
-    // "Not done" is a failure only here, where the operation has to go on.
+    // A note is only written if the operation has to go on, and only then is "not done" a failure.
     let is_not_done =
         result == WorkResult::NotDone || (result == WorkResult::NotStarted && facts.caller == Caller::Worker);
     match facts.cause.or(is_not_done.then_some(Cause::Work))? {
@@ -440,8 +461,8 @@ fn note_of_cause(facts: &Facts, result: WorkResult) -> Option<EndNote> {
     }
 }
 
-/// Returns whether the work may start for this caller. A worker runs only the operation that it has listed, and
-/// not after its client was told that nothing was done.
+/// Returns whether the work may start for this caller. A worker runs only the operation that it has listed,
+/// and not after the client was told that nothing was done.
 pub(crate) fn may_start(facts: &Facts) -> bool {
     facts.caller != Caller::Worker || !(facts.is_other_operation || is_reported_not_done(facts))
 }
@@ -451,8 +472,9 @@ fn is_reported_not_done(facts: &Facts) -> bool {
         || (facts.was_reported_not_done && !facts.reached.must_finish())
 }
 
-/// Decides how a run ends whose work has not started: [`may_start`] or [`worker_limit`] has said no, the journal cannot be
-/// used, the lease is over already, the request `is_record_missing`, or `is_claim_late`.
+/// Decides how a run ends whose work has not started. That happens if [`may_start`] or [`worker_limit`]
+/// refuses the run, if the journal cannot be used, if the lease is over already, and with `is_record_missing`
+/// or `is_claim_late`.
 pub(crate) fn end_without_work(facts: &Facts) -> End {
     match facts.prior_record {
         _ if facts.reached.must_finish() => End::ReleaseLease,
@@ -461,7 +483,8 @@ pub(crate) fn end_without_work(facts: &Facts) -> End {
         _ if facts.is_unreadable && fails_if_unreadable(facts.prior_record, facts.reached) => End::Fail,
         PriorRecord::FreeKey if !may_start(facts) => End::Free,
         _ if !may_start(facts) && is_reported_not_done(facts) => End::Fail,
-        // No start record was written, and the next retry must not take this record for that of the first attempt.
+        // No start record was written, and the next retry must not take this record for that of the first
+        // attempt.
         _ if facts.is_record_missing => End::Free,
         _ => End::ReleaseLease,
     }

@@ -32,18 +32,24 @@ use running::spawn;
 pub use running::{Running, Stop, Task};
 use waits_for::WaitsFor;
 
-/// The time limit of each look-up, and the time for which a lane waits for a handler.
+/// The time limit of each reconciliation, and the time for which a lane waits for a handler.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// What a lane does with its stuck operations.
 enum LaneWork {
-    ReconcileEffect { ask: reconciliation::AskAboutEffect, is_early: bool },
+    /// With `is_early`, it also asks about a keyed effect within its window.
+    ReconcileEffect {
+        ask: reconciliation::AskAboutEffect,
+        is_early: bool,
+    },
     ReconcileHandler(reconciliation::AskAboutHandler),
     Finish(Box<Handler>),
 }
 
 /// A background task for all work that no client waits for. Start one in each process.
 ///
-/// By default it deletes expired records and updates the gauges of stuck operations. Switch on the rest by what it needs:
+/// By default it deletes expired records and updates the gauges of stuck operations. Switch on the rest by
+/// what it needs:
 ///
 /// | for | use |
 /// |---|---|
@@ -54,12 +60,14 @@ enum LaneWork {
 /// | keys that are remembered for longer than their responses | [`keep_answers`](Self::keep_answers) |
 /// | messages in an outbox | [`with`](Self::with) a relay |
 ///
-/// Each effect and each route has a lane of its own. So a provider that is down or hangs holds up only its own operations. After a
-/// failure, an operation is tried again after one minute. Its pauses double up to five minutes. Several processes share the work.
+/// Each effect and each route has a lane of its own. So a provider that is down or hangs holds up only its
+/// own operations. After a failure, an operation is tried again after one minute. Its pauses double up to
+/// five minutes. Several processes share the work.
 ///
 /// # Limits
 ///
-/// The worker leaves an operation to a person, and lists it as [stopped](crate::admin::Stuck::is_stopped), when:
+/// The worker leaves an operation to a person, and lists it as [stopped](crate::admin::Stuck::is_stopped),
+/// when:
 ///
 /// * three of its runs have died without a new result;
 /// * a reconciliation has found five times that its call did not happen;
@@ -92,7 +100,8 @@ pub struct Worker {
     grace: Duration,
     at_once: usize,
     max_age: Duration,
-    /// Held by the run of an operation whose last run has died.
+    /// Held while the worker runs an operation whose last run has crashed, so that such operations run one at
+    /// a time.
     crash_lock: Arc<tokio::sync::Mutex<()>>,
     keep_answers: Option<Duration>,
     keep_decisions: Option<Duration>,
@@ -100,12 +109,14 @@ pub struct Worker {
     pub(crate) job_names: JobNames,
     /// The routes whose handlers store no requests.
     unstored: Vec<String>,
-    /// The handler for all other routes, and the lanes of those that it has met.
+    /// The handler for all other routes. `fallback_lanes` has a lane for each route that this handler was
+    /// needed for.
     fallback: Option<Handler>,
     fallback_lanes: Mutex<HashMap<WaitsFor, Arc<Lane>>>,
     findings: Findings,
     history: Arc<history::History>,
-    /// The routes that nothing finishes, and that are in the log. `None` stands for requests that are not stored.
+    /// The routes that no lane finishes, and that were logged already. `None` stands for requests that are
+    /// not stored.
     warned: Mutex<HashSet<Option<String>>>,
     tasks: Vec<Box<dyn Task>>,
 }
@@ -163,10 +174,11 @@ impl Worker {
         self
     }
 
-    /// Sets how long the lease of an operation must be over before the worker takes it up; default [`Self::GRACE`].
+    /// Sets how long the lease of an operation must be over before the worker takes it up; default
+    /// [`Self::GRACE`].
     ///
-    /// Choose at least the `provider_max_delay` of your policies, and more than your clients take to retry. Stay clearly below the
-    /// shortest window of your providers.
+    /// Choose at least the `provider_max_delay` of your policies, and more than your clients take to retry.
+    /// Stay clearly below the shortest window of your providers.
     #[must_use]
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = grace;
@@ -182,11 +194,11 @@ impl Worker {
         self
     }
 
-    /// Sets the age of a request above which the worker begins no first call, and leaves the operation to a person;
-    /// default [`Self::MAX_AGE`]. The age counts from the first claim, by the store's clock.
+    /// Sets the age of a request above which the worker begins no first call, and leaves the operation to a
+    /// person; default [`Self::MAX_AGE`]. The age counts from the first claim, by the store's clock.
     ///
-    /// Once a keyed or at-most-once call has a result or may have happened, the operation is finished at any age,
-    /// unless that call is voided. idem cannot know which call moves money.
+    /// Once a keyed or at-most-once call has a result or may have happened, the operation is finished at any
+    /// age, unless that call is voided. idem cannot know which call moves money.
     #[must_use]
     pub fn max_age(mut self, age: Duration) -> Self {
         self.max_age = age;

@@ -45,9 +45,9 @@ pub(super) struct Unclaimed<E> {
     pub(super) route: Option<String>,
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) listed: Option<ListedOperation>,
-    /// `None` unless the caller is a relay.
+    /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
     pub(super) crash_lock: Option<Arc<Mutex<()>>>,
-    /// The random number of the engine.
+    /// The random id of the engine.
     pub(super) engine_id: u32,
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
@@ -108,8 +108,9 @@ impl<E: Send + 'static> RunHandle<E> {
 }
 
 impl<E: Send + 'static> Unclaimed<E> {
-    /// Takes a permit, claims the key, and starts the work. If all permits are taken, it only reads, and a
-    /// member waits for one.
+    /// Takes a permit, claims the key, and starts the work. If all permits are taken, this only reads the
+    /// record, since a replay needs no permit. If the key is free, a request that may wait (`member`) then
+    /// waits for a permit.
     pub(super) async fn run(mut self, member: Option<&mut Member>) -> Result<ClaimResult<E>, Error> {
         let group = member.as_ref().map(|member| Arc::clone(&member.group));
         let permit = if self.permit.is_some() { self.permit.take() } else { self.admission.enter()? };
@@ -123,7 +124,7 @@ impl<E: Send + 'static> Unclaimed<E> {
         let permit = if let Some(member) = member
             && member.may_wait()
         {
-            // Without a shield, because a dropped caller must stop waiting.
+            // This wait is not shielded from cancellation, because a dropped caller must stop waiting.
             unclaimed.admission.wait(member.until).await?
         } else {
             None
@@ -189,7 +190,8 @@ impl<E: Send + 'static> Unclaimed<E> {
             ClaimOutcome::Completed(response) => Answer::Replayed(response),
             ClaimOutcome::InDoubt { since } => Answer::InDoubt { since },
             ClaimOutcome::Mismatch => Answer::Mismatch,
-            // An owner renews its lease after a third. So this owner is alive and may finish at any moment.
+            // An owner renews its lease after a third of it. So this owner is alive, and may finish at any
+            // moment.
             ClaimOutcome::InProgress { retry_after } if retry_after >= self.policy.lease_span() / 2 => {
                 IN_PROGRESS
             }

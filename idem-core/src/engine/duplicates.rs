@@ -1,4 +1,5 @@
-//! Requests that wait. The duplicates of a request wait together for its response.
+//! Requests that wait for a permit or a response. The duplicates of a request form a group, in which one
+//! member at a time asks the store.
 
 use std::{
     collections::HashMap,
@@ -25,7 +26,7 @@ use crate::{
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
-/// The same key *and* the same request. One member of its group asks the store at a time.
+/// Identifies a group: the same key *and* the same request.
 type GroupKey = (KeyId, Fingerprints);
 
 type Groups = HashMap<GroupKey, Weak<Group>>;
@@ -53,24 +54,24 @@ pub(super) struct Group {
 /// The progress of the queries.
 #[derive(Debug)]
 pub(super) struct Query {
-    /// The pause before the next query. Set after the store has answered that the request is in progress.
+    /// The pause before the next query. Set after the store has said that the request is in progress.
     pub(super) pause: Option<Duration>,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Outcome {
     Answer(Answer),
-    /// The owner ended without a response and one member took over, or the store does not answer.
+    /// The owner ended without a response and one member took over, or the store does not respond.
     TryAgain,
 }
 
 /// One request in a group.
 pub(super) struct Member {
     pub(super) group: Arc<Group>,
-    /// The end of its wait, for a permit as well as for a response.
+    /// The end of the member's wait, for a permit as well as for a response.
     pub(super) until: Instant,
     outcome: watch::Receiver<Option<Outcome>>,
-    /// Its place among the waiting requests.
+    /// The member's slot among the limited number of waiting requests.
     slot: Option<Acquired>,
     share: Option<Arc<Share>>,
 }
@@ -114,7 +115,7 @@ pub(super) enum Next<'g> {
 }
 
 impl Member {
-    /// Takes a place among the waiting requests. Returns `false` if there is none.
+    /// Takes a slot among the waiting requests. Returns `false` if all slots are taken.
     pub(super) fn may_wait(&mut self) -> bool {
         let slots = &self.group.waiting.slots;
         self.slot = self.slot.take().or_else(|| Acquired::try_acquire(slots, self.share.as_ref()));

@@ -1,4 +1,5 @@
-//! The task of a run: it decides whether the work may start, runs it beside the heartbeat, and ends the run.
+//! The task of a run: decides whether the work may start, runs the work beside the heartbeat, and ends the
+//! run.
 
 use std::{
     panic::AssertUnwindSafe,
@@ -43,7 +44,7 @@ pub(super) struct RunTask<E> {
     /// Whether the request was sent before, so that a record must exist.
     pub(super) resent: bool,
     pub(super) is_restored: bool,
-    /// `None` unless the caller is a relay.
+    /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
     pub(super) crash_lock: Option<Arc<Mutex<()>>>,
     pub(super) work: Work<E>,
 }
@@ -90,7 +91,7 @@ impl<E: 'static> RunTask<E> {
     }
 }
 
-/// `journal` is `None` if it cannot be read.
+/// Returns the facts before the work starts. `journal` is `None` if it cannot be read.
 fn facts_at_start(run: &Run, journal: Option<&Journal>, resent: bool) -> Facts {
     Facts {
         reached: journal.map_or_else(|| encrypted::reached(run.claim.point()), Journal::reached),
@@ -128,7 +129,9 @@ fn refusal(run: &Run, read: Result<Journal, Error>, facts: &Facts) -> Option<Err
     Some(error)
 }
 
-/// Counts a worker's run as a death until it returns, or leaves the operation to a person and returns `false`.
+/// Counts a worker's run as crashed before its work starts, because a crashed process can write nothing. The
+/// end of the run takes the count back. If a limit of the worker is reached, this leaves the operation to a
+/// person instead, and returns `false`.
 async fn count_crash_in_advance(run: &Run) -> Result<bool, Error> {
     let mut progress = run.lock().await;
     let facts = run.facts(&progress);
@@ -142,7 +145,8 @@ async fn count_crash_in_advance(run: &Run) -> Result<bool, Error> {
     run.commit_journal(&mut progress, &name).await.map(|()| true)
 }
 
-/// Takes the count of a death back, since a call may outlast the drain of a process that stops cleanly.
+/// Takes back the crash that was counted in advance. A process that stops cleanly may exit during a call that
+/// outlasts the drain, and that is no crash of the work.
 async fn withdraw_crash_count(run: Arc<Run>) {
     let Ok(mut progress) = run.lock_running().await else { return };
     progress.journal.tries.crashed_runs =
@@ -181,7 +185,8 @@ async fn run_work<E>(run: &Arc<Run>, admission: &Admission, work: Work<E>) -> Re
     }
 }
 
-/// Waits until the engine drops work and this work does not call a provider.
+/// Waits until the engine has to drop the work: the time for the drain is over, and the work is not calling a
+/// provider.
 async fn must_drop_work(run: &Arc<Run>, admission: &Admission) {
     admission.stopping().await;
     run.is_stopping.store(true, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Explains a run that ends without an answer: once in the log, and in the record.
+//! Explains a run that ends without a final response: once in the log, and in the record.
 
 use std::{error::Error as StdError, sync::atomic::Ordering};
 
@@ -27,7 +27,8 @@ pub(super) fn note_misuse(run: &Run, progress: &Progress, facts: &Facts, result:
     }
 }
 
-/// Returns why the run has no answer, in case it gets none. `error` is that of the work, if it can be read.
+/// Returns why the run has no final response, in case none is stored. `error` is the work's error, if it can
+/// be read.
 pub(super) fn explain(
     run: &Run,
     progress: &Progress,
@@ -43,7 +44,8 @@ pub(super) fn explain(
             .and_then(Failure::returned)
             .or(noted)
             .unwrap_or_else(|| of_work("the work returned an error")),
-        // Such as an extractor that refuses a request: the client's mistake is no failure of the service.
+        // An extractor may have refused the request. That is the client's mistake, and no failure of the
+        // service.
         WorkResult::NotDone | WorkResult::NotStarted => noted?,
         WorkResult::TryAgain => {
             noted.unwrap_or_else(|| of_work("the work answered that the client has to retry"))
@@ -61,7 +63,8 @@ pub(super) fn explain(
     })
 }
 
-/// Logs the failure unless that is done already, and writes the note. Returns `false` if that write has failed.
+/// Logs the failure unless that is done already, and writes the note. Returns `false` if that write has
+/// failed.
 pub(super) async fn write_note(
     run: &Run,
     progress: &mut Progress,
@@ -78,7 +81,8 @@ pub(super) async fn write_note(
     if let Some(cause) = cause.as_ref().filter(|_| !keeps_cause) {
         event::cause_not_kept(&run.claim, cause);
     }
-    // Not before the end of the run, because the work may ask for the finding again with another type.
+    // Findings are reopened only at the end of the run, because the work may ask for one again with another
+    // type.
     for (effect, expected) in progress.reopen.drain(..).filter(|_| keeps_cause) {
         if journal.entry(&effect).is_some_and(Entry::is_finding) {
             journal.doubt(&effect, expected, false);

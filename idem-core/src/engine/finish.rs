@@ -24,7 +24,7 @@ pub(super) async fn finish<E: 'static>(
     run: &Arc<Run>,
     mut returned: Returned<E>,
 ) -> Result<Answer, RunError<E>> {
-    // Asked first, because another task drops the operation once its calls are refused.
+    // This is read first, because another task drops the `Operation` once its calls are refused.
     let was_held = run.is_held();
     if !run.close() {
         run.report("left");
@@ -61,8 +61,9 @@ struct Conclusion {
     cause: Option<String>,
 }
 
-/// Writes the journal's note and the last write of a run that has not ended itself. Since each write can fail,
-/// it asks for the verdict before each. `returned` is borrowed exclusively, because its error need not be `Sync`.
+/// Writes the journal's note and the last write of a run that has not ended itself. Since each write can
+/// fail, it asks for the verdict before each. `returned` is borrowed exclusively, because its error need not
+/// be `Sync`.
 async fn write_end<E: 'static>(
     run: &Run,
     progress: &mut Progress,
@@ -77,7 +78,7 @@ async fn write_end<E: 'static>(
     note_misuse(run, progress, &before, result);
     let response = returned.ending().filter(|_| matches!(result, WorkResult::Success | WorkResult::Refusal));
     let final_response = response.and_then(|ending| final_response_of(run, progress, ending));
-    // If this fails, the start records may still be committed, and the verdict assumes that they are.
+    // If this write fails, the start records may still be committed, and the verdict assumes that they are.
     let _ = run.commit_pending(progress).await;
 
     let failure = explain(run, progress, result, returned.error());

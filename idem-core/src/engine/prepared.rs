@@ -83,16 +83,18 @@ impl<'e> Prepared<'e> {
         }
     }
 
-    /// Stores the request with the claim, so that a [`Worker`](crate::worker::Worker) can finish the operation without the client.
+    /// Stores the request with the claim, so that a [`Worker`](crate::worker::Worker) can finish the
+    /// operation without the client.
     ///
-    /// Only the claim that begins an operation stores the request. A resumed operation keeps the request of its first claim.
+    /// Only the claim that begins an operation stores the request. A resumed operation keeps the request of
+    /// its first claim.
     pub fn store_request(mut self, request: impl Into<Option<StoredRequest>>) -> Self {
         self.request = request.into();
         self
     }
 
-    /// Names the kind of the work, such as `POST /charges/{id}`, for an operator who has to decide about it. The name is recorded with the
-    /// first effect.
+    /// Names the kind of the work, such as `POST /charges/{id}`, for an operator who has to decide about it.
+    /// The name is recorded with the first effect.
     pub fn route(mut self, route: impl Into<Option<String>>) -> Self {
         self.route = route.into();
         self
@@ -110,21 +112,24 @@ impl<'e> Prepared<'e> {
         self
     }
 
-    /// Says that the client has sent this request before, so that a record must exist. The default is `false`.
+    /// Says that the client has sent this request before, so that a record must exist. The default is
+    /// `false`.
     ///
-    /// If there is no record, the store may have lost it, or the earlier attempt never arrived. The engine cannot decide this, so
-    /// it runs nothing and puts the operation in doubt. This call returns [`Answer::InProgress`]. Later calls return
-    /// [`Answer::InDoubt`] until a decision.
+    /// If there is no record, the store may have lost it, or the earlier attempt never arrived. The engine
+    /// cannot decide this, so it runs nothing and puts the operation in doubt. This call returns
+    /// [`Answer::InProgress`]. Later calls return [`Answer::InDoubt`] until a decision.
     ///
-    /// A record may also have lost only its last writes. So the work does not start anything that runs at most
-    /// once, unless a decision or a call of this engine has said that it was not done. The work gets
-    /// `EffectUnknown` there, and the operation is in doubt. Keyed and repeatable effects are called as usual.
+    /// A record may also have lost only its last writes. So the work does not start anything that runs at
+    /// most once, unless a decision or a call of this engine has said that it was not done. The work gets
+    /// `EffectUnknown` there, and the operation is in doubt. Keyed and repeatable effects are called as
+    /// usual.
     pub fn resent(mut self, resent: bool) -> Self {
         self.resent = resent;
         self
     }
 
-    /// Sets how long a request waits, at most ten years. The default is zero, because a queue delivers a message again by itself.
+    /// Sets how long a request waits, at most ten years. The default is zero, because a queue delivers a
+    /// message again by itself.
     ///
     /// If the engine is at its [limit](Engine::max_running), a request waits for a permit. A duplicate waits
     /// for the response of the request in progress. This time covers both. At most [`Engine::MAX_WAITING`]
@@ -138,22 +143,25 @@ impl<'e> Prepared<'e> {
         self
     }
 
-    /// Returns [`Answer::Replayed`] with [`StoredResponse::expired`] also for a failed operation whose content was
-    /// dropped for its age. Use it in an adapter that passes the response on to a client.
+    /// Returns [`Answer::Replayed`] with [`StoredResponse::expired`] also for a failed operation whose
+    /// content was dropped for its age. Use it in an adapter that passes the response on to a client.
     ///
-    /// By default such a key gives [`Answer::Mismatch`], because callers acknowledge a replay, and nobody has given that work up.
+    /// By default such a key gives [`Answer::Mismatch`], because callers acknowledge a replay, and nobody has
+    /// given that work up.
     pub fn replay_tombstones(mut self) -> Self {
         self.replays_tombstones = true;
         self
     }
 
-    /// Runs only this operation. If its record is gone, the claim would begin a new operation, which must not run.
+    /// Runs only the operation that a worker has listed. If its record is gone, the claim begins a new
+    /// operation, which must not run.
     pub(crate) fn listed(mut self, operation: ListedOperation) -> Self {
         self.listed = Some(operation);
         self
     }
 
-    /// Runs a job for a relay, which obeys a stop and the limit of deaths, and may have taken its permit already.
+    /// Runs a queued job for a relay, which obeys an operator's stop and the limit of crashed runs. The relay
+    /// may have taken the engine's permit already.
     pub(crate) fn queued(self, permit: Option<Permit>, crash_lock: Arc<Mutex<()>>) -> Self {
         Self { crash_lock: Some(crash_lock), permit, ..self }
     }
@@ -176,7 +184,8 @@ impl<'e> Prepared<'e> {
             Box::new(|operation| Box::pin(async move { work(operation).await.map(Into::into) }));
         let id = self.id.clone();
         let replays_tombstones = self.replays_tombstones;
-        // HTTP handlers share the type of their work, and have a route only if a router gives a pattern.
+        // The hash identifies the handler. All HTTP handlers share the type of their work, so their routes
+        // are hashed too, if the router gives a pattern.
         let names = (&self.route, self.request.as_ref().map(StoredRequest::route));
         let handler = BuildHasherDefault::<DefaultHasher>::new().hash_one((TypeId::of::<F>(), names));
         match self.answer(work, handler).await {
@@ -261,8 +270,8 @@ async fn claim_once<E: Send + 'static>(unclaimed: Unclaimed<E>, span: &Span) -> 
     }
 }
 
-/// Claims the key until it has a response or the time is over. The duplicates of a request take turns, so that
-/// only one of them asks the store.
+/// Claims the key until there is a response or the time is over. The duplicates of a request take turns, so
+/// that only one of them asks the store.
 async fn claim_with_duplicates<E: Send + 'static>(
     engine: &Engine,
     mut unclaimed: Unclaimed<E>,

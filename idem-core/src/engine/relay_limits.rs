@@ -1,4 +1,5 @@
-//! The limits of a queued job: a relay obeys a stop, and counts the runs that kill their process like a worker.
+//! The limits of a queued job: like a worker, a relay obeys an operator's stop, and counts the runs that
+//! crash their process.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,17 +13,18 @@ use crate::{
     verdict::{EndNote, is_takeover, worker_limit},
 };
 
-/// The longest wait for the lock `crash_lock`. The run has its permit and its key meanwhile.
+/// The longest wait for the `crash_lock`. The run holds its permit and its key meanwhile.
 const WAIT: Duration = Duration::from_secs(5);
 
-/// Returns whether a relay may run the job, and otherwise leaves it to a person. `was_left_to_person` says that the record
-/// has that note already.
+/// Returns whether a relay may run the job, and otherwise leaves the job to a person. `was_left_to_person`
+/// says that the record has that note already.
 ///
-/// If the last run never returned, this one counts as a death until it returns, and holds the lock `crash_lock`: one of
-/// the runs that have died together may have killed the others.
+/// If the job's last run never returned, this run counts as crashed until it returns, and holds the
+/// `crash_lock`. Jobs that have crashed together then run one at a time, since one of them may have killed
+/// the process of the others.
 ///
 /// # Errors
-/// Those of a checkpoint. `Unavailable` if the lock stays taken.
+/// The errors of a checkpoint. `Unavailable` if the lock stays taken.
 pub(super) async fn may_run(
     run: &Run,
     crash_lock: Arc<Mutex<()>>,

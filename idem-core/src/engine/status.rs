@@ -19,8 +19,8 @@ impl Engine {
     /// [`Unknown`](KeyStatus::Unknown) does not make a new key safe; [`cancel`](Self::cancel) does.
     ///
     /// # Errors
-    /// `Unavailable` if the store fails or takes longer than [`Policy::SETTLE_WITHIN`]. `Corrupt`. `Invalid` if
-    /// the store does not implement [`key_status`](crate::KeyStore::key_status).
+    /// `Unavailable` if the store fails or takes longer than [`Policy::SETTLE_WITHIN`]. `Corrupt`. `Invalid`
+    /// if the store does not implement [`key_status`](crate::KeyStore::key_status).
     ///
     /// # Cancel safety
     /// Dropping the future has no effect.
@@ -38,9 +38,10 @@ impl Engine {
     /// Cancels a key if nothing was done for it, and returns its status afterwards.
     ///
     /// After [`Cancelled`](KeyStatus::Cancelled), each request with the key is refused, over HTTP with
-    /// [`StoredResponse::cancelled`](crate::StoredResponse::cancelled), and runs nothing, for the retention of
-    /// `policy`, which for a job is 30 days unless it sets one. Any other status means that the request has won, and nothing was changed. A key whose record
-    /// is deleted looks unused, so cancel only within the retention of its first attempt.
+    /// [`StoredResponse::cancelled`](crate::StoredResponse::cancelled), and runs nothing, for the retention
+    /// of `policy`, which for a job is 30 days unless it sets one. Any other status means that the request
+    /// has won, and nothing was changed. A key whose record is deleted looks unused, so cancel only within
+    /// the retention of its first attempt.
     ///
     /// ```
     /// # #[cfg(feature = "__test")] {
@@ -56,8 +57,8 @@ impl Engine {
     /// ```
     ///
     /// # Errors
-    /// `Unavailable` or `Unknown` after the policy's `settle_within`: call it again. `Corrupt`. `Invalid` for a
-    /// wrong policy, or if the store does not implement [`cancel_key`](crate::KeyStore::cancel_key).
+    /// `Unavailable` or `Unknown` after the policy's `settle_within`: call it again. `Corrupt`. `Invalid` for
+    /// a wrong policy, or if the store does not implement [`cancel_key`](crate::KeyStore::cancel_key).
     ///
     /// # Cancel safety
     /// A dropped call may have cancelled the key. The next call says so.
@@ -72,7 +73,7 @@ impl Engine {
     }
 }
 
-/// Refuses an answer that the store has left sealed.
+/// Refuses a response that the store has left encrypted.
 fn readable(status: KeyStatus, call: &'static str) -> Result<KeyStatus, Error> {
     if let KeyStatus::Done(response) = &status
         && let Some(value) = response.sealed_answer()

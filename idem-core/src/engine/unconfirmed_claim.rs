@@ -1,4 +1,4 @@
-//! A claim that may be committed, although no work has started.
+//! A claim whose reply was lost: it may be committed, although no work has started.
 
 use std::sync::Arc;
 
@@ -15,16 +15,18 @@ use crate::{
     verdict::{Facts, end_without_work},
 };
 
-/// The error for its caller. If the claim has stored the request, a worker may still carry it out.
+/// Returns the error for a caller whose work has not started. If the claim has stored the request, a worker
+/// may still carry it out, so the outcome is unknown.
 pub(super) fn not_started(request: &ClaimRequest, message: &'static str) -> Error {
     Error::new(if request.request.is_some() { ErrorKind::Unknown } else { ErrorKind::Unavailable }, message)
 }
 
-/// Finds out in a task what became of a claim with a mark, and frees its key. Otherwise work that never
-/// started would be in doubt. A claim without a mark only holds its key for a lease.
+/// Finds out in a background task what became of a claim that carried a start record, and frees its key.
+/// Otherwise work that never started would be in doubt. A claim without a start record only holds its key for
+/// one lease.
 #[expect(clippy::disallowed_methods, reason = "the permit bounds and drains this task")]
 pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, policy: Policy, permit: Permit) {
-    // A repeat that begins the operation needs no mark.
+    // The repeat carries no start record: if it begins the operation, no call will follow.
     let Some(requested) = request.mark.take() else { return };
     let withdrawing = async move {
         let last = Instant::now() + policy.max_execution;

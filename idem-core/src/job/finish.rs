@@ -19,7 +19,7 @@ impl Worker {
     pub fn job<I: DeserializeOwned + Send + 'static, O>(mut self, job: &Job<I, O>) -> Self {
         let has_own_name = self.job_names.add(&job.name, &job.identity);
         let own = job.with_decode(|_| Ok(()));
-        // Inside the run, so that the record gets the cause of a failure.
+        // The input is decoded inside the run, so that the record gets the cause of a failure.
         let finish = move |op: Operation, json: Bytes| {
             let input = if has_own_name { own.read_input(&json) } else { Err(TWO_JOBS.to_owned()) };
             match input {

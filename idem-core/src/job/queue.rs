@@ -35,12 +35,12 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Returns the message that queues this job. Emit it with your rows: `tx.emit(payout.message(key, input)?)`.
-    /// After the commit, a relay that has [the job](Relay::job) runs it with this key and input.
+    /// Returns the message that queues this job. Emit it with your rows: `tx.emit(payout.message(key,
+    /// input)?)`. After the commit, a relay that has [the job](Relay::job) runs it with this key and input.
     ///
     /// Several messages with one key and input run the job once, for as long as the key is kept. The topic is
-    /// `idem.job.` and the job's name, with `_` for each space. **A relay of idem 0.1.4 or earlier publishes the
-    /// message like an event,** so update all relays first.
+    /// `idem.job.` and the job's name, with `_` for each space. **A relay of idem 0.1.4 or earlier publishes
+    /// the message like an event,** so update all relays first.
     ///
     /// # Errors
     /// [`Invalid`] if [`run`](Self::run) would refuse the name, the key, the input or the policy.
@@ -49,15 +49,15 @@ where
         self.queued(key, input)?.encode()
     }
 
-    /// Like [`message`](Self::message), but the relay runs the job only once `time` has come. A time in the past
-    /// means now. The types of `chrono`, `time` and `jiff` convert into [`SystemTime`].
+    /// Like [`message`](Self::message), but the relay runs the job only once `time` has come. A time in the
+    /// past means now. The types of `chrono`, `time` and `jiff` convert into [`SystemTime`].
     ///
-    /// Postgres and SQLite judge the time by the database's clock, and count the job as waiting only from then on.
-    /// With a store that [knows no delays](Message::not_before), the relay uses its own clock.
+    /// Postgres and SQLite judge the time by the database's clock, and count the job as waiting only from
+    /// then on. With a store that [knows no delays](Message::not_before), the relay uses its own clock.
     ///
-    /// To move a job, [cancel](Self::cancel) it and queue it under a new key. A cancellation is kept for the job's
-    /// retention, so a job that is overdue by more than half of that may run in spite of it. **A relay of idem 0.1.5
-    /// never runs a delayed job,** so update all processes first.
+    /// To move a job, [cancel](Self::cancel) it and queue it under a new key. A cancellation is kept for the
+    /// job's retention, so a job that is overdue by more than half of that may run in spite of it. **A relay
+    /// of idem 0.1.5 never runs a delayed job,** so update all processes first.
     ///
     /// ```no_run
     /// # use std::time::{Duration, SystemTime};
@@ -68,8 +68,8 @@ where
     /// ```
     ///
     /// # Errors
-    /// As for [`message`](Self::message). Also if `time` is more than half of the job's retention away, which is
-    /// 15 days unless [`policy`](Self::policy) sets a longer one.
+    /// As for [`message`](Self::message). Also if `time` is more than half of the job's retention away, which
+    /// is 15 days unless [`policy`](Self::policy) sets a longer one.
     #[doc(alias = "delay", alias = "schedule", alias = "run_at")]
     pub fn message_at(
         &self,
@@ -118,10 +118,11 @@ impl<I, O> Job<I, O> {
 
 impl Relay {
     /// Runs the [messages of this job](Job::message) in place of publishing them. Give the job to the
-    /// [worker](crate::worker::Worker::job) too, which finishes it after a decision, or after the relay's last try.
+    /// [worker](crate::worker::Worker::job) too, which finishes it after a decision, or after the relay's
+    /// last try.
     ///
-    /// A message ends only when its job has ended or is cancelled. [Jobs](Self#jobs) has the other rules. If the
-    /// relay gets two different jobs of one name, it logs an error and lets their messages wait.
+    /// A message ends only when its job has ended or is cancelled. [Jobs](Self#jobs) has the other rules. If
+    /// the relay gets two different jobs of one name, it logs an error and lets their messages wait.
     ///
     /// ```no_run
     /// use idem_core::{Job, outbox::Relay, worker::Worker};
@@ -144,10 +145,11 @@ impl Relay {
         self
     }
 
-    /// Limits how many runs of this job the relay and its clones have at once; at least 1. A run counts until it has
-    /// really ended, also after [`within`](Self::within). Its other messages wait without a try.
+    /// Limits how many runs of this job the relay and its clones have at once; at least 1. A run counts until
+    /// it has really ended, also after [`within`](Self::within). Its other messages wait without a try.
     ///
-    /// By default one job may take all [places](Self::concurrency). Other processes and the worker do not count.
+    /// By default one job may take all [places](Self::concurrency). Other processes and the worker do not
+    /// count.
     ///
     /// ```no_run
     /// # use idem_core::{Job, outbox::Relay};
@@ -181,7 +183,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         let id = self.id_of(queued).map_err(dead)?;
         let request = StoredRequest::new(&*self.name, queued.input.get().to_owned()).map_err(dead)?;
         let named = |cause: &str| self.named(queued, cause);
-        // In a rolling deploy, a newer process may read it.
+        // In a rolling deploy, a newer process may be able to read the input.
         let input = self.read_input(request.data()).map_err(|cause| Miss::Failed(named(&cause)))?;
 
         let work = Arc::clone(&self.work);
@@ -205,7 +207,8 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
             Err(JobError::OtherInput) => Err(Miss::Dead(named(OTHER_INPUT))),
             // The work's error may quote the input.
             Err(_) if encrypts.load(Ordering::Relaxed) => Err(Miss::Failed(named(ENCRYPTED))),
-            // The next deploy may mend wrong code. No error is a hand-over to the worker, which may lack the job.
+            // The next deploy may fix wrong code. No error leaves the job to the worker alone, which may lack
+            // the job.
             Err(error @ (JobError::Retry(_) | JobError::InDoubt | JobError::Invalid(_))) => {
                 Err(Miss::Failed(named(&error.to_string())))
             }

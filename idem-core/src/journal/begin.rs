@@ -67,7 +67,7 @@ impl Journal {
         }
         self.is_extended |= label.input.is_some() || label.reference.is_some();
         let entry = self.entry_for_run(label.name);
-        // An open effect keeps what was said about the call that may have happened.
+        // An open effect keeps the input and the reference of the call that may have happened.
         if entry.open.is_none() {
             (entry.input, entry.reference) = (label.input.map(Into::into), label.reference.map(Into::into));
         }
@@ -75,7 +75,8 @@ impl Journal {
     }
 
     /// Checks that no earlier run has gone on after these entries had failed, as a handler with a fallback
-    /// does. `needs_start_record`: their calls have marks, so a blank entry was not done.
+    /// does. `needs_start_record` says that their calls have start records, so that a blank entry was not
+    /// done.
     ///
     /// # Errors
     /// `EffectNotDone` or `EffectUnknown`, whichever the earlier run got.
@@ -86,7 +87,7 @@ impl Journal {
     ) -> Result<(), Error> {
         let Some(unused) = self.first_unused() else { return Ok(()) };
         let entries = || labels.iter().filter_map(|label| self.entry(label.name));
-        // A void stays owed, whatever came after it.
+        // A pending void has to be made, whatever came after it.
         let has_failed = |entry: &&Entry| entry.is_blank() && !self.pending_voids.contains(&entry.name);
         let Some(failed) = entries().find(has_failed) else { return Ok(()) };
         let is_unknown = |entry: &Entry| {
@@ -101,7 +102,8 @@ impl Journal {
     /// Checks that all these effects, which have no entry yet, may begin.
     ///
     /// # Errors
-    /// `Invalid` if this run has skipped a recorded effect, if they are too many, or if a name is not allowed.
+    /// `Invalid` if this run has skipped a recorded effect, if they are too many, or if a name is not
+    /// allowed.
     pub(crate) fn admit(&self, labels: &[Label<'_>], limits: Limits) -> Result<(), Error> {
         self.check_used()?;
         let effects = self.len() + labels.len();

@@ -19,14 +19,16 @@ pub struct Effect {
 }
 
 impl Effect {
-    /// An effect that may always be repeated. Use this kind to set a value, or when a duplicate is better than a loss.
+    /// An effect that may always be repeated. Use this kind to set a value, or when a duplicate is better
+    /// than a loss.
     ///
     /// No start record is committed before the call.
     pub const fn repeatable() -> Self {
         Self { repeat: Repeat::Always, is_deferred: false }
     }
 
-    /// An effect whose provider recognises a repeat by its idempotency key, for the time `window` after the first call.
+    /// An effect whose provider recognises a repeat by its idempotency key, for the time `window` after the
+    /// first call.
     ///
     /// A start record is committed before each call. The window counts from the first start record. The
     /// effect is repeated only if the call can still arrive within the window. After that, the operation is
@@ -36,8 +38,8 @@ impl Effect {
         Self { repeat: Repeat::Until(window), is_deferred: false }
     }
 
-    /// An effect that is never repeated. Use this kind when a loss is better than a duplicate. If its outcome is unknown, the
-    /// operation is in doubt.
+    /// An effect that is never repeated. Use this kind when a loss is better than a duplicate. If its outcome
+    /// is unknown, the operation is in doubt.
     pub const fn at_most_once() -> Self {
         Self { repeat: Repeat::Never, is_deferred: false }
     }
@@ -159,8 +161,9 @@ impl<T> fmt::Debug for EffectName<T> {
 
 /// The reason why an effect has no result.
 ///
-/// `Fault` does not implement `Error`, so that `?` turns any error into [`Fault::Unknown`], which is the safe choice. Return a
-/// definite refusal, such as a declined card, as a value, which is recorded like any other result.
+/// `Fault` does not implement `Error`, so that `?` turns any error into [`Fault::Unknown`], which is the safe
+/// choice. Return a definite refusal, such as a declined card, as a value, which is recorded like any other
+/// result.
 #[derive(Debug)]
 pub enum Fault {
     /// This call certainly did nothing, as after a refused connection. An earlier call may still have

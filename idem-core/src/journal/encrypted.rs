@@ -1,8 +1,9 @@
 //! The encrypted form of a journal: a plain first line, and then parts.
 //!
-//! The line is `{"v":3,"sealed":true,"route":…}`, so older code takes the data for a newer journal and neither
-//! runs nor decides anything. A part is its kind, its length as a big-endian `u32`, and a sealed value that is
-//! bound to the tag of the part before it. A long journal only appends to its parts, apart from the last one.
+//! The line is `{"v":3,"sealed":true,"route":…}`, so older code takes the data for a newer journal and
+//! neither runs nor decides anything. A part is its kind, its length as a big-endian `u32`, and a sealed
+//! value that is bound to the tag of the part before it. A long journal only appends to its parts, apart from
+//! the last one.
 
 use std::{
     fmt,
@@ -63,7 +64,8 @@ impl Sealer {
         Self { keyring, parts: Mutex::default() }
     }
 
-    /// Seals only what is new in a long journal. The result is as [stable](RecoveryPoint::stable) as the point.
+    /// Seals only what is new in a long journal. The result is as [stable](RecoveryPoint::stable) as the
+    /// point.
     pub(crate) fn seal(&self, id: &KeyId, point: &RecoveryPoint) -> Result<RecoveryPoint, Invalid> {
         let stable = point.stable();
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);

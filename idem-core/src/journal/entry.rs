@@ -3,7 +3,8 @@
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
 
-/// One effect, which is open, has a result, or has only begun. An entry that has only begun keeps its place in the order.
+/// One effect, which is open, has a result, or is blank: it has only begun. A blank entry keeps its position
+/// in the order.
 ///
 /// Stores search the stored bytes, so `result` has to follow `name` in an entry that has one.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -19,25 +20,28 @@ pub(crate) struct Entry {
     pub(super) input: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub(crate) reference: Option<String>,
-    /// How often its provider key was renewed.
+    /// How often the effect's provider key was renewed.
     #[serde(skip_serializing_if = "is_default", default)]
     pub(crate) key: u32,
-    /// The handler has given the call up, and the result only stands in for one.
+    /// The handler has voided the call, and `result` is only a placeholder.
     #[serde(skip_serializing_if = "is_default", default)]
     pub(crate) void: bool,
     /// Stored apart from the entry, since version 1 has no field for it.
     #[serde(skip)]
     pub(crate) note: Option<FindingNote>,
-    /// The last call was not done, as a decision says, or the call itself if it had no mark. Stored like the note.
+    /// The last call was not done. A decision says so, or a repeatable call itself. Stored apart from the
+    /// entry, like `note`.
     #[serde(skip)]
     pub(crate) was_refused: bool,
-    /// It was open and keyed until an order forbade its repeat. Stored like the note.
+    /// The effect was open and keyed until an operator's stop or retry forbade its repeat. Stored apart from
+    /// the entry, like `note`.
     #[serde(skip)]
     pub(crate) was_keyed: bool,
-    /// This run has read or produced the result.
+    /// The work of this run has got the result.
     #[serde(skip)]
     pub(super) is_consumed: bool,
-    /// This run has sent a result, a note, or a mark without a call after it, and the commit is not confirmed.
+    /// This run has sent a result, a note, or a start record without a call after it, and the commit is not
+    /// confirmed.
     #[serde(skip)]
     pub(super) is_unconfirmed: bool,
     /// This run has begun the effect, or begun it again.
@@ -64,7 +68,8 @@ pub(crate) enum Open {
     Never,
 }
 
-/// Says that the result of an effect is a finding that no run has read yet, or that it waits for one.
+/// Says that the result of an effect is a finding that no run has read yet, or that the effect waits for a
+/// finding.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct FindingNote {
@@ -104,17 +109,17 @@ impl Entry {
         self.open.is_none() && self.result.is_none()
     }
 
-    /// Returns whether an earlier owner recorded it, and this run has not asked for it yet.
+    /// Returns whether an earlier owner recorded the effect, and this run has not asked for it yet.
     pub(super) fn is_unused(&self) -> bool {
         !self.is_consumed && !self.is_begun_by_run && !self.is_blank()
     }
 
-    /// Returns whether it has a mark that no call has followed.
+    /// Returns whether the effect has a start record that no call has followed.
     pub(super) fn is_uncalled(&self) -> bool {
         self.is_unconfirmed && self.open.is_some() && self.note.is_none()
     }
 
-    /// Returns whether its stored form can no longer change.
+    /// Returns whether the stored form of the entry can no longer change.
     pub(super) fn is_final(&self) -> bool {
         self.result.is_some() && !self.is_unconfirmed && self.note.is_none()
     }
@@ -127,7 +132,7 @@ impl Entry {
         self.open.is_some() && self.note.as_ref().is_some_and(|note| note.done)
     }
 
-    /// An upper bound for its bytes.
+    /// An upper bound for the bytes of the entry.
     pub(super) fn size(&self) -> usize {
         let label =
             Label { name: &self.name, input: self.input.as_deref(), reference: self.reference.as_deref() };

@@ -29,7 +29,7 @@ use crate::{
 
 /// Precedes the name of the recovery point of a blocked operation, so that a list of names shows it.
 pub(crate) const BLOCKED: &str = "idem:blocked ";
-/// Follows it if no worker runs the operation.
+/// Follows [`BLOCKED`] if no worker runs the operation.
 pub(crate) const STOPPED: &str = "idem:stopped ";
 /// How a journal begins in which a provider key may have been renewed.
 pub(crate) const VERSION_4: &[u8] = b"{\"v\":4,";
@@ -54,7 +54,8 @@ struct Notes {
     effects: BTreeMap<String, FindingNote>,
     #[serde(skip_serializing_if = "is_default")]
     error: Option<String>,
-    /// A number and no flag, so that it is void once an older release has added a result and kept the notes.
+    /// How many results are recorded values. It is a number and no flag, so that it stops matching once an
+    /// older release has added a result and kept the notes.
     #[serde(skip_serializing_if = "is_default")]
     values: usize,
     #[serde(skip_serializing_if = "is_default")]
@@ -89,7 +90,8 @@ impl Frozen {
     }
 }
 
-/// Says why the data cannot be read, if it is encrypted, or a journal of a version that this code does not know.
+/// Says why the data cannot be read, if it is encrypted, or a journal of a version that this code does not
+/// know.
 pub(crate) fn other_version(data: &[u8]) -> Option<String> {
     if let Some(value) = encrypted::sealed(data) {
         return Some(Unopened::NoKey(value).to_string());
@@ -149,7 +151,8 @@ impl Journal {
         })
     }
 
-    /// Returns the next checkpoint. It has the name of the first open effect, so that a worker can tell which provider to ask.
+    /// Returns the next checkpoint. It has the name of the first open effect, so that a worker can tell which
+    /// provider to ask.
     pub(crate) fn point(&mut self, name: &str) -> Result<RecoveryPoint, Error> {
         self.checkpoint += 1;
         let mut name = self

@@ -1,4 +1,4 @@
-//! What a journal notes about the worker's tries, so that their limits hold over all processes.
+//! What a journal notes about the runs of workers and relays, so that their limits hold over all processes.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,31 +8,36 @@ use crate::verdict::{BLOCKED_FROM_FINDING, MAX_CRASHED_RUNS, MAX_NOT_DONE_FINDIN
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Tries {
-    /// A worker adds its run before the work starts, and takes it off when the work has returned.
+    /// The runs that never returned. A worker counts its run before the work starts, and takes the count back
+    /// when the work has returned.
     #[serde(rename = "deaths", skip_serializing_if = "is_default")]
     pub(crate) crashed_runs: u32,
+    /// How often a reconciliation has found "did not happen" since the last result.
     #[serde(rename = "rounds", skip_serializing_if = "is_default")]
     pub(crate) not_done_findings: u32,
-    /// The tries in which something other than the work has responded. The result of a run does not reset
-    /// them, since another process may still lead to a plain handler.
+    /// The worker's tries in which something other than the work has responded, such as a middleware. The
+    /// result of a run does not reset this count, since another process may still route the request to a
+    /// handler without idem.
     #[serde(rename = "misses", skip_serializing_if = "is_default")]
     pub(crate) foreign_responses: u32,
-    /// The last run of a job by a relay or a worker has returned. Each takes this back before it resumes the job.
+    /// The last run of a job by a relay or a worker has returned. A relay or a worker clears this before it
+    /// resumes the job.
     #[serde(rename = "returned", skip_serializing_if = "is_default")]
     pub(crate) has_returned: bool,
-    /// A worker has met a bound. Any later run or decision takes this back, and the next worker judges anew.
+    /// A worker has reached one of its limits. Any later run or decision clears this, and the next worker
+    /// checks the limits anew.
     #[serde(rename = "left", skip_serializing_if = "is_default")]
     pub(crate) is_left_to_person: bool,
     #[serde(rename = "order", skip_serializing_if = "is_default")]
     pub(crate) command: Option<OperatorCommand>,
 }
 
-/// The last time that somebody has stopped the operation, or has let the worker try again.
+/// The last stop or retry of the operation, usually by an operator.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct OperatorCommand {
     pub(crate) stop: bool,
-    /// Who, and why.
+    /// Who has given the command, and why.
     pub(crate) text: String,
     /// Seconds since 1970 by the store's clock, from which the age of the request counts anew.
     pub(crate) at: u64,
@@ -43,7 +48,7 @@ impl Tries {
         self.command.as_ref().is_some_and(|command| command.stop)
     }
 
-    /// An order begins the counts anew.
+    /// Returns the notes after a stop or a retry, which begins the counts anew.
     pub(crate) fn after(&self, command: OperatorCommand) -> Self {
         Self { command: Some(command), has_returned: self.has_returned, ..Self::default() }
     }
@@ -52,7 +57,8 @@ impl Tries {
         (self.crashed_runs, self.not_done_findings) = (0, 0);
     }
 
-    /// Counts a miss, and returns whether the operation is now stopped.
+    /// Counts a response that did not come from the work, and stops the operation at `most` of them. Returns
+    /// whether the operation is stopped.
     pub(crate) fn count_foreign_response(&mut self, most: u32) -> bool {
         self.foreign_responses += 1;
         if self.foreign_responses >= most {
@@ -64,7 +70,8 @@ impl Tries {
 }
 
 impl Journal {
-    /// Notes that a reconciliation has found that none of the open effects happened. `error` is the last one.
+    /// Notes that a reconciliation has found that none of the open effects happened. `error` is the last
+    /// error of the call.
     pub(crate) fn count_not_done_finding(&mut self, error: Option<String>) {
         self.tries.not_done_findings += 1;
         self.error = error;
@@ -97,7 +104,8 @@ impl Journal {
         self.failure.insert(cause).clone()
     }
 
-    /// Returns the name for a checkpoint that adds no entry. Without the keyring, an operator sees only this name.
+    /// Returns the name for a checkpoint that adds no entry. Without the keyring, an operator sees only this
+    /// name.
     pub(crate) fn last_name(&self) -> String {
         self.recorded().last().map_or("settled", |(name, _)| name).to_owned()
     }

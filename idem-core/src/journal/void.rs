@@ -1,11 +1,12 @@
-//! Effects that the handler has given up, and the voids that it owes for them.
+//! Voids: effects that the handler has given up, and the calls that still have to cancel them at the
+//! provider.
 
 use serde_json::value::to_raw_value;
 
 use super::{Entry, HANDLER, Journal, Label, Limits, Open};
 use crate::{Error, error::ErrorKind};
 
-/// Stands in for the result, so that every rule for a recorded effect holds.
+/// The placeholder for the result of a voided effect, so that every rule for a recorded effect holds.
 const VOIDED: &str = "idem:voided";
 
 /// The name of the effect that voids this one.
@@ -39,7 +40,7 @@ impl Journal {
                 self.lifts_repeat_ban |= self.entry_for_run(name).open == Some(Open::Never);
                 self.result(name, marker);
                 (self.entry_for_run(name).void, self.is_version_4) = (true, true);
-                // Now, so that no later entry comes before it.
+                // The void gets its entry at once, so that no later entry comes before it.
                 self.entry_for_run(&void);
                 self.pending_voids.push(void);
             }
@@ -62,7 +63,7 @@ impl Journal {
     }
 }
 
-/// Returns the voids that have no result.
+/// Returns the names of the voids that have no result.
 pub(super) fn pending(effects: &[Entry]) -> Vec<String> {
     let voids = effects.iter().filter(|entry| entry.void).map(|entry| void_of(&entry.name));
     voids.filter(|void| !effects.iter().any(|entry| entry.name == *void && entry.result.is_some())).collect()

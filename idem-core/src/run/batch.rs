@@ -20,7 +20,8 @@ use crate::{
     values::provider_key::ProviderKey,
 };
 
-/// Each checkpoint repeats the marks of all calls in flight, and a crash leaves all of them open.
+/// The limit for `concurrency`. Each checkpoint repeats the start records of all calls in flight, and a crash
+/// leaves all of them open.
 const MAX_CONCURRENCY: usize = 256;
 
 impl Run {
@@ -98,7 +99,8 @@ impl Run {
         failure.map_or_else(|| Ok(results.into_iter().flatten().collect()), Err)
     }
 
-    /// Checks the whole list before its first call, and returns the results and the open effects of earlier runs.
+    /// Checks the whole list before its first call, and returns the results and the open effects of earlier
+    /// runs.
     async fn begin_batch<'a, T: DeserializeOwned + Send>(
         &self,
         labels: &[Label<'a>],
@@ -111,7 +113,8 @@ impl Run {
             self.may_lack_start_record(effect)
                 && !progress.journal.has_reliable_entry(label.name, self.engine_id)
         };
-        // Together, since each doubt costs a decision and a retry.
+        // All doubtful effects are put in doubt together, since each round of doubt costs a decision and a
+        // retry.
         let doubtful: Vec<_> =
             labels.iter().filter(is_start_record_lost).take(MAX_CONCURRENCY).copied().collect();
         for &label in labels {
@@ -137,7 +140,7 @@ impl Run {
                 EntryState::Nothing => Ok(None),
             });
         }
-        // Only now, so that one run reopens all wrong findings.
+        // Errors are returned only after the loop, so that one run reopens all findings that do not decode.
         let results = results.into_iter().collect::<Result<_, _>>()?;
         progress.journal.check_not_passed_over(labels, effect.needs_start_record())?;
         if !new.is_empty() {

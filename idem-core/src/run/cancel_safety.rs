@@ -8,7 +8,8 @@ use std::{
 use tokio::runtime::Handle;
 use tracing::Instrument as _;
 
-/// Runs `work` in the task of its caller. If the caller drops it after the first poll, a new task continues it.
+/// Runs `work` in the task of its caller. If the caller drops it after the first poll, a new task continues
+/// it.
 pub(crate) fn shield<T, F>(work: F) -> impl Future<Output = T> + Send
 where
     T: Send + 'static,
@@ -17,7 +18,8 @@ where
     Shield { work: Some(Box::pin(work.in_current_span())), runtime: None }
 }
 
-/// The work has no task from the start, because most callers stay, and a switch of tasks costs more than a statement in memory.
+/// The work has no task from the start, because most callers stay, and a switch of tasks costs more than a
+/// statement in memory.
 struct Shield<F: Future<Output: Send + 'static> + Send + 'static> {
     work: Option<Pin<Box<F>>>,
     /// Set by the first poll.

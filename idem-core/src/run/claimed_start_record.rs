@@ -1,7 +1,7 @@
-//! The first mark of an operation, if it is committed together with the claim.
+//! The first start record of an operation, if it is committed together with the claim. That saves a commit.
 //!
-//! The journal of the run does not have this mark until the work asks for exactly the same one. Before any
-//! other write it is withdrawn, so the rest of the engine sees a record without a mark.
+//! The journal of the run does not have this start record until the work asks for exactly the same one.
+//! Before any other write the start record is withdrawn, so the rest of the engine sees a record without it.
 
 use tokio::time::Instant;
 
@@ -13,18 +13,19 @@ use crate::{
     store::{Claim, RecoveryPoint, Repeat},
 };
 
-/// A committed mark that no call has followed.
+/// A start record that was committed with the claim, and that no call has followed yet.
 #[derive(Debug)]
 pub(crate) struct ClaimedStartRecord {
-    /// `None` once a withdrawal was sent, which may arrive at any time.
+    /// The checkpoint with the start record. `None` once a withdrawal was sent, because the withdrawal may
+    /// reach the store at any time.
     checkpoint: Option<(RecoveryPoint, Repeat)>,
     /// When the claim was first sent.
     sent: Instant,
-    /// The checkpoint without it. Its number is reserved.
+    /// The checkpoint that withdraws the start record. Its number is reserved.
     blank: RecoveryPoint,
 }
 
-/// Returns the first checkpoint of a run that begins with this effect, if the effect needs a mark.
+/// Returns the first checkpoint of a run that begins with this effect, if the effect needs a start record.
 pub(crate) fn first_start_record(
     name: &str,
     effect: Effect,
@@ -43,7 +44,8 @@ pub(crate) fn first_start_record(
 }
 
 impl ClaimedStartRecord {
-    /// Returns the mark and the blank journal of its run, if the store has written it for this claim.
+    /// Returns the start record and the empty journal of its run, if the store has written `checkpoint` for
+    /// this very claim.
     pub(crate) fn of(
         claim: &Claim,
         checkpoint: Option<(RecoveryPoint, Repeat)>,
@@ -59,7 +61,8 @@ impl ClaimedStartRecord {
 }
 
 impl Progress {
-    /// Takes the early mark in place of this checkpoint if they say the same. Returns when it was sent.
+    /// Uses the claim's start record in place of this checkpoint, if both have the same content. Returns when
+    /// the claim was sent.
     pub(super) fn take_claimed_start_record(
         &mut self,
         point: &RecoveryPoint,
@@ -69,14 +72,16 @@ impl Progress {
             claimed
                 .checkpoint
                 .as_ref()
-                .is_some_and(|checkpoint| checkpoint.0.data() == point.data() && checkpoint.1 == repeat)
+                .is_some_and(|(committed, rule)| committed.data() == point.data() && *rule == repeat)
         };
         self.claimed_start_record.take_if(is_same).map(|claimed| claimed.sent)
     }
 }
 
 impl Run {
-    /// Withdraws the early mark, if there is one. The run must not end with it, so its end `must_commit` this write.
+    /// Withdraws the claim's start record, if the work has not used it. A run that ended with that start
+    /// record would leave a call in doubt that was never made, so the end of a run passes `must_commit` and
+    /// waits out an outage of the store.
     pub(crate) async fn withdraw_claimed_start_record(
         &self,
         progress: &mut Progress,

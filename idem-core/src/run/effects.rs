@@ -1,4 +1,4 @@
-//! Effects: a mark before the call, and the result after it.
+//! Runs an effect: commits a start record, makes the call, and commits the result.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use crate::{
 };
 
 impl Progress {
-    /// Notes a call that may stand, after which the worker finishes a request of any age.
+    /// Notes that the work has asked for a keyed or at-most-once effect that has a result or is open. Money
+    /// may then have moved, so the worker finishes the request at any age.
     pub(super) fn note_live_call(&mut self, name: &str, effect: Effect, state: &EntryState) {
         let is_voided = self.journal.entry(name).is_some_and(|entry| entry.void);
         if effect.needs_start_record() && !is_voided && !matches!(state, EntryState::Nothing) {
@@ -29,7 +30,8 @@ impl Progress {
 }
 
 impl Run {
-    /// Returns the recorded result of an effect, or commits a mark, makes the call and commits the result.
+    /// Returns the recorded result of an effect, or commits a start record, makes the call and commits the
+    /// result.
     ///
     /// `call_permit` is the permit for the call, or `None` if a batch holds it.
     pub(crate) async fn effect<T, F, Fut>(
@@ -59,7 +61,8 @@ impl Run {
                 EntryState::Nothing => None,
             };
             progress.journal.check_not_passed_over(&[label], effect.needs_start_record())?;
-            // Such as a second provider, which would charge while the first charge may stand.
+            // No new call begins before a void has succeeded: a second provider could charge while the first
+            // charge may stand.
             if effect.needs_start_record() && open.is_none() {
                 progress.journal.check_voided()?;
             }
@@ -100,7 +103,8 @@ impl Run {
         Err(error.reported())
     }
 
-    /// The rules that hold before each call of a provider. `earlier` is the start record of an earlier call.
+    /// Asserts the rules that hold before each call of a provider. `earlier` is the start record of an
+    /// earlier call.
     fn assert_may_call(&self, progress: &Progress, name: &str, effect: Effect, earlier: Option<Open>) {
         let entry = || progress.journal.entry(name);
         debug_assert!(
@@ -137,7 +141,7 @@ impl Run {
             let outcome = call(key.repeated(true)).await;
             outcome.map_err(|(Fault::NotDone(why) | Fault::Unknown(why))| Fault::Unknown(why))
         };
-        // This commits the journal before it calls.
+        // The void is an effect of its own, which commits the journal before its call.
         let void = void_of(name);
         let voided = self.effect(Some(call_permit), Label::of(&void), Effect::repeatable(), call).await;
         voided.map_err(|error| error.in_effect(&void))
@@ -147,7 +151,7 @@ impl Run {
         ProviderKey::new(self.claim.id(), self.claim.fingerprint(), name, progress.journal.renewals(name))
     }
 
-    /// Marks the rest of the work as one effect that is never repeated.
+    /// Declares the rest of the work as one effect that is never repeated, and commits its start record.
     pub(crate) async fn at_most_once(&self) -> Result<(), Error> {
         let _call_permit = self.call_permit().await?;
         let mut progress = self.lock_running().await?;
@@ -160,7 +164,7 @@ impl Run {
         if self.may_lack_start_record(Effect::at_most_once()) && !is_decided {
             return Err(self.put_in_doubt(&mut progress, &[Label::of(HANDLER)]).await);
         }
-        // A draining engine must not drop the work after its mark.
+        // A draining engine must not drop the work after its start record.
         if !self.permit(|permit| permit.as_mut().is_some_and(Permit::pin)) {
             return Err(Error::new(ErrorKind::Unavailable, "the engine is draining; nothing ran"));
         }
@@ -170,7 +174,8 @@ impl Run {
         self.commit_start_record(&mut progress, HANDLER, Effect::at_most_once(), None).await
     }
 
-    /// Returns the recorded state of an effect or a step that is about to begin. All earlier writes are confirmed first.
+    /// Returns the recorded state of an effect or a step that is about to begin. All earlier writes are
+    /// confirmed first.
     pub(crate) async fn begin_entry(
         &self,
         progress: &mut Progress,
@@ -189,7 +194,7 @@ impl Run {
         progress.journal.begin(label, self.limits())
     }
 
-    /// Calls [`commit_journal`](Self::commit_journal) if an earlier write is not confirmed. Returns the error for the work.
+    /// Commits the journal again if an earlier write of it is not confirmed. Returns the error for the work.
     pub(crate) async fn commit_pending(&self, progress: &mut Progress) -> Result<(), Error> {
         if !progress.journal.has_unconfirmed_write() {
             return Ok(());
@@ -210,7 +215,7 @@ impl Run {
         Err(report.with_source(error))
     }
 
-    /// Commits the mark that the effect may start. The call may follow at once.
+    /// Commits the start record of an effect, unless the effect needs none. The call may follow at once.
     async fn commit_start_record(
         &self,
         progress: &mut Progress,
@@ -252,7 +257,8 @@ impl Run {
             if let Err(error) = committed {
                 return Err(self.abandon_call(progress, name, first.is_some(), error).await);
             }
-            // A slow mark uses up the window of a keyed effect. Other effects have no window.
+            // A slow commit uses up the window of a keyed effect, so the store is asked again. Other effects
+            // have no window.
             if first == Some(Open::Never) || sent.elapsed() < self.policy.call_within {
                 return Ok(());
             }
@@ -260,7 +266,8 @@ impl Run {
         }
     }
 
-    /// Handles a mark that was not committed, or too late. The effect is not called.
+    /// Gives up a call whose start record was not committed, or was committed too late. `first` says that no
+    /// earlier run has begun the effect. Returns the error for the work.
     async fn abandon_call(&self, progress: &mut Progress, name: &str, first: bool, error: Error) -> Error {
         if first {
             progress.journal.not_called(name);
@@ -279,7 +286,7 @@ impl Run {
         Error::new(kind, message).with_source(error)
     }
 
-    /// Records that nothing was done, even if the caller is dropped.
+    /// Withdraws the start record of a call that was not done, even if the caller is dropped.
     async fn withdraw(self: &Arc<Self>, name: &str, effect: Effect) -> Result<(), Error> {
         let (run, name) = (Arc::clone(self), name.to_owned());
         let withdrawing = async move {
@@ -295,13 +302,14 @@ impl Run {
         shield(withdrawing).await
     }
 
-    /// Commits a checkpoint that confirms results and removes the marks of effects that were not called. Earlier checkpoints that
-    /// arrive late cannot overwrite this one, because its number is higher.
+    /// Commits a checkpoint that confirms results and removes the start records of effects that were not
+    /// called. Earlier checkpoints that arrive late cannot overwrite this one, because its number is higher.
     pub(crate) async fn commit_journal(&self, progress: &mut Progress, name: &str) -> Result<(), Error> {
         self.write_journal(progress, name, true).await
     }
 
-    /// The same, for a checkpoint that may be left to the next sync.
+    /// Like [`commit_journal`](Self::commit_journal). Without `needs_sync`, the store may leave the write to
+    /// its next sync.
     pub(super) async fn write_journal(
         &self,
         progress: &mut Progress,

@@ -1,4 +1,4 @@
-//! The meaning of what the work returned.
+//! What the work returns, and what that means for the operation.
 
 use std::{any::Any, error::Error as StdError};
 
@@ -60,11 +60,12 @@ pub fn is_try_again(status: u16) -> bool {
 pub struct Reported {
     /// The meaning of the response.
     pub ending: Ending,
-    /// The response refuses the request, and counts as [`Ending::NotDone`] unless an effect or a step has begun.
-    /// The default is `false`.
+    /// The response refuses the request, and counts as [`Ending::NotDone`] unless an effect or a step has
+    /// begun. The default is `false`.
     pub leaves_key_free: bool,
-    /// The error that the response reports, if it is not final. While the operation stays in progress, the caller
-    /// gets `Unknown` in place of `Unavailable`, and for a stored request also in place of `EffectNotDone`.
+    /// The error that the response reports, if it is not final. While the operation stays in progress, the
+    /// caller gets `Unknown` in place of `Unavailable`, and for a stored request also in place of
+    /// `EffectNotDone`.
     pub error: Option<ErrorKind>,
 }
 
@@ -118,7 +119,8 @@ impl<E> Returned<E> {
 }
 
 impl<E: 'static> Returned<E> {
-    /// The error type of the work has no bounds, so only the usual ones can be read.
+    /// Returns the work's error if it is a `BoxError` or an `Error`. The error type has no bounds, so other
+    /// types cannot be read.
     pub(crate) fn error(&self) -> Option<&(dyn StdError + 'static)> {
         let Self::Failed(error) = self else { return None };
         let error: &dyn Any = error;
@@ -129,12 +131,12 @@ impl<E: 'static> Returned<E> {
     }
 }
 
-/// A final answer, before or after its commit.
+/// A final response, before or after its commit.
 #[derive(Clone, Debug)]
 pub(crate) struct FinalResponse {
-    /// The answer for the store.
+    /// The part of the response that is stored, and that retries get.
     pub(crate) stored: StoredResponse,
-    /// The answer for the caller. `None` if the engine does not have it.
+    /// The response for this run's caller. `None` if the engine does not have it.
     pub(crate) sent: Option<StoredResponse>,
 }
 

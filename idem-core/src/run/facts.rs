@@ -1,4 +1,4 @@
-//! Gathers what the [verdict](crate::verdict) on a run rests on.
+//! Gathers the facts from which [`verdict`](crate::verdict) decides how a run ends.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -30,7 +30,7 @@ impl Run {
         }
     }
 
-    /// Adds what the run has done so far.
+    /// Returns the facts of the claim, and what the run has done since.
     pub(crate) fn facts(&self, progress: &Progress) -> Facts {
         Facts {
             reached: progress.journal.reached(),
@@ -49,7 +49,8 @@ impl Run {
         }
     }
 
-    /// Lets a failure that has done nothing free the key.
+    /// Makes a failure free the key if nothing was done. Jobs use this, since their next run may have another
+    /// input.
     pub(crate) fn free_if_unused(&self) {
         self.frees_unused_key.store(true, Relaxed);
     }

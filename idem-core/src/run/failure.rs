@@ -1,4 +1,4 @@
-//! Notes the failure of a run, also if the work hides it in an answer.
+//! Notes the failure of a run, also if the work hides the error in a response.
 
 use std::{
     error::Error as StdError,
@@ -12,7 +12,7 @@ use crate::{
 };
 
 impl Run {
-    /// Notes an error on its way to the work, which may hide it in an answer.
+    /// Notes an error before the work gets it, since the work may hide it in a response.
     pub(crate) fn note_error(&self, error: Error) -> Error {
         self.note_failure(Failure::of(&error));
         error.reported()
@@ -46,13 +46,13 @@ tokio::task_local! {
     static CURRENT: Arc<Run>;
 }
 
-/// Logs an error that an adapter turns into an answer, as a failure of the run in this task, unless the
-/// engine logs it anyway. Not a stable interface.
+/// Logs an error that an adapter turns into a response, as a failure of the run in this task, unless the
+/// engine logs the error anyway. Not a stable interface.
 #[doc(hidden)]
 pub fn report_failure(error: &(dyn StdError + 'static)) {
     let Some(failure) = Failure::returned(error) else { return };
     let run = CURRENT.try_with(Arc::clone).ok();
-    // Until the end of the run, its record may still keep the cause.
+    // Until the run has ended, the cause may still be stored in its record.
     match run.as_ref().filter(|run| !run.has_ended.load(Ordering::Relaxed)) {
         Some(run) => event::failed_in(&run.claim, &failure, failure.kind.is_none()),
         None => event::failed(run.as_ref().map(|run| run.claim.id()), &failure, failure.kind.is_none()),
@@ -72,7 +72,8 @@ impl CurrentRun {
         Self(CURRENT.try_with(Arc::clone).ok())
     }
 
-    /// Returns the number of runs so far if a keyed call keeps failing. The worker then needs a pause to ask about it.
+    /// Returns the number of runs so far if a keyed call keeps failing. The worker then needs a pause to ask
+    /// about it.
     pub fn runs_without_finding(&self) -> Option<u64> {
         let run = self.0.as_ref()?;
         run.awaits_finding.load(Ordering::Relaxed).then(|| run.claim.fence().token)

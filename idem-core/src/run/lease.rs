@@ -16,9 +16,9 @@ use crate::{
 
 /// The owner's estimate of its lease, on its own monotonic clock.
 ///
-/// The estimate counts from the time when the claim or the renewal was *sent*, and ends 5 % early because clocks drift. So it
-/// ends before the lease in the store, unless the host was suspended. The estimate only helps to stop early. The fence protects
-/// the record.
+/// The estimate counts from the time when the claim or the renewal was *sent*, and ends 5 % early because
+/// clocks drift. So it ends before the lease in the store, unless the host was suspended. The estimate only
+/// helps to stop early. The fencing token protects the record.
 #[derive(Debug)]
 pub(crate) struct Lease {
     ends: watch::Sender<Option<Instant>>,
@@ -66,8 +66,9 @@ fn end(span: Duration, sent: Instant) -> Instant {
 }
 
 impl Run {
-    /// Renews a claim that has spent half of its lease in a queue. If it were given up, its retry would join the
-    /// same queue, and a backlog would never shrink. The store refuses if another owner has come in between.
+    /// Renews a claim that has spent half of its lease in a queue. If the run gave up, the client's retry
+    /// would join the same queue, and a backlog would never shrink. The store refuses the renewal if another
+    /// owner has come in between.
     pub(crate) async fn renew_late_claim(&self) {
         let span = self.policy.lease_span();
         let waited = self.started.elapsed();
@@ -89,7 +90,8 @@ impl Run {
             next = next.max(ends - span * 2 / 3);
             sleep_until(next.min(ends).min(last)).await;
             let due = Instant::now();
-            // A transaction holds this lock until it has ended. Its row lock prevents a takeover in the meantime.
+            // A transaction holds this lock until it has ended. Its row lock prevents a takeover in the
+            // meantime.
             let Ok(progress) = timeout_at(last, self.lock()).await else { break };
             let now = Instant::now();
             if now >= last {
@@ -104,12 +106,14 @@ impl Run {
                 event::lease_over(&self.claim, false);
                 self.lease.lose();
             } else {
-                // If the lease ended during a transaction, the row lock still protected it, and the store decides whether it can
-                // be renewed. The end of the run waits for this lock, so the renewal has a time limit.
+                // If the lease ended during a transaction, the row lock still protected it, and the store
+                // decides whether it can be renewed. The end of the run waits for this lock, so the renewal
+                // has a time limit.
                 let deadline = if now < ends { ends } else { now + span / 12 };
                 let deadline = deadline.min(now + self.policy.settle_within);
                 let run = Arc::clone(self);
-                // The lock is held until the store has answered. A renewal that arrives after the end would keep the key busy.
+                // The lock is held until the store has replied. A renewal that arrives after the end of the
+                // run would keep the key busy.
                 let renewal = async move {
                     let _progress = progress;
                     run.renew(deadline).await
@@ -127,13 +131,15 @@ impl Run {
         pending().await
     }
 
-    /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in time.
+    /// Renews the lease. The caller holds the lock on the record. Returns whether the store confirmed it in
+    /// time.
     pub(crate) async fn renew(&self, deadline: Instant) -> bool {
         self.renew_for(self.policy.lease_span(), deadline, true).await
     }
 
-    /// Stands in for the heartbeat while the holder of the lock waits for the store. A failure says nothing, since
-    /// the write that the run waits for may have ended the operation.
+    /// Renews the lease in place of the heartbeat, while the holder of the lock waits for the store. A
+    /// failure does not mean that the lease is lost, since the write that the run waits for may have ended
+    /// the operation.
     pub(super) async fn renew_while_waiting(&self) {
         let span = self.policy.lease_span();
         if self.lease.ends_within(span * 2 / 3) {

@@ -1,4 +1,5 @@
-//! Retries on a store that may have lost its last writes, so that a missing mark proves nothing.
+//! Runs on a store that may have lost its last writes, as after an asynchronous failover or a restore. A
+//! missing start record then does not prove that no call was made.
 
 use std::sync::atomic::Ordering;
 
@@ -6,22 +7,24 @@ use super::{Progress, Run};
 use crate::{Effect, Error, error::ErrorKind, event, journal::Label, store::Origin, verdict::Objection};
 
 impl Run {
-    /// Says that an earlier owner may have come further than the record shows.
+    /// Assumes that an earlier owner may have come further than the record shows.
     pub(crate) fn assume_lost_writes(&self) {
         self.assume_repeats();
         let claim = &self.claim;
-        // Only the decision "not done" removes a recovery point. It does not cover an owner who came after it.
+        // Only the decision "not done" removes a journal, and then nothing is missing. But that decision does
+        // not cover an owner who came after it.
         let is_decided =
             claim.checkpoint() > 0 && claim.point().is_none() && claim.origin() != Origin::TakenOver;
         self.may_lack_writes.store(!is_decided, Ordering::Relaxed);
     }
 
-    /// Says that any call may have been made before, also after a decision.
+    /// Assumes that any call may have been made before, also after a decision.
     pub(crate) fn assume_repeats(&self) {
         self.treats_calls_as_repeats.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether such an effect is in doubt unless the journal vouches for it.
+    /// Returns whether a start record of this effect may be lost, so that the effect is in doubt unless the
+    /// journal has a reliable entry for it. Only at-most-once effects are unsafe to repeat.
     pub(super) fn may_lack_start_record(&self, effect: Effect) -> bool {
         effect == Effect::at_most_once() && self.may_lack_writes.load(Ordering::Relaxed)
     }
@@ -35,7 +38,7 @@ impl Run {
         self.treats_calls_as_repeats.load(Ordering::Relaxed)
     }
 
-    /// Marks effects as if they had been called, and returns the error for the work.
+    /// Gives these effects a start record as if they had been called, and returns the error for the work.
     pub(super) async fn put_in_doubt(&self, progress: &mut Progress, labels: &[Label<'_>]) -> Error {
         event::unmarked(self.claim.id(), labels.first().map(|label| label.name));
         for label in labels {

@@ -16,7 +16,8 @@ use crate::{
 
 /// One run of an operation, in the hands of the code that does the work.
 ///
-/// An operation cannot be completed twice, because it is not `Clone` and [`complete`](Self::complete) consumes it.
+/// An operation cannot be completed twice, because it is not `Clone` and [`complete`](Self::complete)
+/// consumes it.
 ///
 /// ```compile_fail,E0382
 /// # use idem_core::{Operation, StoredResponse};
@@ -26,8 +27,8 @@ use crate::{
 /// # Ok(()) }
 /// ```
 ///
-/// Do not move an operation into a task that outlives the work. The run ends when the work returns. Later calls return
-/// `ClaimLost`, and a success that the work has returned is not stored.
+/// Do not move an operation into a task that outlives the work. The run ends when the work returns. Later
+/// calls return `ClaimLost`, and a success that the work has returned is not stored.
 pub struct Operation {
     pub(crate) run: Arc<Run>,
     _handle: Arc<()>,
@@ -77,8 +78,9 @@ impl Operation {
         self.run.note_error(Error::new(ErrorKind::Invalid, cause.to_owned()));
     }
 
-    /// Counts a try of the worker that has not reached the work, but may have run other code. With the last of
-    /// `tries`, it [blocks](Self::block), and no worker runs it again without an operator. Not a stable interface.
+    /// Counts a try of the worker that has not reached the work, but may have run other code. With the last
+    /// of `tries`, it [blocks](Self::block), and no worker runs it again without an operator. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub async fn stop_worker_after(&self, tries: u32, cause: &str) {
         if self.run.lock().await.journal.tries.count_foreign_response(tries) {
@@ -86,8 +88,8 @@ impl Operation {
         }
     }
 
-    /// Waits until another owner may take over the key. This happens if the lease was not renewed in time, if another owner was
-    /// seen, if `max_execution` is over, or if the run has ended.
+    /// Waits until another owner may take over the key. This happens if the lease was not renewed in time, if
+    /// another owner was seen, if `max_execution` is over, or if the run has ended.
     ///
     /// Stop the work then, if you can. A takeover is only possible later, unless the host was suspended.
     ///
@@ -97,22 +99,24 @@ impl Operation {
         self.run.lease.lost().await;
     }
 
-    /// Calls a system outside the database. Over all runs of this operation, the call is repeated only as `effect` allows.
+    /// Calls a system outside the database. Over all runs of this operation, the call is repeated only as
+    /// `effect` allows.
     ///
     /// Before the call, a start record is committed, which says that the effect may have started. An effect
     /// that may always be repeated needs no start record. Then `call` gets the provider key, and its value is
     /// committed and returned. A later run gets the same value without a call. Without a value, the call is
     /// repeated only if `effect` allows a repeat.
     ///
-    /// Postgres and SQLite sync a keyed effect's value with the next commit. If the database crashes in between, a
-    /// later run repeats the call with the same key, as after a crash during the call.
+    /// Postgres and SQLite sync a keyed effect's value with the next commit. If the database crashes in
+    /// between, a later run repeats the call with the same key, as after a crash during the call.
     ///
-    /// `call` has to say whether a failed call may have happened. `?` turns any error into "may have happened". Use
-    /// [`Fault::not_done`] if this call certainly did nothing. Return a definite refusal as a value. If the
-    /// provider may refuse a call before it looks at the key, ask [`ProviderKey::is_repeat`] first.
+    /// `call` has to say whether a failed call may have happened. `?` turns any error into "may have
+    /// happened". Use [`Fault::not_done`] if this call certainly did nothing. Return a definite refusal as a
+    /// value. If the provider may refuse a call before it looks at the key, ask [`ProviderKey::is_repeat`]
+    /// first.
     ///
-    /// Use each name once in an operation. A resumed run has to ask for all recorded effects before it begins a new one or ends.
-    /// So [`record`](Self::record) each decision that rests on live data, and name the
+    /// Use each name once in an operation. A resumed run has to ask for all recorded effects before it begins
+    /// a new one or ends. So [`record`](Self::record) each decision that rests on live data, and name the
     /// [`input`](EffectName::input) of the call. For a list, use [`effects`](Self::effects).
     ///
     /// If a run continues after this effect was not done, such as with another provider, later runs get the
@@ -146,18 +150,21 @@ impl Operation {
     /// ```
     ///
     /// # Errors
-    /// `EffectNotDone`: the effect was definitely not done. `EffectUnknown`: it may have been done, in this run or an earlier
-    /// one. `TooLate`: the window of the provider has no room for a repeat. `ClaimLost`: another owner has the key, the run has
-    /// ended, or the lease may be over. `Unknown`: the value may not be committed. `Corrupt`: a recorded value does not decode.
-    /// `Invalid`: the name or the window is not allowed, the value is too large or cannot be read back, the run
-    /// skipped a recorded effect or has another input, the operation has
-    /// [too many effects](crate::Policy::max_effects), or [`at_most_once`](Self::at_most_once) was called.
+    /// `EffectNotDone`: the effect was definitely not done. `EffectUnknown`: it may have been done, in this
+    /// run or an earlier one. `TooLate`: the window of the provider has no room for a repeat. `ClaimLost`:
+    /// another owner has the key, the run has ended, or the lease may be over. `Unknown`: the value may not
+    /// be committed. `Corrupt`: a recorded value does not decode. `Invalid`: the name or the window is not
+    /// allowed, the value is too large or cannot be read back, the run skipped a recorded effect or has
+    /// another input, the operation has [too many effects](crate::Policy::max_effects), or
+    /// [`at_most_once`](Self::at_most_once) was called.
     ///
     /// # Cancel safety
-    /// If the future is dropped before the call, nothing is called. If it is dropped during the call, the effect may have
-    /// happened. If it is dropped after the call, the value is still committed, and a repeat of this method returns it.
+    /// If the future is dropped before the call, nothing is called. If it is dropped during the call, the
+    /// effect may have happened. If it is dropped after the call, the value is still committed, and a repeat
+    /// of this method returns it.
     ///
-    /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (recovery points, foreign state mutations).
+    /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (recovery points,
+    /// foreign state mutations).
     #[doc(alias = "start record")]
     pub async fn effect<T, F, Fut>(
         &mut self,
@@ -222,7 +229,8 @@ impl Operation {
         F: Fn(I, ProviderKey) -> Fut + Send + Sync + 'a,
         Fut: Future<Output = Result<T, Fault>> + Send + 'a,
     {
-        // Boxed, because the compiler cannot prove `Send` for a future whose type has a closure over references.
+        // Boxed, because the compiler cannot prove `Send` for a future whose type has a closure over
+        // references.
         let list = list.into_iter().map(|(name, item)| (name.into(), item)).unzip();
         let run = &self.run;
         Box::pin(async move {
@@ -234,11 +242,13 @@ impl Operation {
     ///
     /// It first commits that the effect is never called again. From then on, [`effect`](Self::effect) returns
     /// `EffectUnknown` for it without a call, so each later run comes here too. No response is stored, and no
-    /// keyed or at-most-once effect begins, until `call` has returned a value, which is recorded as the result of the effect `void {name}`.
+    /// keyed or at-most-once effect begins, until `call` has returned a value, which is recorded as the
+    /// result of the effect `void {name}`.
     ///
-    /// `call` gets the provider key of the effect that it voids. It is repeated until it returns a value, so a
-    /// repeat must be harmless. It also has to stop a call that is still on its way, or fail until that call
-    /// can no longer arrive. If the provider says that it is too late for a void, return that as a value.
+    /// `call` gets the provider key of the effect that it voids. It is repeated until it returns a value, so
+    /// a repeat must be harmless. It also has to stop a call that is still on its way, or fail until that
+    /// call can no longer arrive. If the provider says that it is too late for a void, return that as a
+    /// value.
     ///
     /// ```
     /// use std::{io, time::Duration};
@@ -259,8 +269,8 @@ impl Operation {
     /// ```
     ///
     /// # Errors
-    /// `EffectUnknown` for each fault of `call`. `Invalid` if the effect has not begun, or has a result. The other
-    /// errors of [`effect`](Self::effect).
+    /// `EffectUnknown` for each fault of `call`. `Invalid` if the effect has not begun, or has a result. The
+    /// other errors of [`effect`](Self::effect).
     ///
     /// # Cancel safety
     /// As for [`effect`](Self::effect). The effect may be given up although the future is dropped.
@@ -288,8 +298,8 @@ impl Operation {
     /// ```
     ///
     /// # Errors
-    /// `Unavailable` or `Unknown`: the value may not be committed. `ClaimLost`, `Corrupt` and `Invalid` as for
-    /// [`effect`](Self::effect).
+    /// `Unavailable` or `Unknown`: the value may not be committed. `ClaimLost`, `Corrupt` and `Invalid` as
+    /// for [`effect`](Self::effect).
     ///
     /// # Cancel safety
     /// If the future is dropped, the value may still be committed, and a repeat of this method returns it.
@@ -300,8 +310,8 @@ impl Operation {
         self.record_with(name, async move || Ok(value)).await
     }
 
-    /// Like [`record`](Self::record), but `read` runs only if no earlier run has recorded its value. So a retry
-    /// does not depend on what the read needs, such as an item that has left the catalogue.
+    /// Like [`record`](Self::record), but `read` runs only if no earlier run has recorded its value. So a
+    /// retry does not depend on what the read needs, such as an item that has left the catalogue.
     ///
     /// ```
     /// # async fn price_of(_: &str) -> std::io::Result<u64> { Ok(500) }

@@ -1,4 +1,4 @@
-//! Commits results and reads them in later runs. The work gets the value that was returned, or an error.
+//! Commits the results of effects and recorded values, and replays them in later runs.
 
 use std::{any::type_name, sync::Arc};
 
@@ -87,8 +87,8 @@ impl Run {
         let committing = async move {
             let mut progress = run.lock_running().await?;
             let journal = &mut progress.journal;
-            // The provider has a keyed result too, so losing it is like a crash during the call. But an operator
-            // may read a record whose lease is over, and decide on that version.
+            // The provider has a keyed result too, so losing it is like a crash during the call. But an
+            // operator may read a record whose lease is over, and decide on that version.
             let is_keyed = called.is_some_and(|effect| matches!(effect.repeat, Repeat::Until(_)));
             let needs_sync = !is_keyed || journal.has_unconfirmed_write() || run.lease.is_over();
             match encoded.and_then(|json| journal.check_room(json.get().len(), run.limits()).map(|()| json)) {
@@ -109,14 +109,16 @@ impl Run {
             }
             Ok((progress, name))
         };
-        // Only a caller that has stayed gets the result. One that was dropped may ask for it again.
+        // The result counts as consumed only if its caller gets it. Work that has dropped the future may ask
+        // for the result again.
         let (mut progress, name) = shield(committing).await?;
         progress.journal.consume(&name);
         Ok(())
     }
 }
 
-/// Decodes the result that an earlier run recorded. A finding that does not decode is asked for again.
+/// Decodes the result that an earlier run recorded. If a finding does not decode, its effect is in doubt
+/// again.
 pub(super) fn replay<T: DeserializeOwned>(
     progress: &mut Progress,
     name: &str,

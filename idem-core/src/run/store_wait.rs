@@ -1,4 +1,5 @@
-//! A run that has done something waits for its store, and goes on without its caller.
+//! Waits out an outage of the store once a run has begun an effect, since what was charged has to be booked.
+//! The caller gets a response meanwhile, and the run goes on without it.
 
 use std::{
     convert::Infallible,
@@ -20,7 +21,7 @@ use crate::{
 /// The pause after an attempt that has failed.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// What a run waits for after its caller has got a response.
+/// What a run is still waiting for when its caller stops waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
     Write,
@@ -28,15 +29,16 @@ pub(crate) enum Stall {
 }
 
 impl Progress {
-    /// Returns whether giving up would leave work unbooked, or leave a doubt about a call that was never made.
+    /// Returns whether the run has to wait for the store: giving up would leave work unbooked, or leave a
+    /// call in doubt that was never made.
     pub(crate) fn must_commit(&self) -> bool {
         if self.is_ending { self.journal.reached() } else { self.journal.reached_by_calls() }.must_finish()
     }
 }
 
 impl Run {
-    /// Sends a write until its outcome is known: for `settle_within`, or until `max_execution` if it `must_commit`.
-    /// The caller holds the lock on the record.
+    /// Sends a write until its outcome is known: for the policy's `settle_within`, or with `must_commit`
+    /// until its `max_execution`. The caller holds the lock on the record.
     ///
     /// # Errors
     /// The errors of [`retry_until_known`].
@@ -66,8 +68,8 @@ impl Run {
         }
     }
 
-    /// Returns whether a write is sent again after `settle_within`. A lease that is over is no reason to stop,
-    /// since the store accepts the write until another owner has come.
+    /// Pauses and returns `true` if a write is to be sent again after `settle_within` has passed. A lease
+    /// that is over is no reason to stop, since the store accepts the write until another owner has come.
     pub(crate) async fn wait_to_write_again(&self, error: &StoreError) -> bool {
         if !self.may_wait_out(error) {
             return false;
@@ -99,9 +101,9 @@ impl Run {
 
 /// How long a store waits for the transaction of a run. Not a stable interface.
 ///
-/// A run without an effect has one attempt. Any other waits until its `max_execution`, unless the engine
-/// stops, or no transaction of the store gets anywhere for a whole lease. Then the run itself may be in the
-/// way, for example with a connection that its handler holds.
+/// A run without an effect has one attempt. Any other run waits until its `max_execution`, unless the engine
+/// stops, or no transaction of the store makes progress for a whole lease. In that case the run itself may be
+/// the obstacle, for example because its handler holds a connection.
 #[doc(hidden)]
 #[derive(Clone)]
 pub struct Patience {
@@ -137,8 +139,8 @@ impl Patience {
         }
     }
 
-    /// Returns whether to try again after this error. `has_moved`: other transactions of the store are open,
-    /// or have ended since the last attempt.
+    /// Pauses and returns `true` if the store should try again after this error. `has_moved` says that other
+    /// transactions of the store are open, or have ended since the last attempt.
     pub async fn tries_again(&mut self, error: &StoreError, has_moved: bool) -> bool {
         let run = &self.run;
         if has_moved {
@@ -166,7 +168,8 @@ impl Patience {
         }
     }
 
-    /// Leaves an attempt the time that it takes by default, so that a short queue still ends in a response.
+    /// Releases the caller after twice `settle_within`. An attempt may take that long by default, so a short
+    /// queue still ends in a response.
     async fn stall_later(&self) -> Infallible {
         sleep_until(self.since + self.run.policy.settle_within * 2).await;
         self.run.stall(Stall::Transaction, None);

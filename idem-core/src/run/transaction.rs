@@ -36,14 +36,14 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 /// lease is not renewed, because a renewal would wait for the lock, and the lock already prevents a takeover.
 /// A draining engine does not drop the work either.
 ///
-/// A database may roll back by itself, as after a deadlock, and then commit each later statement alone. The work
-/// may ignore that error, so the store has to notice it, and write no message, response or checkpoint.
+/// A database may roll back by itself, as after a deadlock, and then commit each later statement alone. The
+/// work may ignore that error, so the store has to notice it, and write no message, response or checkpoint.
 ///
-/// A store on a server has the server end a transaction that is idle for the rest of its lease. Otherwise a frozen
-/// owner holds the key for as long as its connection lasts.
+/// A store on a server has the server end a transaction that is idle for the rest of its lease. Otherwise a
+/// frozen owner holds the key for as long as its connection lasts.
 ///
-/// If this value is dropped, the store has to roll the transaction back. A success that the work returns afterwards does not end
-/// the operation, because its rows are missing.
+/// If this value is dropped, the store has to roll the transaction back. A success that the work returns
+/// afterwards does not end the operation, because its rows are missing.
 pub struct InTransaction {
     run: Arc<Run>,
     progress: ProgressGuard,
@@ -51,13 +51,15 @@ pub struct InTransaction {
 }
 
 impl Operation {
-    /// Moves the operation into a transaction of the store. For store crates: wrap the returned value in a type of your own.
+    /// Moves the operation into a transaction of the store. For store crates: wrap the returned value in a
+    /// type of your own.
     ///
-    /// This method waits for a renewal that is in progress. After that, the lease is not renewed until the transaction has ended.
+    /// This method waits for a renewal that is in progress. After that, the lease is not renewed until the
+    /// transaction has ended.
     ///
     /// # Errors
-    /// `Invalid`: the run skipped a recorded effect or step. `ClaimLost`: the run has ended. `Unknown` or `EffectNotDone`: a
-    /// write of an earlier effect could not be confirmed.
+    /// `Invalid`: the run skipped a recorded effect or step. `ClaimLost`: the run has ended. `Unknown` or
+    /// `EffectNotDone`: a write of an earlier effect could not be confirmed.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect.
@@ -68,14 +70,15 @@ impl Operation {
             .0)
     }
 
-    /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable interface.
+    /// Says that the work has rows to commit, so that a success without them ends nothing. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn expect_transaction(&self) {
         self.run.expects_transaction.store(true, Ordering::Relaxed);
     }
 
-    /// The same as `join_transaction`, for a store that commits the returned checkpoint with the answer, with
-    /// `Repeat::Always`. Not a stable interface.
+    /// The same as `join_transaction`, for a store that commits the returned checkpoint together with the
+    /// response, with `Repeat::Always`. Not a stable interface.
     #[doc(hidden)]
     pub async fn join_transaction_with_results(
         self,
@@ -133,8 +136,8 @@ impl InTransaction {
 
     /// Returns a future that makes the engine drop the work when `lost` returns the reason.
     ///
-    /// Use it for a transaction that can no longer commit, while the work may wait for ever on its connection.
-    /// Poll the future in another task, and drop it before the transaction ends.
+    /// Use it for a transaction that can no longer commit, while the work may wait for ever on its
+    /// connection. Poll the future in another task, and drop it before the transaction ends.
     pub fn stop_when<F>(&self, lost: F) -> impl Future<Output = ()> + Send + use<F>
     where
         F: Future<Output = StoreError> + Send,
@@ -150,9 +153,10 @@ impl InTransaction {
     /// Ends the operation with a response. `commit` gets the response to store, writes it into the record,
     /// and commits.
     ///
-    /// `commit` may outlive its caller, and has to return `ClaimLost` if the record did not match the fence, `Unknown` if the
-    /// commit was sent and may have happened, and another error only if nothing was committed. After `Unknown`, the engine
-    /// repeats the claim with the same attempt id. The claim waits for the end of the transaction and shows its outcome.
+    /// `commit` may outlive its caller, and has to return `ClaimLost` if the record did not match the fence,
+    /// `Unknown` if the commit was sent and may have happened, and another error only if nothing was
+    /// committed. After `Unknown`, the engine repeats the claim with the same attempt id. The claim waits for
+    /// the end of the transaction and shows its outcome.
     ///
     /// # Errors
     /// `RolledBack`: nothing was committed. `ClaimLost`. `Unknown`: the outcome could not be confirmed in
@@ -169,8 +173,9 @@ impl InTransaction {
         self.complete_or_repeat(response, commit, || None::<C>).await
     }
 
-    /// The same for a transaction that the store can run again. If a commit without an answer was rolled back,
-    /// `again` may return the next one. Not a stable interface.
+    /// Like [`complete`](Self::complete), for a transaction that the store can run again. If the reply to a
+    /// commit was lost and the commit was rolled back, `again` may return the next attempt. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub async fn complete_or_repeat<C, A>(
         mut self,
@@ -235,7 +240,8 @@ impl InTransaction {
     /// Returns the run and its lock for the commit. From now on, only the record shows the outcome.
     ///
     /// # Errors
-    /// `ClaimLost` if the work has returned. Then the transaction was moved into another task, and is rolled back.
+    /// `ClaimLost` if the work has returned. Then the transaction was moved into another task, and is rolled
+    /// back.
     fn committing(self) -> Result<(Arc<Run>, ProgressGuard), Error> {
         if self.run.is_closed() {
             let message = "the run has ended; the transaction is rolled back";

@@ -1,4 +1,4 @@
-//! Repeats a call with an unknown outcome until the outcome is known or the time is over.
+//! Repeats a call of the store whose outcome is unknown, until the outcome is known or the time is over.
 
 use std::{panic::AssertUnwindSafe, time::Duration};
 
@@ -19,7 +19,8 @@ const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 /// Sends the same write until its outcome is known or the time `within` is over.
 ///
 /// # Errors
-/// A definite error of the store. When the time is over, `Unknown` if an attempt may have happened, else `Unavailable`.
+/// A definite error of the store. When the time is over, `Unknown` if an attempt may have happened, else
+/// `Unavailable`.
 pub(crate) async fn retry_until_known<T, F, Fut>(
     within: Duration,
     name: &'static str,
@@ -33,18 +34,19 @@ where
     let mut retry = Retry::within(within);
     loop {
         match timeout_at(retry.deadline, catch_panic(name, call())).await {
-            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Ok(value)) => return Ok(value),
             Ok(Err(error)) => retry.after(error).await?,
             Err(_) => retry.after(retry.timed_out(name)).await?,
         }
     }
 }
 
-/// Sends the same claim until its outcome is known. Also returns when the answered claim was sent, because the owner counts its
-/// lease from that time.
+/// Sends the same claim until its outcome is known. Also returns when the last attempt was sent, because the
+/// owner counts its lease from that time.
 ///
-/// A repeat follows after `Unavailable` only if an earlier attempt may have happened. If not, a retry of the client is cheaper
-/// than an open connection. `is_own` says that this caller already had the claim, so an earlier attempt may have happened.
+/// After `Unavailable`, the claim is repeated only if an earlier attempt may have happened. Otherwise a retry
+/// of the client is cheaper than an open connection. `is_own` says that this caller already had the claim, so
+/// an earlier attempt has happened.
 ///
 /// # Errors
 /// The errors of [`retry_until_known`].
@@ -78,9 +80,11 @@ pub(crate) async fn catch_panic<T>(
     })
 }
 
+/// The backoff and the deadline of one repeated call.
 struct Retry {
     deadline: Instant,
     pause: Duration,
+    /// An attempt may have reached the store.
     unknown: bool,
     /// Why the last attempt failed.
     reason: Option<String>,
@@ -91,7 +95,8 @@ impl Retry {
         Self { deadline: Instant::now() + within, pause: FIRST_PAUSE, unknown: false, reason: None }
     }
 
-    /// The deadline has cut an attempt short, which most likely waited for the same thing as the one before.
+    /// Returns the error for an attempt that the deadline has cut short. That attempt most likely waited for
+    /// the same thing as the attempt before, so the error names the earlier reason.
     fn timed_out(&self, name: &'static str) -> StoreError {
         let error = StoreError::new(StoreErrorKind::Unknown, name);
         match &self.reason {

@@ -44,9 +44,9 @@ pub struct Handler {
     engine: Engine,
     policy: Policy,
     work: Work,
-    /// Each run has a clone.
+    /// Each run holds a clone, so the reference count gives the number of runs.
     runs: Arc<()>,
-    /// The policy is not that of the route.
+    /// The handler serves any route, so `policy` is not that of the route.
     is_fallback: bool,
 }
 
@@ -55,10 +55,11 @@ type StartWork = Box<dyn FnOnce(Operation) -> Working + Send>;
 type Working = Pin<Box<dyn Future<Output = Result<Reported, BoxError>> + Send>>;
 
 impl Handler {
-    /// Creates a handler that decodes the stored request and passes it to `work`. Use the engine and the policy of the route.
+    /// Creates a handler that decodes the stored request and passes it to `work`. Use the engine and the
+    /// policy of the route.
     ///
-    /// `decode` runs before the claim. If it fails, the record stays unchanged and is tried again later, because a newer process
-    /// may understand the request.
+    /// `decode` runs before the claim. If it fails, the record stays unchanged and is tried again later,
+    /// because a newer process may understand the request.
     pub fn new<T, D, F, Fut, R, E>(engine: &Engine, policy: Policy, decode: D, work: F) -> Self
     where
         T: Send + 'static,
@@ -113,7 +114,8 @@ impl Handler {
             (seen.lease_until + stuck_for).duration_since(wanted).is_ok_and(|age| age > worker.max_age);
         let returned = worker.history.returned(seen.operation, seen.token);
         let crashed_runs = returned.map_or(tries.crashed_runs, |before| before.min(tries.crashed_runs));
-        // One of the runs that have died together may have killed the others, so these now run one at a time.
+        // Operations that have crashed run one at a time, since one of them may have killed the process of
+        // the others.
         let crash_guard =
             if crashed_runs > 0 { Some(Arc::clone(&worker.crash_lock).lock_owned().await) } else { None };
         // The error may quote the request.
@@ -127,7 +129,8 @@ impl Handler {
             let mut working = work(operation);
             async move {
                 let ended = timeout(limit, &mut working).await;
-                // A handler that hangs for longer does not keep its place.
+                // A handler that hangs for longer no longer counts towards the lane's limit, and frees the
+                // crash lock.
                 drop((running, crash_guard));
                 let ended = match ended {
                     Ok(ended) => ended,
@@ -148,7 +151,8 @@ impl Handler {
             Ok(Answer::Executed(_) | Answer::NotKept | Answer::Replayed(_)) => Ok(true),
             Ok(Answer::InProgress { .. } | Answer::InDoubt { .. } | Answer::Mismatch) => Ok(false),
             Ok(Answer::Unfinished) => Err("the handler gave no final response".into()),
-            // The run has stored or logged the cause.
+            // With encryption, the error is left out because it may quote the request. The run has stored or
+            // logged the cause.
             Err(_) if encrypts.load(Ordering::Relaxed) => Err("the handler failed".into()),
             Err(RunError::Work(error)) => Err(error),
             Err(RunError::Panicked) => Err("the handler panicked".into()),

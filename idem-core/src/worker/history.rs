@@ -1,4 +1,4 @@
-//! What a worker has seen of operations, and their records do not say.
+//! What this worker has seen of operations, beyond what their records say.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -22,8 +22,9 @@ pub(super) struct History(Mutex<HashMap<OperationId, Observed>>);
 struct Observed {
     at: Instant,
     was_stopped: bool,
-    /// The fencing token of its last run here that has returned, and the deaths before that run. While the store is
-    /// away, a run cannot take its own count back.
+    /// The fencing token of the operation's last run that has returned in this process, and the count of
+    /// crashed runs before that run. While the store is unavailable, a run cannot take back the crash that
+    /// was counted for it in advance.
     returned: Option<(u64, u32)>,
 }
 
@@ -42,7 +43,8 @@ impl History {
         self.change(operation, |observed| observed.was_stopped = true);
     }
 
-    /// Returns whether somebody has lifted its stop since the last try, so that it need not wait.
+    /// Returns whether somebody has lifted the operation's stop since the last try, so that the operation
+    /// skips its backoff.
     pub(super) fn is_stop_lifted(&self, stuck: &Stuck) -> bool {
         !stuck.in_doubt
             && !stuck.is_blocked()
@@ -57,7 +59,7 @@ impl History {
         self.change(fence.operation, |observed| observed.returned = Some((fence.token, crashed_runs)));
     }
 
-    /// Returns the deaths before the run with this token, if that has returned.
+    /// Returns the count of crashed runs before the run with this fencing token, if that run has returned.
     pub(super) fn returned(&self, operation: OperationId, token: u64) -> Option<u32> {
         self.all()
             .get(&operation)?

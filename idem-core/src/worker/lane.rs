@@ -1,4 +1,5 @@
-//! The operations that wait for one provider or one route.
+//! A lane: the worker's queue of stuck operations for one effect or one route, with a backoff for those that
+//! fail.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -21,15 +22,16 @@ use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 const FIRST_PAUSE: Duration = Duration::from_mins(1);
 /// After an outage, each operation is tried again within this time.
 const LONGEST_PAUSE: Duration = Duration::from_mins(5);
-/// A pass of a lane ends after so many operations in a row that it did not settle: the provider is away, or another process has
-/// settled them.
+/// A lane gives up its list after so many operations in a row that it could not end: the provider is
+/// unavailable, or another process has ended them.
 const MAX_FAILURES_IN_A_ROW: u32 = 8;
 
 pub(super) struct Lane {
     pub(super) work: LaneWork,
     /// The lock is taken while the lane is busy.
     pub(super) backoff: Arc<Mutex<Backoff>>,
-    /// The number of operations that have failed. They are at the beginning of each list, and must not hide the others.
+    /// The number of operations in backoff. They come first in the store's list, which is made longer by this
+    /// number so that they do not hide the others.
     pub(super) postponed: AtomicU32,
 }
 
@@ -42,7 +44,7 @@ impl Lane {
         Self { work, backoff: Arc::default(), postponed: AtomicU32::new(0) }
     }
 
-    /// Takes up the operations whose turn has come, until too many of them in a row are not settled.
+    /// Reconciles or runs the operations whose backoff is over, until too many in a row have failed.
     pub(super) async fn work(&self, worker: &Worker, backoff: &mut Backoff, mut stuck: Vec<Stuck>) -> Report {
         let at_once = worker.at_once.saturating_sub(self.work.running()).max(1);
         for stuck in stuck.iter().filter(|stuck| worker.history.is_stop_lifted(stuck)) {
@@ -94,7 +96,8 @@ impl Lane {
                 let Some(seen) = worker.reconcile_before_run(seen, stuck).await? else { return Ok(false) };
                 worker.history.note_try(stuck.operation);
                 let finished = with_timeout(handler.finish(worker, seen, stuck.stuck_for)).await;
-                // A person may lift a stop of this try before the next list.
+                // This try may have stopped the operation, and a person may lift that stop before the next
+                // list.
                 if !matches!(finished, Ok(true))
                     && let Ok(Some(now)) = with_timeout(worker.store.find(&stuck.id)).await
                     && Stuck::of(&now, now.lease_until).is_stopped()
@@ -128,11 +131,12 @@ impl LaneWork {
 }
 
 impl Backoff {
-    /// Keeps the operations whose pause is over. Those that have not failed yet come first, from a random place on, because other
-    /// processes have the same list.
+    /// Keeps the operations whose pause is over. Those that have not failed yet come first, from a random
+    /// offset on, because other processes have the same list.
     fn keep_due(&mut self, stuck: &mut Vec<Stuck>) {
         let (now, listed) = (Instant::now(), stuck.iter().map(name).collect::<HashSet<_>>());
-        // An operation is not listed during a try and its grace.
+        // An operation is not listed during a try and the grace period after it, so its backoff is kept for a
+        // while.
         self.0.retain(|name, (at, pause)| now < *at + *pause * 2 || listed.contains(name));
         stuck.retain(|stuck| self.0.get(&name(stuck)).is_none_or(|(at, _)| now >= *at));
         let offset = Uuid::new_v4().as_u128() % (stuck.len().max(1) as u128);

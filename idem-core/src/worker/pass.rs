@@ -12,15 +12,16 @@ use tracing::warn;
 use super::{Lane, Report, WaitsFor, Worker};
 use crate::{admin::Stuck, error::StoreError, event};
 
-/// The operations of one kind that are listed at once. Only their names are read.
+/// The number of stuck operations of one kind that a pass lists. Only their names are read.
 const LISTED: u32 = 1000;
 
 impl Worker {
-    /// Deletes expired records, and takes up each stuck operation whose turn has come. Does not run the tasks of
-    /// [`with`](Self::with).
+    /// Deletes expired records, and takes up each stuck operation whose turn has come. Does not run the tasks
+    /// of [`with`](Self::with).
     ///
     /// # Errors
-    /// The error of the store if it cannot sweep or list. An operation that cannot be settled is tried again later.
+    /// The error of the store if it cannot sweep or list. An operation that cannot be settled is tried again
+    /// later.
     ///
     /// # Cancel safety
     /// Dropping the future loses nothing. Handlers that have started continue in their own tasks.
@@ -70,15 +71,16 @@ impl Worker {
             loop {
                 tokio::select! {
                     () = &mut pause => break,
-                    // A lane that has settled something may have more to do. The others do not wait for it.
+                    // A lane that has ended an operation may have more to do, so the next pass begins at
+                    // once. Busy lanes do not delay it.
                     Some(report) = lanes.next() => if report.settled > 0 { break },
                 }
             }
         }
     }
 
-    /// Lists the stuck operations, and returns the lanes that have one to do. A lane that is still busy with its last list gets no
-    /// other.
+    /// Lists the stuck operations, and returns a future for each lane that has work. A lane that is still
+    /// busy with its last list gets no other.
     async fn due(&self) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
         let postponed = {
             let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);

@@ -15,8 +15,9 @@ impl Worker {
     /// Asks the provider about each effect of this name that is in doubt, and settles it with the finding.
     /// A keyed effect is in doubt only after its window.
     ///
-    /// **A name has to stand for one provider account in the whole table.** A name that is registered twice is left to a
-    /// person. A worker that finishes routes or jobs leaves the stored requests of all others alone.
+    /// **A name has to stand for one provider account in the whole table.** A name that is registered twice
+    /// is left to a person. A worker that finishes routes or jobs leaves the stored requests of all others
+    /// alone.
     ///
     /// A `*` at the end of the name stands for any text, so `pay *` covers the effects of a batch. An exact
     /// name goes before a pattern, and a longer pattern before a shorter one.
@@ -36,11 +37,12 @@ impl Worker {
         self.reconciliation(WaitsFor::pattern(effect.name.into_owned()), work)
     }
 
-    /// Like [`reconcile`](Self::reconcile), and it also asks about a keyed effect within its window, as soon as the
-    /// operation is [blocked](crate::admin::Stuck::is_blocked). Use it for a provider that refuses repeats, or replays its own error.
+    /// Like [`reconcile`](Self::reconcile), and it also asks about a keyed effect within its window, as soon
+    /// as the operation is [blocked](crate::admin::Stuck::is_blocked). Use it for a provider that refuses
+    /// repeats, or replays its own error.
     ///
-    /// The call may then still be under way. `Happened` counts at once, so it must never stand for "nothing found".
-    /// Within the window, no other finding changes anything.
+    /// The call may then still be under way. `Happened` counts at once, so it must never stand for "nothing
+    /// found". Within the window, no other finding changes anything.
     #[must_use]
     pub fn reconcile_early<T, F, Fut>(self, effect: EffectName<T>, ask: F) -> Self
     where

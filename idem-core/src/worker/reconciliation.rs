@@ -1,4 +1,5 @@
-//! Look-ups, which settle operations in doubt, and keyed calls that keep failing.
+//! Reconciliation: asks the provider about operations in doubt and about keyed calls that keep failing, and
+//! stores the findings.
 
 use std::{
     collections::HashMap,
@@ -71,8 +72,8 @@ pub enum Finding<T> {
 }
 
 impl<T> Finding<T> {
-    /// Returns the finding as it is. **It changes no key,** because a reconciliation cannot see whether the last call
-    /// is still under way. An operator gives a new key with [`Doubt::needs_new_key`].
+    /// Returns the finding as it is. **It changes no key,** because a reconciliation cannot see whether the
+    /// last call is still under way. An operator gives a new key with [`Doubt::needs_new_key`].
     #[must_use]
     #[deprecated(
         since = "0.1.5",
@@ -98,9 +99,11 @@ type Asking<T> = Pin<Box<dyn Future<Output = Result<Option<T>, BoxError>> + Send
 pub(super) type AskAboutEffect = Box<dyn Fn(OpenEffect) -> Asking<Box<RawValue>> + Send + Sync>;
 pub(super) type AskAboutHandler = Box<dyn Fn(Record) -> Asking<StoredResponse> + Send + Sync>;
 
-/// The findings about operations that wait for more. A store settles all effects of an operation at once.
+/// The findings about operations that have further open effects. A store settles all effects of an operation
+/// at once.
 ///
-/// They hold for one version of a record, since any write may come from a run that has called again.
+/// A finding holds for one version of a record, since any write may come from a run that has called the
+/// provider again.
 #[derive(Default)]
 pub(super) struct Findings(Mutex<HashMap<(OperationId, u64), ByEffect>>);
 
@@ -145,7 +148,8 @@ impl LaneWork {
 }
 
 impl Worker {
-    /// Looks up each open effect of a record that has no finding yet, and settles them when all have one.
+    /// Asks about each open effect of a record that has no finding yet, and settles the effects when all have
+    /// one.
     ///
     /// Returns `false` if the record has changed, or if it is not in doubt and there is nothing to decide.
     pub(super) async fn reconcile_open_effects(
@@ -191,9 +195,11 @@ impl Worker {
         self.decide(seen, &doubt.counted().resume()?).await
     }
 
-    /// Asks about the open calls of a blocked operation before its next run, and returns the record for that run.
+    /// Asks about the open calls of a blocked operation before its next run, and returns the record for that
+    /// run.
     ///
-    /// In a lane of its own, the question would race with the runs, and each run would void its answer.
+    /// If the reconciliation ran in the effect's lane, it would race with the runs, and each run would
+    /// outdate its finding.
     pub(super) async fn reconcile_before_run(
         &self,
         seen: Record,
@@ -214,7 +220,8 @@ impl Worker {
         Ok(with_timeout(self.store.find(&seen.id)).await?.filter(is_as_decided))
     }
 
-    /// Looks up a whole handler. If it did nothing, this worker runs it if it can, and the next request otherwise.
+    /// Asks about a handler that runs at most once. If the handler did nothing, this worker runs it again if
+    /// it has the route, and the next request does otherwise.
     pub(super) async fn reconcile_open_handler(
         &self,
         seen: &Record,
@@ -235,7 +242,7 @@ impl Worker {
         self.decide(seen, &decision).await
     }
 
-    /// Returns `false` if the record has changed since it was seen.
+    /// Stores a decision. Returns `false` if the record has changed since it was read.
     async fn decide(&self, seen: &Record, decision: &Decision) -> Result<bool, BoxError> {
         let decided = Decided::new("worker", "a look-up asked the provider")?;
         let resolve = || self.store.resolve(seen, decision, &decided, seen.retention());
@@ -254,7 +261,7 @@ impl Worker {
     }
 }
 
-/// Asks the provider. Returns `None` if it did not happen.
+/// Awaits a reconciliation. Returns `None` if the call did not happen.
 async fn await_finding<T>(
     asking: impl Future<Output = Result<Finding<T>, BoxError>> + Send,
 ) -> Result<Option<T>, BoxError> {

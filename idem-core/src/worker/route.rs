@@ -29,15 +29,17 @@ impl Worker {
     /// Finishes the abandoned requests of one route, by calling its wrapped handler with the stored request.
     ///
     /// `route` is the method and the whole pattern of the path, with the prefixes of all routers around it:
-    /// `"POST /v1/payments/{id}/refunds"`. For axum, `state` is that of the router. For actix-web, it is a closure
-    /// that adds the `app_data` to a `ServiceConfig`. The handler's settings have to store requests, as the
-    /// recommended ones do. Otherwise this logs an error.
+    /// `"POST /v1/payments/{id}/refunds"`. For axum, `state` is that of the router. For actix-web, it is a
+    /// closure that adds the `app_data` to a `ServiceConfig`. The handler's settings have to store requests,
+    /// as the recommended ones do. Otherwise this logs an error.
     ///
-    /// No layer of the application runs, so `restore` has to add the extensions that the handler reads. If two
-    /// handlers on one table of keys have the same `route`, give each a name of its own with `completable`.
+    /// No layer of the application runs, so `restore` has to add the extensions that the handler reads. If
+    /// two handlers on one table of keys have the same `route`, give each a name of its own with
+    /// `completable`.
     ///
     /// # Panics
-    /// If `route` has another form, if the worker has this route or name already, or if axum does not accept the path.
+    /// If `route` has another form, if the worker has this route or name already, or if axum does not accept
+    /// the path.
     #[must_use]
     #[track_caller]
     #[doc(alias = "abandoned")]
@@ -89,7 +91,8 @@ impl Worker {
     ///
     /// Prefer [`route`](Self::route), which also works if several services share the table.
     ///
-    /// An operation keeps the retention of its first request. Its other limits are those of the handler's policy.
+    /// An operation keeps the retention of its first request. Its other limits are those of the handler's
+    /// policy.
     #[must_use]
     #[deprecated(
         since = "0.1.5",

@@ -9,16 +9,16 @@ use crate::{
     store::JOB,
 };
 
-/// The effect or the route whose lane has an operation.
+/// What a stuck operation waits for. This is the key of a lane.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum WaitsFor {
     /// The outcome of an effect with this name.
     Effect(String),
     /// The outcome of any effect whose name begins with this text.
     Prefix(String),
-    /// The outcome of a handler that runs at most once.
+    /// The outcome of the at-most-once handler of this route.
     Answer(String),
-    /// A client that does not come back.
+    /// A run of this route or job, whose client does not come back.
     Client(String),
 }
 
@@ -36,15 +36,15 @@ impl WaitsFor {
     }
 }
 
-/// The first open effect, or else the last one.
+/// Returns the name of the first open effect, or else that of the last effect.
 fn effect_of(stuck: &Stuck) -> Option<&str> {
     let point = stuck.point.as_deref().map(|name| name.strip_prefix(BLOCKED).unwrap_or(name));
     point.map(|name| name.strip_prefix(STOPPED).unwrap_or(name))
 }
 
 impl Worker {
-    /// Returns whether the worker names its work, and this is not part of it. Another service may have an effect of
-    /// the same name at another provider.
+    /// Returns whether the worker was given routes or jobs, and this operation belongs to none of them. It
+    /// may belong to another service, which has an effect of the same name at another provider.
     pub(super) fn is_foreign(&self, stuck: &Stuck) -> bool {
         let names_work =
             self.fallback.is_some() || self.lanes.keys().any(|it| matches!(it, WaitsFor::Client(_)));
@@ -55,15 +55,16 @@ impl Worker {
         names_work && stuck.route.as_ref().is_some_and(|route| !is_named(route))
     }
 
-    /// The lane that can ask about a call which keeps failing.
+    /// Returns the lane of `reconcile_early` for a blocked operation, which can ask about a call that keeps
+    /// failing.
     pub(super) fn lane_for_blocked(&self, stuck: &Stuck) -> Option<(WaitsFor, Arc<Lane>)> {
         let effect = effect_of(stuck).filter(|_| stuck.is_blocked())?.to_owned();
         let lane = self.lane_for(&WaitsFor::Effect(effect));
         lane.filter(|(_, lane)| matches!(lane.work, LaneWork::ReconcileEffect { is_early: true, .. }))
     }
 
-    /// The lane with exactly this name, or else the one with the longest prefix of an effect's name, or else a
-    /// new one for a route.
+    /// Returns the lane with exactly this key, or else the lane with the longest prefix of an effect's name,
+    /// or else a lane of the fallback handler for a route.
     pub(super) fn lane_for(&self, wanted: &WaitsFor) -> Option<(WaitsFor, Arc<Lane>)> {
         let fits = self.lanes.iter().filter_map(|(name, lane)| match (name, wanted) {
             (WaitsFor::Prefix(prefix), WaitsFor::Effect(effect)) if effect.starts_with(prefix) => {

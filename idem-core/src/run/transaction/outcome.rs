@@ -17,9 +17,9 @@ use crate::{
     verdict::Objection,
 };
 
-/// The outcome of a transaction whose commit was not answered.
+/// The outcome of a transaction whose commit got no reply.
 pub(super) enum Outcome {
-    /// The operation has ended, with this answer.
+    /// The operation has ended, with this response.
     Ended(StoredResponse),
     /// This owner still has the claim. The number is that of the last committed checkpoint.
     StillOwned(u64),
@@ -51,10 +51,10 @@ impl Run {
         self.note_failed_write(progress, error)
     }
 
-    /// Finds out the outcome of a commit that was not answered, by repeating the claim.
+    /// Finds out the outcome of a commit that got no reply, by repeating the claim.
     ///
-    /// A read is not enough, because it does not see a commit in progress. The claim writes the record, so it waits for the
-    /// transaction that holds the row, and its answer is final.
+    /// A read is not enough, because it does not see a commit in progress. The claim writes the record, so it
+    /// waits for the transaction that holds the row, and its outcome is final.
     pub(super) async fn find_commit_outcome(
         &self,
         progress: &mut Progress,
@@ -75,7 +75,8 @@ impl Run {
                 Ok(Outcome::StillOwned(claim.checkpoint()))
             }
             Ok((ClaimOutcome::Claimed(other), _)) => {
-                // The old operation is gone, and this claim began a new one without a run. If the release fails, the lease ends.
+                // The old operation is gone, and this claim began a new one without a run. If the release
+                // fails, the lease ends.
                 let _ = timeout(within, catch_panic("renew", self.store.renew(&other, Duration::ZERO))).await;
                 Err(self.lost_in_transaction(progress))
             }
@@ -100,7 +101,8 @@ impl Run {
         self.note_failed_write(progress, StoreError::new(StoreErrorKind::ClaimLost, "commit"))
     }
 
-    /// Renews the lease if less than a third is left. [`heartbeat`](Self::heartbeat) does not renew it during a transaction.
+    /// Renews the lease if less than a third is left. [`heartbeat`](Self::heartbeat) does not renew it during
+    /// a transaction.
     pub(super) async fn renew_if_overdue(&self) {
         let span = self.policy.lease_span() / 3;
         if self.lease.ends_within(span) {
@@ -108,7 +110,7 @@ impl Run {
         }
     }
 
-    /// Tells a cache in front of the store to delete its entry, without a delay for the answer.
+    /// Tells a cache in front of the store to delete its entry, without delaying the response.
     #[expect(clippy::disallowed_methods, reason = "no caller waits for this notice, and it may get lost")]
     pub(super) fn notify_store_of_end(&self) {
         let (store, claim) = (Arc::clone(&self.store), Arc::clone(&self.claim));

@@ -102,7 +102,8 @@ impl Operation {
     /// Begins a step, or returns the result that an earlier run committed. For store crates, like
     /// [`join_transaction`](Self::join_transaction).
     ///
-    /// Steps and effects share one set of names and the same limits for their number and the size of a result.
+    /// Steps and effects share one set of names and the same limits for their number and the size of a
+    /// result.
     ///
     /// # Errors
     /// The errors of [`effect`](Self::effect) before its call.
@@ -131,12 +132,14 @@ impl InStep {
         self.inner.claim()
     }
 
-    /// Ends the step with a result. `commit` writes the given checkpoint and commits. Returns the value as later runs get it.
+    /// Ends the step with a result. `commit` writes the given checkpoint and commits. Returns the value as
+    /// later runs get it.
     ///
     /// The rules for `commit` are those of [`InTransaction::complete`].
     ///
     /// # Errors
-    /// The errors of [`InTransaction::complete`]. `Invalid` also if the value is too large or cannot be read back.
+    /// The errors of [`InTransaction::complete`]. `Invalid` also if the value is too large or cannot be read
+    /// back.
     ///
     /// # Cancel safety
     /// The same as for [`InTransaction::complete`].
@@ -151,7 +154,8 @@ impl InStep {
         let (encoded, value) =
             round_trip(&value, owner.policy.max_result).map_err(|why| failed(why.into()))?;
         let journal = &mut self.inner.progress.journal;
-        // Only now, so that a step that fails as it did before gives the work its own error again.
+        // This is checked only after the step's work, so that a step that fails as it did before gives the
+        // handler its own error again.
         if let Err(passed_over) = journal.check_not_passed_over(&[Label::of(&self.name)], true) {
             return Err(failed(Error::new(ErrorKind::RolledBack, ROLLED_BACK).with_source(passed_over)));
         }
