@@ -96,7 +96,8 @@ impl Model {
         attempt.refused && decide(&facts, WorkResult::TryAgain).reply == CallerReply::FromWork
     }
 
-    /// The last write if the handler may not start after this claim. `was_reported_not_done` stands for the journal's note.
+    /// The last write if the handler may not start after this claim. `was_reported_not_done` stands for the
+    /// journal's note.
     pub(crate) fn refusal(
         &self,
         number: Number,

@@ -41,7 +41,7 @@ mod store;
 mod tell;
 #[cfg(test)]
 mod tests;
-#[expect(dead_code, reason = "the model has no HTTP, no notes and no misuse")]
+#[expect(dead_code, unused_imports, reason = "the model has no HTTP, no notes and no misuse")]
 #[path = "../../../../idem-core/src/verdict.rs"]
 mod verdict;
 mod world;

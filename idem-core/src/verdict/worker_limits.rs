@@ -1,0 +1,61 @@
+//! The limits at which a worker or a relay leaves an operation to a person.
+
+use super::facts::{Caller, Facts, is_takeover};
+
+pub(crate) const MAX_CRASHED_RUNS: u32 = 3;
+/// From this number of findings "did not happen" on, the operation counts as blocked between its calls.
+pub(crate) const BLOCKED_FROM_FINDING: u32 = 3;
+pub(crate) const MAX_NOT_DONE_FINDINGS: u32 = 5;
+
+/// Why a worker leaves an operation to a person.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum WorkerLimit {
+    Stopped,
+    Crashes,
+    NotDoneFindings,
+    Age,
+}
+
+/// Returns why a worker or a relay must leave the operation to a person, or `None` if it may run the work.
+pub(crate) fn worker_limit(facts: &Facts) -> Option<WorkerLimit> {
+    match facts.caller {
+        _ if facts.is_queued && facts.is_stopped => Some(WorkerLimit::Stopped),
+        _ if facts.is_queued && facts.crashed_runs >= MAX_CRASHED_RUNS => Some(WorkerLimit::Crashes),
+        Caller::Client | Caller::ClientWithStoredRequest => None,
+        Caller::Worker if facts.is_stopped => Some(WorkerLimit::Stopped),
+        Caller::Worker if facts.crashed_runs >= MAX_CRASHED_RUNS => Some(WorkerLimit::Crashes),
+        Caller::Worker if facts.not_done_findings >= MAX_NOT_DONE_FINDINGS => {
+            Some(WorkerLimit::NotDoneFindings)
+        }
+        Caller::Worker => (facts.is_old && !facts.reached.must_finish()).then_some(WorkerLimit::Age),
+    }
+}
+
+/// Returns whether the work may make a call. A worker makes no first call for an old request. The journal
+/// alone cannot decide this: only the work shows whether a recorded result is that of a charge, or that of a
+/// step or a quote.
+pub(crate) fn may_call(facts: &Facts) -> bool {
+    !facts.is_old || facts.has_live_call
+}
+
+/// Returns the minutes that the worker waits between a failed call and the next one. A provider whose calls
+/// fail while its reconciliation works may be back in an hour.
+pub(crate) fn pause_in_minutes(not_done_findings: u32) -> u64 {
+    match not_done_findings {
+        3 => 10,
+        4 => 60,
+        _ => 0,
+    }
+}
+
+/// Returns the count of crashed runs to store after a run has returned. Work that has asked for no effect or
+/// step may not have reached the code that crashes, so the count stays.
+pub(crate) fn crashed_runs_after(facts: &Facts) -> u32 {
+    if facts.has_requested_effect { 0 } else { facts.crashed_runs }
+}
+
+/// Returns whether the run is counted as crashed before its work starts. A crashed process can write nothing,
+/// so the run takes the count back when it returns.
+pub(crate) fn counts_crash_in_advance(facts: &Facts) -> bool {
+    facts.caller == Caller::Worker || (facts.is_queued && is_takeover(facts))
+}
