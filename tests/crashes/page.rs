@@ -1,6 +1,8 @@
 //! Generates the first table of twice.md from the results of the test, and checks that the page is current.
 
-use std::{collections::BTreeSet, env, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
+
+use expect_test::expect_file;
 
 use crate::{
     case::{Point, points},
@@ -8,25 +10,18 @@ use crate::{
 };
 
 const DOCS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference");
-const COMMAND: &str = "IDEM_WRITE_TWICE=1 cargo test -p idem-tests --test crashes";
 const HEAD: &str = "| the process dies | repeatable | keyed | at most once |\n|---|---|---|---|\n";
 
 /// The result at each point, by the kind of the effect.
 pub(crate) type Outcomes = [Vec<(Point, &'static str)>; 3];
 
-/// Compares the table on the page with the results, or writes the table if the environment variable asks for it.
+/// Compares the table on the page with the results, or writes it if `UPDATE_EXPECT` is set.
 pub(crate) fn check_table(outcomes: &Outcomes) {
     let path = Path::new(DOCS).join("twice.md");
     let page = fs::read_to_string(&path).unwrap();
     let (before, rest) = page.split_once(HEAD).expect("twice.md has the table's head");
     let end = rest.find("\n\n").map_or(rest.len(), |end| end + 1);
-    let (found, after) = rest.split_at(end);
-    let expected = table(outcomes);
-    if env::var_os("IDEM_WRITE_TWICE").is_some() {
-        fs::write(path, [before, HEAD, &expected, after].concat()).unwrap();
-    } else {
-        assert!(found == expected, "write twice.md again with `{COMMAND}`; the table is\n{HEAD}{expected}");
-    }
+    expect_file![path].assert_eq(&[before, HEAD, &table(outcomes), &rest[end..]].concat());
 }
 
 /// One row for each group of neighbouring points with the same result.
