@@ -26,7 +26,7 @@ use crate::{
     response::judge::Judge,
     run::{
         slot::Slot,
-        visit::{Visit, missed, without_client},
+        worker_request::{Visit, missed, without_client},
     },
     stored::{captured::decode, rebuilt::Rebuilt, trace},
 };

@@ -1,7 +1,7 @@
 //! The type that wraps handlers, and its settings.
 
 mod fingerprints;
-pub(crate) mod first_mark;
+pub(crate) mod start_record;
 mod stored;
 
 use std::{
@@ -16,7 +16,7 @@ use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints
 
 use crate::{
     discovery::Wiring,
-    idempotency::first_mark::FirstMark,
+    idempotency::start_record::FirstMark,
     problem::rejection::Style,
     request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };

@@ -14,12 +14,12 @@ use tower::{Layer, Service};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
-    meaning::ending_with,
+    ending_override::ending_with,
     response::refusal::overrule,
     run::{
         Failed, boxed,
         slot::{NOT_LAYERED, Slot},
-        visit::missed,
+        worker_request::missed,
     },
 };
 

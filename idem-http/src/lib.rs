@@ -102,7 +102,7 @@
 )]
 
 // The floors, from the bottom up. Each imports only from those before it.
-mod meaning;
+mod ending_override;
 
 mod problem;
 

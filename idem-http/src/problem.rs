@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::{
     Rejection,
-    meaning::{Meaning, ending_with},
+    ending_override::{Meaning, ending_with},
 };
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.

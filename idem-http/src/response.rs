@@ -2,8 +2,8 @@
 
 pub(crate) mod body;
 pub(crate) mod buffer;
+pub(crate) mod headers;
 pub(crate) mod judge;
-pub(crate) mod keep;
 pub(crate) mod refusal;
 pub(crate) mod replay;
 #[cfg(any(feature = "actix", feature = "axum"))]

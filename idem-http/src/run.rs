@@ -4,7 +4,7 @@ pub(crate) mod admit;
 pub(crate) mod slot;
 #[cfg(any(feature = "actix", feature = "axum"))]
 pub(crate) mod status;
-pub(crate) mod visit;
+pub(crate) mod worker_request;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -21,8 +21,8 @@ use tokio::sync::oneshot;
 
 use crate::{
     Idempotency, Rejection,
+    ending_override::Meaning,
     idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
-    meaning::Meaning,
     problem::rejection::pause_after_runs,
     request::{budget::Reservation, route::route, upload},
     response::{body::ResponseBody, judge::Judge, replay},

@@ -4,11 +4,11 @@
 mod checkpoints;
 pub(crate) mod clock;
 pub(crate) mod error;
+mod fairness;
 pub(crate) mod files;
 pub(crate) mod meta;
 pub(crate) mod pools;
 mod rewrite;
-mod turns;
 mod version;
 pub(crate) mod write;
 

@@ -20,7 +20,7 @@ use crate::{
     Problem, Rejection, Reply, ResponseBody,
     problem::Boxed,
     request::route::Pattern,
-    run::{slot::Slot, visit::FixedHead},
+    run::{slot::Slot, worker_request::FixedHead},
 };
 
 /// Our extensions of an answer, inside those of actix-web.

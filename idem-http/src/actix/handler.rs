@@ -8,7 +8,7 @@ use idem_core::{Effect, Operation, engine::Ending};
 
 use super::{Idempotency, convert, local::Call};
 use crate::{
-    Rejection, idempotency::first_mark::FirstMark, meaning::Meaning, problem::rejection::Style,
+    Rejection, ending_override::Meaning, idempotency::start_record::FirstMark, problem::rejection::Style,
     response::refusal::refused, run::Failed,
 };
 

@@ -12,8 +12,8 @@ use idem_core::{Effect, Operation, engine::Ending};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
-    idempotency::first_mark::FirstMark,
-    meaning::Meaning,
+    ending_override::Meaning,
+    idempotency::start_record::FirstMark,
     response::refusal::refused,
     run::{Failed, boxed},
 };

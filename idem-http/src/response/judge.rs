@@ -13,13 +13,13 @@ use idem_core::{
 
 use crate::{
     IDEMPOTENT_REPLAYED, Idempotency, Rejection,
+    ending_override::Meaning,
     idempotency::Settings,
-    meaning::Meaning,
     request::header::media_type,
     response::{
         body::{ResponseBody, Rest},
         buffer::{Buffered, buffer_response},
-        keep::{explains_status, is_stored},
+        headers::{explains_status, is_stored},
     },
 };
 

@@ -4,7 +4,7 @@ use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
 #[cfg(any(feature = "actix", feature = "axum"))]
 use {
-    crate::{meaning::ending_with, problem::rejection::Style},
+    crate::{ending_override::ending_with, problem::rejection::Style},
     bytes::Bytes,
     http::Response,
     idem_core::engine::Ending,

@@ -7,7 +7,7 @@ use idem_core::{StoredResponse, engine::is_try_again};
 use crate::{
     Rejection,
     idempotency::Settings,
-    response::keep::{FRAMING, is_stored},
+    response::headers::{FRAMING, is_stored},
 };
 
 /// The response headers that scripts in a browser need. List them as exposed headers in a CORS layer.

@@ -3,7 +3,7 @@
 use http::Response;
 use idem_core::engine::Completed;
 
-use crate::meaning::ending_with;
+use crate::ending_override::ending_with;
 #[cfg(feature = "axum")]
 use {
     crate::response::judge,

@@ -13,7 +13,7 @@ use crate::{
     request::{budget::Reservation, header::media_type, upload},
     run::{
         slot::Slot,
-        visit::{LAYERED_TWICE, Visit},
+        worker_request::{LAYERED_TWICE, Visit},
     },
 };
 

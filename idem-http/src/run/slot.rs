@@ -8,7 +8,7 @@ use std::{
 use http::Extensions;
 use idem_core::Operation;
 
-use super::visit::Visit;
+use super::worker_request::Visit;
 use crate::Rejection;
 
 /// Takes the operation of a request, for a service inside a [resumable layer](crate::IdempotencyLayer::resumable). Returns `None`

@@ -30,9 +30,9 @@ use super::{
     Bound, Database, POLL,
     clock::{self, Reading},
     error::Failure,
+    fairness::Turns,
     meta::Meta,
     pause,
-    turns::Turns,
 };
 
 /// SQLite's own waiters only poll for the lock. While the application has a connection, a busy store lets go
