@@ -38,7 +38,7 @@ use actix_web::{
 use futures_util::future::LocalBoxFuture;
 use idem_core::{Engine, Scope};
 
-use crate::run::status::Question;
+use crate::run::status::KeyAction;
 pub use handler::{AtMostOnce, OperationHandler, Resumable};
 
 type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
@@ -51,6 +51,7 @@ type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 /// if the client hangs up.
 #[derive(Clone)]
 pub struct Idempotency {
+    /// The wrapper that all frameworks share. It holds the settings, and handles the converted requests.
     rules: crate::Idempotency,
     scope: ScopeOf,
     restore: Option<Restore>,
@@ -89,25 +90,28 @@ impl Idempotency {
     /// Returns a handler that says what has become of the key in the request's header, as
     /// [the one for axum](crate::Idempotency::status) does: `.route("/keys", web::get().to(idem.status()))`.
     pub fn status(&self) -> impl Fn(HttpRequest) -> LocalBoxFuture<'static, HttpResponse> + Clone + use<> {
-        self.handler_of(Question::Status)
+        self.handler_of(KeyAction::Status)
     }
 
     /// Returns a handler that cancels the key in the request's header, as
-    /// [the one for axum](crate::Idempotency::cancel) does: `.route("/keys", web::delete().to(idem.cancel()))`.
+    /// [the one for axum](crate::Idempotency::cancel) does:
+    /// `.route("/keys", web::delete().to(idem.cancel()))`.
     pub fn cancel(&self) -> impl Fn(HttpRequest) -> LocalBoxFuture<'static, HttpResponse> + Clone + use<> {
-        self.handler_of(Question::Cancel)
+        self.handler_of(KeyAction::Cancel)
     }
 
     fn handler_of(
         &self,
-        question: Question,
+        action: KeyAction,
     ) -> impl Fn(HttpRequest) -> LocalBoxFuture<'static, HttpResponse> + Clone + use<> {
         let idem = self.clone();
         move |theirs| {
             let (request, rules) = (idem.request(&theirs, Payload::None), idem.rules.clone());
             Box::pin(async move {
                 match request {
-                    Ok(request) => convert::whole(rules.answer(question, &request.into_parts().0).await),
+                    Ok(request) => {
+                        convert::whole(rules.respond_with_status(action, &request.into_parts().0).await)
+                    }
                     Err(problem) => (*problem).into(),
                 }
             })
@@ -115,7 +119,7 @@ impl Idempotency {
     }
 }
 
-/// Gives [`finisher`](crate::Idempotency::finisher) and [`describe`](crate::Idempotency::describe).
+/// Gives access to [`finisher`](crate::Idempotency::finisher) and [`describe`](crate::Idempotency::describe).
 impl AsRef<crate::Idempotency> for Idempotency {
     fn as_ref(&self) -> &crate::Idempotency {
         &self.rules

@@ -1,9 +1,10 @@
-//! Serves only a worker that is given a whole application, as by the deprecated `finisher_of`. `Worker::route` has
-//! one known handler, so a reader who follows it can skip this module.
+//! Finds out that a route is not wrapped, without a call that could run its handler.
 //!
-//! It finds out that a route is not wrapped, without a call that could run its handler. No framework lists its
-//! handlers, so a wrapper reports its clones to a thread that [`watch`]es. A wrapper that is shared and not cloned
-//! stays hidden, and then nothing is concluded.
+//! This serves only a worker that is given a whole application, as by the deprecated `finisher_of`.
+//! `Worker::route` has one known handler, so a reader who follows that path can skip this module.
+//!
+//! No framework lists its handlers, so each wrapper reports its clones to a thread-local set, which [`watch`]
+//! collects. A wrapper that is shared and not cloned stays hidden, and then nothing is concluded.
 
 #![cfg_attr(not(feature = "axum"), allow(dead_code, reason = "only routers are searched"))]
 
@@ -18,12 +19,12 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-/// The same for all wrappers that one line of code makes for one handler.
+/// The identity of a wrapper. It is equal for all wrappers that one line of code makes for one handler.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Wrapper {
     handler: &'static str,
-    place: &'static Location<'static>,
-    /// It takes only POST and PATCH.
+    location: &'static Location<'static>,
+    /// Whether the wrapper covers only POST and PATCH.
     needs_write: bool,
 }
 
@@ -45,7 +46,7 @@ fn watch<T>(work: impl FnOnce() -> T) -> (T, HashSet<Wrapper>) {
     (work(), SEEN.take().unwrap_or_default())
 }
 
-/// Awaits the start of an application, and returns it if that has made or cloned a wrapper.
+/// Awaits the start of an application, and returns the application if its start has made or cloned a wrapper.
 #[cfg(feature = "actix")]
 pub(crate) async fn if_wrapped<T>(starting: impl Future<Output = T>) -> Option<T> {
     let mut starting = std::pin::pin!(starting);
@@ -62,7 +63,8 @@ pub(crate) async fn if_wrapped<T>(starting: impl Future<Output = T>) -> Option<T
 /// The part of the settings by which wrappers are found.
 #[derive(Clone, Default)]
 pub(crate) struct Wiring {
-    /// The wrappers that one `Idempotency` and its clones have made. One that was dropped is in no router.
+    /// The wrappers that one `Idempotency` and its clones have made. The references are weak, because a
+    /// dropped wrapper is in no router.
     made: Arc<Mutex<Vec<Weak<Wrapper>>>>,
     /// The wrapper that has these settings.
     own: Option<Arc<Wrapper>>,
@@ -72,7 +74,8 @@ impl Wiring {
     /// Returns the wiring of a new wrapper for the handler `H`.
     #[track_caller]
     pub(crate) fn for_wrapper<H>(&self, needs_write: bool) -> Self {
-        let wrapper = Arc::new(Wrapper { handler: type_name::<H>(), place: Location::caller(), needs_write });
+        let wrapper =
+            Arc::new(Wrapper { handler: type_name::<H>(), location: Location::caller(), needs_write });
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         made.retain(|wrapper| wrapper.strong_count() > 0);
         made.push(Arc::downgrade(&wrapper));
@@ -85,6 +88,7 @@ impl Wiring {
         let _ = SEEN.try_with(|seen| seen.borrow_mut().as_mut().map(|seen| seen.extend(self.own.as_deref())));
     }
 
+    /// Returns whether every live wrapper is among `shown`.
     fn has_only(&self, shown: &HashSet<Wrapper>) -> bool {
         let made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         made.iter().filter_map(Weak::upgrade).all(|wrapper| shown.contains(&*wrapper))

@@ -1,22 +1,26 @@
-//! How a response tells the wrapper that it ends its operation in another way than its status says.
+//! The extension with which a response tells the wrapper to end its operation in another way than its status
+//! says.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use http::Response;
 use idem_core::engine::Ending;
 
-/// The extension of a response with what its status does not show.
+/// Overrides what the status of a response would mean for the operation.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Meaning {
-    /// Shared, because an extension has to be `Clone`, and the proof of a commit is not.
+pub(crate) struct EndingOverride {
+    /// The ending that replaces that of the status. It is shared, because an extension has to be `Clone`, and
+    /// the proof of a commit in `Ending::Completed` is not.
     ending: Option<Arc<Mutex<Option<Ending>>>>,
-    /// 408, 425, 429 and 5xx end the operation too.
+    /// Whether 408, 425, 429 and 5xx end the operation too.
     pub(crate) is_final: bool,
-    /// A refusal need not be stored if its run has begun nothing.
+    /// Whether a 4xx leaves the key free and is not stored, provided that its run has begun no effect or
+    /// step.
     pub(crate) leaves_key_free: bool,
 }
 
-impl Meaning {
+impl EndingOverride {
+    /// Returns the override of a response, and adds an empty one if it has none.
     pub(crate) fn of<B>(response: &mut Response<B>) -> &mut Self {
         response.extensions_mut().get_or_insert_default()
     }
@@ -26,7 +30,8 @@ impl Meaning {
     }
 }
 
+/// Returns the response with `ending` as its override.
 pub(crate) fn ending_with<B>(ending: Ending, mut response: Response<B>) -> Response<B> {
-    Meaning::of(&mut response).ending = Some(Arc::new(Mutex::new(Some(ending))));
+    EndingOverride::of(&mut response).ending = Some(Arc::new(Mutex::new(Some(ending))));
     response
 }

@@ -1,4 +1,5 @@
-//! Finishes stored requests without their client, by a call of the service.
+//! Builds the worker's handler for HTTP routes, the *finisher*. It rebuilds a stored request, and sends the
+//! request to the service, so that an abandoned operation ends without its client.
 
 use std::{
     future::poll_fn,
@@ -26,33 +27,35 @@ use crate::{
     response::judge::Judge,
     run::{
         slot::Slot,
-        worker_request::{Visit, missed, without_client},
+        worker_request::{WorkerRequest, discount_refusal, record_miss},
     },
     stored::{captured::decode, rebuilt::Rebuilt, trace},
 };
 
-type Call = Box<dyn FnOnce(Request<Bytes>) -> BoxFuture<'static, Result<Answer, BoxError>> + Send>;
-type Answer = Response<UnsyncBoxBody<Bytes, BoxError>>;
+type Call = Box<dyn FnOnce(Request<Bytes>) -> BoxFuture<'static, Result<BoxedResponse, BoxError>> + Send>;
+type BoxedResponse = Response<UnsyncBoxBody<Bytes, BoxError>>;
 
-/// How long the layers may hold the request. Meanwhile, the client's retry cannot run.
-const WAY_THERE: Duration = Duration::from_secs(20);
+/// How long the application's layers may hold the worker's request before it reaches the wrapper. The worker
+/// has claimed the key, so the client's retry cannot run meanwhile.
+const LAYERS_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Idempotency {
-    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
-    /// all routes of `app` that [store their requests](Self::store_requests).
+    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests
+    /// of all routes of `app` that [store their requests](Self::store_requests).
     ///
-    /// Prefer [`Worker::route`](idem_core::worker::Worker::route), with which no layer and no other handler can get
-    /// the request. Here it passes the router's layers, to get their extensions. The wrapped handler gets the stored
-    /// method, path, query, headers and body, and only its own response counts.
+    /// Prefer [`Worker::route`](idem_core::worker::Worker::route), with which no layer and no other handler
+    /// can get the request. Here it passes the router's layers, to get their extensions. The wrapped handler
+    /// gets the stored method, path, query, headers and body, and only its own response counts.
     ///
-    /// A route that is certainly not wrapped is not called. But a layer, a fallback or a nested service **can lead
-    /// the request to a handler that is not wrapped, which may charge again**. The worker therefore stops after one
-    /// success that has not come from a wrapped handler, or after three other such results. 404 and 405 do not count.
-    /// An ordinary route has this risk too if the same `Idempotency` wraps a handler in a second router or in a nested
-    /// service. So move to `Worker::route` before any deploy that wraps or unwraps a route.
+    /// A route that is certainly not wrapped is not called. But a layer, a fallback or a nested service **can
+    /// lead the request to a handler that is not wrapped, which may charge again**. The worker therefore
+    /// stops after one success that has not come from a wrapped handler, or after three other such results.
+    /// 404 and 405 do not count. An ordinary route has this risk too if the same `Idempotency` wraps a
+    /// handler in a second router or in a nested service. So move to `Worker::route` before any deploy that
+    /// wraps or unwraps a route.
     ///
-    /// A stored request has no credentials. So pass the router before you add the layer that authenticates, and
-    /// add what that layer would with [`restore`](Self::restore).
+    /// A stored request has no credentials. So pass the router before you add the layer that authenticates,
+    /// and add what that layer would with [`restore`](Self::restore).
     ///
     /// ```
     /// # #![allow(deprecated)]
@@ -87,17 +90,18 @@ impl Idempotency {
         self.direct_finisher::<axum::body::Body, _>(app.into_service())
     }
 
-    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of a
-    /// [`completable`](Self::completable) route. `service` is a service with its [`layer`](Self::layer). For an axum handler, use
-    /// [`Worker::route`](idem_core::worker::Worker::route).
+    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests
+    /// of a [`completable`](Self::completable) route. `service` is a service with its [`layer`](Self::layer).
+    /// For an axum handler, use [`Worker::route`](idem_core::worker::Worker::route).
     ///
     /// The service gets a new request with the stored method, path, query, headers and body, and the
     /// extensions of [`restore`](Self::restore). Its key is already claimed. The response is judged and
     /// stored as for a client, so a later retry gets it. Only a 401 or 403 does not end the operation,
     /// because the request has no credentials any more.
     ///
-    /// An axum router is treated as by [`finisher_of`](Self::finisher_of). Any other service is trusted to have the layer, or
-    /// to call [`take_operation`](crate::take_operation), so pass it only to [`Worker::finish`](idem_core::worker::Worker::finish).
+    /// An axum router is treated as by [`finisher_of`](Self::finisher_of). Any other service is trusted to
+    /// have the layer, or to call [`take_operation`](crate::take_operation), so pass it only to
+    /// [`Worker::finish`](idem_core::worker::Worker::finish).
     pub fn finisher<B, C>(
         &self,
         service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>
@@ -118,7 +122,8 @@ impl Idempotency {
         self.direct_finisher(service)
     }
 
-    /// Returns the handler that sends each stored request to this service, which is trusted to have the wrapper.
+    /// Returns the handler that sends each stored request to this service, which is trusted to have the
+    /// wrapper.
     pub(crate) fn direct_finisher<B, C>(
         &self,
         service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>
@@ -148,7 +153,8 @@ impl Idempotency {
         Handler::new(&self.engine, self.settings.policy.clone(), decode, work)
     }
 
-    /// Sends a stored request to its wrapper, and calls the handler.
+    /// Sends a stored request through the service's layers to the wrapper. The wrapper hands the handler's
+    /// call back, and this function makes the call outside the layers.
     async fn send(
         &self,
         service: Call,
@@ -161,21 +167,21 @@ impl Idempotency {
             restore(&scope, request.extensions_mut());
         }
         let (hand_over, mut handed_over) = oneshot::channel();
-        let visit = Arc::new(Visit {
+        let worker_request = Arc::new(WorkerRequest {
             rebuilt: Rebuilt::take_from(&mut request),
             scope,
             hand_over: Mutex::new(Some(hand_over)),
         });
-        let slot = Slot::of(Ok(Some(operation)), Some(Arc::clone(&visit)));
+        let slot = Slot::of(Ok(Some(operation)), Some(Arc::clone(&worker_request)));
         request.extensions_mut().insert(slot.clone());
         let layers = AssertUnwindSafe(service(request)).catch_unwind();
         let layers = async { layers.await.unwrap_or_else(|_| Err("a layer or the service panicked".into())) };
-        // It keeps the response, and with it the thread of a handler of actix-web.
+        // `maybe_done` keeps the response alive, and with it the thread of a handler of actix-web.
         let mut layers = pin!(maybe_done(layers));
         let call = tokio::select! {
             biased;
             Ok(call) = &mut handed_over => Some(call),
-            _ = timeout(WAY_THERE, &mut layers) => handed_over.try_recv().ok(),
+            _ = timeout(LAYERS_TIMEOUT, &mut layers) => handed_over.try_recv().ok(),
         };
         drop(handed_over);
         let operation = slot.close();
@@ -191,24 +197,28 @@ impl Idempotency {
                 || layers.take_output().and_then(Result::err).unwrap_or_else(|| "the service failed".into());
             return reported.unwrap_or_else(|| Err(error()));
         }
+        // The request has reached no wrapper, and nothing has taken the operation.
         if let Some(operation) = operation {
             let held = || Err("a layer has held the worker's request for 20 seconds".into());
             let status = layers.take_output().unwrap_or_else(held).map(|response| response.status());
-            return Err(missed(operation, status).await.into());
+            return Err(record_miss(operation, status).await.into());
         }
         layers.as_mut().await;
         let response = layers.take_output().ok_or("the service has not answered")??;
         // The service has taken the operation itself, so it is the handler.
-        let (reported, unsent) = Judge::of(self, &visit.rebuilt.method).ending(response).await;
-        without_client(reported, &unsent)
+        let (reported, unsent) = Judge::of(self, &worker_request.rebuilt.method).ending(response).await;
+        discount_refusal(reported, &unsent)
     }
 }
 
-fn boxed(response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>) -> Answer {
+fn boxed(
+    response: Response<impl Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static>,
+) -> BoxedResponse {
     response.map(|body| body.map_err(Into::into).boxed_unsync())
 }
 
-/// The header with the key is stored only if it has another name or form.
+/// Adds the key to a rebuilt request. The header with the key was stored only if the client sent it under
+/// another name or in another form.
 fn add_key(idem: &Idempotency, id: &KeyId, request: &mut Request<Bytes>) {
     let key = &idem.settings.key;
     let headers = request.headers_mut();

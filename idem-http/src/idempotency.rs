@@ -16,18 +16,20 @@ use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints
 
 use crate::{
     discovery::Wiring,
-    idempotency::start_record::FirstMark,
+    idempotency::start_record::FirstStartRecord,
     problem::rejection::Style,
     request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };
 
-/// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a 429, does not count.
+/// The header with the number of an attempt, from 1. An attempt that has certainly done nothing, such as a
+/// 429, does not count.
 pub const IDEMPOTENCY_ATTEMPT: HeaderName = HeaderName::from_static("idempotency-attempt");
 
 /// Wraps handlers so that each request with a key is carried out once, and its retries get the same response.
 ///
-/// With the feature `axum`, [`at_most_once`](Self::at_most_once) and [`resumable`](Self::resumable) wrap a handler.
-/// [`layer`](Self::layer) makes a layer for any other tower service. Cloning is cheap. Each clone can have its own settings.
+/// With the feature `axum`, [`at_most_once`](Self::at_most_once) and [`resumable`](Self::resumable) wrap a
+/// handler. [`layer`](Self::layer) makes a layer for any other tower service. Cloning is cheap. Each clone
+/// can have its own settings.
 ///
 /// ```
 /// # #[cfg(feature = "axum")] {
@@ -47,8 +49,8 @@ pub const IDEMPOTENCY_ATTEMPT: HeaderName = HeaderName::from_static("idempotency
 /// let app: Router = Router::new().route("/refunds", post(idem.at_most_once(async || "refunded")));
 ///
 /// let request = || {
-///     let request = Request::post("/refunds").header("idempotency-key", "\"a3f7b9d1\"").extension(Account(42));
-///     request.body(axum::body::Body::empty())
+///     let request = Request::post("/refunds").header("idempotency-key", "\"a3f7b9d1\"");
+///     request.extension(Account(42)).body(axum::body::Body::empty())
 /// };
 /// let first = app.clone().oneshot(request()?).await?;
 /// let again = app.oneshot(request()?).await?;
@@ -82,13 +84,13 @@ type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 #[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub(crate) struct Settings {
     pub(crate) policy: Policy,
-    /// For a policy that sets none.
+    /// The retention for a policy that sets none.
     retention: Duration,
     pub(crate) wait: Duration,
-    /// If it returns true for an answer, the answer does not end its operation.
+    /// The rule of `unfinished_if`. A response for which it returns true does not end its operation.
     pub(crate) unfinished: Option<Unfinished>,
     pub(crate) scope: ScopeOf,
-    /// Without a rule, every request is covered.
+    /// The rule of `covered_if`. Without a rule, every request is covered.
     pub(crate) covered: Option<Covered>,
     pub(crate) required: bool,
     pub(crate) key: KeyHeader,
@@ -96,16 +98,17 @@ pub(crate) struct Settings {
     pub(crate) max_request: usize,
     pub(crate) budget: Arc<Budget>,
     pub(crate) cors_warning: Arc<Once>,
-    pub(crate) kept_headers: Vec<HeaderName>,
+    /// The response headers that `keep_header` adds to those that are stored and replayed.
+    pub(crate) replayed_headers: Vec<HeaderName>,
     pub(crate) style: Style,
     pub(crate) stores_requests: bool,
-    /// The name of stored requests, if it is not their route.
+    /// The name under which requests are stored, if it is not the name of their route.
     pub(crate) completable: Option<String>,
     /// Rebuilds the extensions of a stored request.
     pub(crate) restore: Option<Restore>,
     pub(crate) doubt_unseen: bool,
-    pub(crate) first_mark: FirstMark,
-    /// The headers that are stored and not compared.
+    pub(crate) first_start_record: FirstStartRecord,
+    /// The request headers that are stored for the worker, but are not part of the fingerprint.
     pub(crate) stored_headers: Vec<HeaderName>,
     pub(crate) wiring: Wiring,
     pub(crate) is_layer: bool,
@@ -129,8 +132,8 @@ impl Idempotency {
     /// | a [retention](Policy::retention) of 30 days | Late retries are recognised, and support finds the operation. |
     /// | 64 [runs for each scope](Engine::max_running_per_scope), unless `engine` has a limit | One account cannot hold up the others. |
     ///
-    /// These settings stay the same in every release. [`policy`](Self::policy) keeps this retention, unless it is
-    /// given another one.
+    /// These settings stay the same in every release. [`policy`](Self::policy) keeps this retention, unless
+    /// it is given another one.
     pub fn recommended<F>(engine: Engine, scope: F) -> Self
     where
         F: Fn(&Parts) -> Option<Scope> + Send + Sync + 'static,
@@ -172,13 +175,13 @@ impl Idempotency {
             max_request: Self::MAX_REQUEST,
             budget: Arc::new(Budget::new(Budget::DEFAULT_LIMIT)),
             cors_warning: Arc::new(Once::new()),
-            kept_headers: Vec::new(),
+            replayed_headers: Vec::new(),
             style: Style::default(),
             stores_requests: false,
             completable: None,
             restore: None,
             doubt_unseen: false,
-            first_mark: FirstMark::Unknown,
+            first_start_record: FirstStartRecord::Unknown,
             stored_headers: Vec::new(),
             wiring: Wiring::default(),
             is_layer: false,
@@ -202,8 +205,9 @@ impl Idempotency {
         self
     }
 
-    /// Sets the time limits and size limits. They are checked with every request: if they contradict each other, the client gets
-    /// 500 and nothing runs. The [recommended](Self::recommended) retention stays, unless the policy sets one.
+    /// Sets the time limits and size limits. They are checked with every request: if they contradict each
+    /// other, the client gets 500 and nothing runs. The [recommended](Self::recommended) retention stays,
+    /// unless the policy sets one.
     #[must_use]
     pub fn policy(self, policy: Policy) -> Self {
         self.set(|settings| settings.policy = policy.or_retention(settings.retention))
@@ -227,7 +231,7 @@ impl Idempotency {
     ///
     /// ```
     /// # fn set(idem: idem_http::Idempotency) -> idem_http::Idempotency {
-    /// idem.unfinished_if(|answer| answer.status() == 409)
+    /// idem.unfinished_if(|response| response.status() == 409)
     /// # }
     /// ```
     #[must_use]
@@ -235,7 +239,8 @@ impl Idempotency {
         self.set(|settings| settings.unfinished = Some(Arc::new(rule)))
     }
 
-    /// Refuses requests without a key; default off. A [`resumable`](Self::resumable) handler always needs a key.
+    /// Refuses requests without a key; default off. A [`resumable`](Self::resumable) handler always needs a
+    /// key.
     ///
     /// Use it when clients may send their key in a place that is not read, such as the body.
     #[must_use]
@@ -243,11 +248,13 @@ impl Idempotency {
         self.set(|settings| settings.required = true)
     }
 
-    /// Sets which requests are covered. The rule replaces the default: all, and for a [`layer`](Self::layer) POST and PATCH. Any
-    /// other request passes through like a request without a key on a route that needs none. A retry that is not covered runs
-    /// again. A [`resumable`](Self::resumable) handler cannot run without an operation, so it refuses such a request with 400.
+    /// Sets which requests are covered. The rule replaces the default: all, and for a [`layer`](Self::layer)
+    /// POST and PATCH. Any other request passes through like a request without a key on a route that needs
+    /// none. A retry that is not covered runs again. A [`resumable`](Self::resumable) handler cannot run
+    /// without an operation, so it refuses such a request with 400.
     ///
-    /// Use it when some callers have no account. A browser may add a key by itself when a visitor posts a form.
+    /// Use it when some callers have no account. A browser may add a key by itself when a visitor posts a
+    /// form.
     ///
     /// ```
     /// # #[derive(Clone)] struct Account(u64);
@@ -260,9 +267,9 @@ impl Idempotency {
         self.set(|settings| settings.covered = Some(Arc::new(rule)))
     }
 
-    /// Accepts the key in one more header, beside `Idempotency-Key`. The key may be a quoted string, as in the specification, or
-    /// a bare string. A key in any other similar header, such as `X-Idempotency-Key`, is refused with 400. So is a request with
-    /// keys in two headers.
+    /// Accepts the key in one more header, beside `Idempotency-Key`. The key may be a quoted string, as in
+    /// the specification, or a bare string. A key in any other similar header, such as `X-Idempotency-Key`,
+    /// is refused with 400. So is a request with keys in two headers.
     #[must_use]
     pub fn header(self, name: HeaderName) -> Self {
         self.set(|settings| settings.key.names.push(name))
@@ -270,18 +277,21 @@ impl Idempotency {
 
     /// Uses the whole value of the header as the key, with its quotes; default off.
     ///
-    /// Use it when clients send bare keys that contain quotes, backslashes, commas or semicolons, such as `order-42;item-1`.
+    /// Use it when clients send bare keys that contain quotes, backslashes, commas or semicolons, such as
+    /// `order-42;item-1`.
     #[must_use]
     pub fn raw_keys(self) -> Self {
         self.set(|settings| settings.key.is_raw = true)
     }
 
-    /// Reads the key from the body if no header has one. `member` is a top-level member of a JSON object, or a field of a
-    /// URL-encoded form. Use it for clients such as Square's, which send `idempotency_key` in the body.
+    /// Reads the key from the body if no header has one. `member` is a top-level member of a JSON object, or
+    /// a field of a URL-encoded form. Use it for clients such as Square's, which send `idempotency_key` in
+    /// the body.
     ///
-    /// The body has to be read before the key is known, so [`max_request`](Self::max_request) also limits requests without a key.
-    /// Use [`required`](Self::required) too. Otherwise a request whose client forgot the key runs without protection.
-    /// A body that is compressed, or names a key where none can be read, always gets 400.
+    /// The body has to be read before the key is known, so [`max_request`](Self::max_request) also limits
+    /// requests without a key. Use [`required`](Self::required) too. Otherwise a request whose client forgot
+    /// the key runs without protection. A body that is compressed, or names a key where none can be read,
+    /// always gets 400.
     #[must_use]
     pub fn key_in_body(self, member: impl Into<String>) -> Self {
         self.set(|settings| settings.key.member = Some(member.into()))
@@ -294,7 +304,8 @@ impl Idempotency {
         self.set(|settings| settings.fingerprint.ignored_query = names)
     }
 
-    /// Adds a header to the fingerprint, such as the API version, so that another value makes another request; default none.
+    /// Adds a header to the fingerprint, such as the API version, so that another value makes another
+    /// request; default none.
     ///
     /// If a header chooses the account, put it into the scope instead: see [`new`](Self::new).
     #[must_use]
@@ -302,7 +313,8 @@ impl Idempotency {
         self.set(|settings| settings.fingerprint.headers.push(name))
     }
 
-    /// Sets your own rule for which requests are the same. It replaces method, path, query, headers, content type and body.
+    /// Sets your own rule for which requests are the same. It replaces method, path, query, headers, content
+    /// type and body.
     ///
     /// When you change the rule, also accept the old one with [`accept_rule`](Self::accept_rule). Otherwise a
     /// deployment turns legitimate retries into mismatches.
@@ -320,28 +332,34 @@ impl Idempotency {
     ///
     /// async fn own_id(parts: Parts, Json(mut call): Json<Value>, next: Next) -> Response {
     ///     let id = call.get_mut("id").map(|id| std::mem::replace(id, json!(0)));
-    ///     let (head, body) = next.run(Request::from_parts(parts, call.to_string().into())).await.into_parts();
+    ///     let request = Request::from_parts(parts, call.to_string().into());
+    ///     let (head, body) = next.run(request).await.into_parts();
     ///     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
     ///     match (id, serde_json::from_slice::<Value>(&body)) {
-    ///         (Some(id), Ok(Value::Object(mut answer))) => {
-    ///             answer.insert("id".to_owned(), id);
-    ///             (head, Json(answer)).into_response()
+    ///         (Some(id), Ok(Value::Object(mut response))) => {
+    ///             response.insert("id".to_owned(), id);
+    ///             (head, Json(response)).into_response()
     ///         }
     ///         _ => (head, body).into_response(),
     ///     }
     /// }
     ///
     /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
-    /// # let idem = Idempotency::new(Engine::new(idem_memory::MemoryStore::new()), |_| Scope::new("the only account").ok());
-    /// let pay = async |Json(call): Json<Value>| Json(json!({"jsonrpc": "2.0", "id": call["id"], "result": "paid"}));
-    /// let app: Router = Router::new().route("/rpc", post(idem.at_most_once(pay))).layer(middleware::from_fn(own_id));
+    /// # let engine = Engine::new(idem_memory::MemoryStore::new());
+    /// # let idem = Idempotency::new(engine, |_| Scope::new("the only account").ok());
+    /// let pay = async |Json(call): Json<Value>| {
+    ///     Json(json!({"jsonrpc": "2.0", "id": call["id"], "result": "paid"}))
+    /// };
+    /// let app: Router = Router::new().route("/rpc", post(idem.at_most_once(pay)))
+    ///     .layer(middleware::from_fn(own_id));
     /// for id in [1, 2] {
     ///     let call = json!({"jsonrpc": "2.0", "id": id, "method": "pay", "params": {"order": 42}});
-    ///     let request = Request::post("/rpc").header("idempotency-key", "order 42").header("content-type", "application/json");
-    ///     let answer = app.clone().oneshot(request.body(Body::from(call.to_string()))?).await?;
-    ///     assert_eq!(answer.headers()["idempotent-replayed"], if id == 1 { "false" } else { "true" });
-    ///     let answer: Value = serde_json::from_slice(&to_bytes(answer.into_body(), 1000).await?)?;
-    ///     assert_eq!(answer, json!({"jsonrpc": "2.0", "id": id, "result": "paid"}));
+    ///     let request = Request::post("/rpc").header("idempotency-key", "order 42")
+    ///         .header("content-type", "application/json");
+    ///     let response = app.clone().oneshot(request.body(Body::from(call.to_string()))?).await?;
+    ///     assert_eq!(response.headers()["idempotent-replayed"], if id == 1 { "false" } else { "true" });
+    ///     let response: Value = serde_json::from_slice(&to_bytes(response.into_body(), 1000).await?)?;
+    ///     assert_eq!(response, json!({"jsonrpc": "2.0", "id": id, "result": "paid"}));
     /// }
     /// # Ok::<_, Box<dyn std::error::Error>>(()) })?; }
     /// # Ok::<_, Box<dyn std::error::Error>>(())
@@ -354,7 +372,8 @@ impl Idempotency {
         self.set(|settings| settings.fingerprint.custom = Some(Arc::new(of)))
     }
 
-    /// Sets the size limit for the body of a request with a key, in bytes; default [`Self::MAX_REQUEST`]. A larger body gets 413.
+    /// Sets the size limit for the body of a request with a key, in bytes; default [`Self::MAX_REQUEST`]. A
+    /// larger body gets 413.
     #[must_use]
     pub fn max_request(self, bytes: usize) -> Self {
         self.set(|settings| settings.max_request = bytes)
@@ -376,10 +395,10 @@ impl Idempotency {
     /// reconciliation decides. The header [`IDEMPOTENCY_ATTEMPT`] tells which requests are retries. Default
     /// off.
     ///
-    /// Use it when the store can lose committed records, such as a standby that was behind when it was promoted. Some retries
-    /// have no record for another reason: the first attempt was lost on its way, or a proxy refused it with a 503. These retries
-    /// need a decision too. `idem-client` does not count attempts that did not leave, or that got 425, 429 or
-    /// `store-unavailable`.
+    /// Use it when the store can lose committed records, such as a standby that was behind when it was
+    /// promoted. Some retries have no record for another reason: the first attempt was lost on its way, or a
+    /// proxy refused it with a 503. These retries need a decision too. `idem-client` does not count attempts
+    /// that did not leave, or that got 425, 429 or `store-unavailable`.
     ///
     /// A record may also lack only its last writes. So a retry, or a worker, that reaches an at-most-once
     /// handler or effect without a start record puts it in doubt too, unless a decision or a call of this
@@ -395,16 +414,18 @@ impl Idempotency {
     /// handler completes its operation itself, every other header is replayed.
     #[must_use]
     pub fn keep_header(self, name: HeaderName) -> Self {
-        self.set(|settings| settings.kept_headers.push(name))
+        self.set(|settings| settings.replayed_headers.push(name))
     }
 
-    /// Sets the status for a key that was used for another request; default 422. Stripe's SDKs raise `IdempotencyError` for 400.
+    /// Sets the status for a key that was used for another request; default 422. Stripe's SDKs raise
+    /// `IdempotencyError` for 400.
     #[must_use]
     pub fn mismatch_status(self, status: StatusCode) -> Self {
         self.set(|settings| settings.style.mismatch = Some(status))
     }
 
-    /// Adds `Link: <docs>; rel="describedby"` to rejections. `docs` tells clients how to use keys, and how long keys are kept.
+    /// Adds `Link: <docs>; rel="describedby"` to rejections. `docs` tells clients how to use keys, and how
+    /// long keys are kept.
     #[must_use]
     pub fn described_by(self, docs: &Uri) -> Self {
         let link = HeaderValue::try_from(format!("<{docs}>; rel=\"describedby\"")).ok();

@@ -19,7 +19,7 @@ use crate::{
     run::{
         Failed, boxed,
         slot::{NOT_LAYERED, Slot},
-        worker_request::missed,
+        worker_request::record_miss,
     },
 };
 
@@ -30,8 +30,8 @@ use crate::{
 /// done. A 405 without a body and without `Allow` counts as the response of a router, and leaves the key
 /// free.
 ///
-/// Use [`resumable`](Self::resumable) for a service that takes its operation with [`take_operation`](crate::take_operation) and
-/// records what it does.
+/// Use [`resumable`](Self::resumable) for a service that takes its operation with
+/// [`take_operation`](crate::take_operation) and records what it does.
 #[derive(Debug)]
 pub struct IdempotencyLayer {
     idem: Idempotency,
@@ -39,7 +39,8 @@ pub struct IdempotencyLayer {
 }
 
 impl Idempotency {
-    /// Returns a layer with these settings. Use it when your HTTP service is a tower service and not an axum handler.
+    /// Returns a layer with these settings. Use it when your HTTP service is a tower service and not an axum
+    /// handler.
     ///
     /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. PUT and
     /// DELETE are idempotent by definition. If you cover them, a retry gets the first response again, but the
@@ -58,7 +59,8 @@ impl Clone for IdempotencyLayer {
 }
 
 impl IdempotencyLayer {
-    /// Use this for a service that records what it does. After a crash or a 5xx, the next request with the key runs it again.
+    /// Use this for a service that records what it does. After a crash or a 5xx, the next request with the
+    /// key runs it again.
     #[must_use]
     pub fn resumable(self) -> Self {
         Self { is_resumable: true, ..self }
@@ -122,22 +124,24 @@ where
             return Box::pin(async move { Ok(response.await?.map(ResponseBody::untouched)) });
         }
         let call = async move |operation: Option<Operation>, mut request: Request<B>| {
-            let left = match operation {
+            let content = match operation {
                 Some(mut operation) if !is_resumable => {
                     operation.at_most_once().await.map_err(Failed::NotStarted)?;
                     Err(Rejection::Misconfigured(NOT_LAYERED.into()))
                 }
                 operation => Ok(operation),
             };
-            let slot = Slot::of(left, None);
+            let slot = Slot::of(content, None);
             request.extensions_mut().insert(slot.clone());
             let response = ready.call(request).await;
             let untaken = slot.close();
             let untaken = match untaken {
-                // An earlier run has taken it, so this may be another handler.
+                // The service has not taken the operation, although an earlier run did. So the worker's
+                // request may have reached another handler.
                 Some(operation) if from_worker && operation.has_effects() => {
                     let status = response.ok().map(|response| response.status());
-                    let cause = missed(operation, status.ok_or_else(|| "the service failed".into())).await;
+                    let cause =
+                        record_miss(operation, status.ok_or_else(|| "the service failed".into())).await;
                     return Err(Failed::Blocked(Rejection::Misconfigured(cause.into())));
                 }
                 untaken => untaken,
@@ -149,7 +153,7 @@ where
             let Some(operation) = untaken else { return Ok(response) };
             match overrule(operation, response.status()).await {
                 Some(rejection) => Err(Failed::Blocked(rejection)),
-                // An extractor may miss a header that the client sent.
+                // The worker's request may lack a header that the client sent and that an extractor needs.
                 None if from_worker && response.status().is_client_error() => {
                     Ok(ending_with(Ending::Unfinished, response))
                 }
@@ -160,7 +164,8 @@ where
     }
 }
 
-/// Returns whether no handler has this method. axum adds `Allow` to its own 405 only outside the layers.
+/// Returns whether the response is a router's 405, which says that no handler has this method. Such a 405 has
+/// no `Allow` here, because axum adds that header only outside the layers.
 fn is_unrouted(response: &Response<impl Body>) -> bool {
     response.status() == StatusCode::METHOD_NOT_ALLOWED
         && !response.headers().contains_key(header::ALLOW)

@@ -31,17 +31,18 @@
 //!
 //! # What happens to a request, in this order
 //!
-//! 1. A request that is [not covered](Idempotency::covered_if) passes through. Two layers that cover the same request are a
-//!    configuration error: 500.
+//! 1. A request that is [not covered](Idempotency::covered_if) passes through. Two layers that cover the same
+//!    request are a configuration error: 500.
 //! 2. A request with an unsafe method that came as TLS early data (header `Early-Data`) gets 425.
-//! 3. The key is read from its header, or else from [the body](Idempotency::key_in_body). The request gets 400 if it has a
-//!    malformed key, a placeholder such as `undefined`, two header lines with a key, or a key in another header such as
-//!    `X-Idempotency-Key`. Such a request does not count as a request without a key, because the handler would then run without
-//!    protection.
-//! 4. A request without a key gets 400 if a key is required. Otherwise it passes through. A policy with settings that contradict
-//!    each other is a configuration error: 500.
-//! 5. A request without a scope is a configuration error: 500. So is a gRPC request with a key, because its status is in
-//!    trailers, and trailers are not stored. Remove the layer from that method, and call `Engine::run` in the method.
+//! 3. The key is read from its header, or else from [the body](Idempotency::key_in_body). The request gets
+//!    400 if it has a malformed key, a placeholder such as `undefined`, two header lines with a key, or a key
+//!    in another header such as `X-Idempotency-Key`. Such a request does not count as a request without a
+//!    key, because the handler would then run without protection.
+//! 4. A request without a key gets 400 if a key is required. Otherwise it passes through. A policy with
+//!    settings that contradict each other is a configuration error: 500.
+//! 5. A request without a scope is a configuration error: 500. So is a gRPC request with a key, because its
+//!    status is in trailers, and trailers are not stored. Remove the layer from that method, and call
+//!    `Engine::run` in the method.
 //! 6. The body is read up to a limit. A larger body gets 413, and an incomplete body gets 400. If other
 //!    bodies use up [the budget](Idempotency::max_buffered), the request gets 503 first. The body of a
 //!    refused request is discarded, up to 16 MiB and for 30 seconds, because many clients read the response
@@ -69,8 +70,8 @@
 //!
 //! # Where other layers belong
 //!
-//! Put other layers around the wrapped handler, with `post(idem.at_most_once(refund)).layer(…)` or on the router.
-//! The exception is a layer that does a part of the work, in the last row.
+//! Put other layers around the wrapped handler, with `post(idem.at_most_once(refund)).layer(…)` or on the
+//! router. The exception is a layer that does a part of the work, in the last row.
 //!
 //! | layer | what happens |
 //! |---|---|
@@ -93,7 +94,8 @@
 //! [`Worker::route`](idem_core::worker::Worker::route), a worker finishes the requests that their clients
 //! abandon. The counter `idem_miswired_total` counts its tries that have not reached a wrapped handler.
 //!
-//! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the application.
+//! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the
+//! application.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(

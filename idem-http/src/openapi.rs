@@ -1,4 +1,4 @@
-//! Describes the key and the library's answers in an OpenAPI document.
+//! Describes the key and the library's responses in an OpenAPI document.
 
 use std::{
     collections::BTreeMap,
@@ -15,10 +15,11 @@ impl Idempotency {
     /// Adds the header of the key and the library's responses to one operation of an OpenAPI 3.0 or 3.1
     /// document. The document is JSON, so it may come from any generator or from a file.
     ///
-    /// They refer to components, which are added too: the parameter `IdempotencyKey` (`OptionalIdempotencyKey`
-    /// unless the header is [`required`](Self::required)), the schema `IdempotencyProblem`, the headers
-    /// `IdempotentReplayed` and `IdempotencyRetryAfter`, and responses such as `Idempotency409`. What the
-    /// document says already stays. For a resumable handler, call it on `idem.required()`.
+    /// They refer to components, which are added too: the parameter `IdempotencyKey`
+    /// (`OptionalIdempotencyKey` unless the header is [`required`](Self::required)), the schema
+    /// `IdempotencyProblem`, the headers `IdempotentReplayed` and `IdempotencyRetryAfter`, and responses such
+    /// as `Idempotency409`. What the document says already stays. For a resumable handler, call it on
+    /// `idem.required()`.
     ///
     /// # Errors
     /// [`Invalid`] if the document has no such operation. It is then unchanged.
@@ -36,7 +37,8 @@ impl Idempotency {
             .filter_map(|it| it["parameters"].as_array())
             .flatten()
             .any(|it| is_key(resolved(document, it)));
-        // A status outranks its range, so it has to repeat what the range says.
+        // In OpenAPI, the entry of a status replaces that of its range, such as `4XX`. So a new entry has to
+        // repeat what the range says.
         let ranges = ["4XX", "5XX", "default"]
             .map(|range| Some(resolved(document, before.get("responses")?.get(range)?).clone()));
         let operation = document
@@ -51,10 +53,10 @@ impl Idempotency {
             parameters.push(reference("parameters", parameter));
         }
         let (usual, mut named) = (responses(None), BTreeMap::new());
-        if let Some(Value::Object(answers)) = operation.get_mut("responses") {
-            let marker = json!({ "Idempotent-Replayed": reference("headers", "IdempotentReplayed") });
-            for answer in answers.iter_mut().filter(|(name, _)| !name.starts_with("x-")).map(|(_, it)| it) {
-                fill(answer, json!({ "headers": marker }));
+        if let Some(Value::Object(entries)) = operation.get_mut("responses") {
+            let replay_header = json!({ "Idempotent-Replayed": reference("headers", "IdempotentReplayed") });
+            for entry in entries.iter_mut().filter(|(name, _)| !name.starts_with("x-")).map(|(_, it)| it) {
+                fill(entry, json!({ "headers": replay_header }));
             }
             for (status, response) in responses(settings.style.mismatch.map(|it| it.as_u16())) {
                 let suffix = if usual.get(&status) == Some(&response) { "" } else { "Mismatch" };
@@ -63,9 +65,9 @@ impl Idempotency {
                 let range = if status < 500 { client } else { server }.as_ref().or(default.as_ref());
                 let first =
                     range.map_or_else(|| reference("responses", &name), |range| within(range, &response));
-                let answer = answers.entry(status.to_string()).or_insert(first);
-                fill(answer, response.clone());
-                fill(answer, json!({ "headers": marker }));
+                let entry = entries.entry(status.to_string()).or_insert(first);
+                fill(entry, response.clone());
+                fill(entry, json!({ "headers": replay_header }));
                 named.insert(name, response);
             }
         }
@@ -80,7 +82,8 @@ impl Idempotency {
     }
 }
 
-/// Adds the members that are missing. A reference may have no others.
+/// Adds the members of `more` that `target` lacks. A `$ref` is left alone, because it may have no other
+/// members.
 fn fill(target: &mut Value, more: Value) {
     let (Value::Object(target), Value::Object(more)) = (target, more) else { return };
     if target.contains_key("$ref") || more.contains_key("$ref") {
@@ -100,11 +103,12 @@ fn resolved<'a>(document: &'a Value, value: &'a Value) -> &'a Value {
         let pointer = it["$ref"].as_str()?.strip_prefix('#')?;
         document.pointer(&pointer.replace("%7B", "{").replace("%7D", "}").replace("%20", " "))
     };
-    // A circle of references ends too.
+    // The limit ends a circle of references.
     successors(Some(value), target).take(32).last().unwrap_or(value)
 }
 
-/// Returns what a range says, with our description after its own. One in another file stays a reference.
+/// Returns the entry of a status range, with our description after its own. An entry that is in another file
+/// stays a reference.
 fn within(range: &Value, ours: &Value) -> Value {
     let mut both = range.clone();
     if let (Some(Value::String(own)), Some(more)) =

@@ -1,4 +1,4 @@
-//! Errors as problem documents.
+//! Turns errors into problem documents (RFC 9457).
 
 pub(crate) mod rejection;
 mod render;
@@ -16,7 +16,7 @@ use serde_json::json;
 
 use crate::{
     Rejection,
-    ending_override::{Meaning, ending_with},
+    ending_override::{EndingOverride, ending_with},
 };
 
 /// The longest `Retry-After` that is sent. After a longer wait, many clients do not come back.
@@ -24,16 +24,16 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 
 /// An error that is sent as `application/problem+json`.
 ///
-/// `?` turns every type that implements `Error` into a problem. Errors of this project keep their meaning, such as "retry with
-/// the same key". Any other error is logged, and the client gets a 500 without details. Use [`Problem::new`] for a refusal that
-/// the client has to read. A problem is never cached.
+/// `?` turns every type that implements `Error` into a problem. Errors of this project keep their meaning,
+/// such as "retry with the same key". Any other error is logged, and the client gets a 500 without details.
+/// Use [`Problem::new`] for a refusal that the client has to read. A problem is never cached.
 ///
 /// If a handler returns a problem, the status decides, as for any other response: 408, 425, 429 and 5xx do
 /// not end the operation, and any other 4xx is final and is replayed. If the handler did nothing, return
 /// [`Problem::not_done`].
 ///
-/// The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats any status as a
-/// success.
+/// The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats
+/// any status as a success.
 ///
 /// **Source:** RFC 9457.
 ///
@@ -41,7 +41,8 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// use http::StatusCode;
 /// use idem_http::Problem;
 ///
-/// let sold_out = Problem::new(StatusCode::CONFLICT, "Sold out").kind("https://shop.example/problems/sold-out");
+/// let sold_out = Problem::new(StatusCode::CONFLICT, "Sold out")
+///     .kind("https://shop.example/problems/sold-out");
 /// let response = sold_out.response::<bytes::Bytes>();
 /// assert_eq!(response.headers()["content-type"], "application/problem+json");
 ///
@@ -60,7 +61,8 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// Creates a 503 with `Retry-After`: the handler did nothing now, and a later request with the same key may run it.
+    /// Creates a 503 with `Retry-After`: the handler did nothing now, and a later request with the same key
+    /// may run it.
     ///
     /// It frees the key if this is the operation's first run and no effect or step has begun. Otherwise the
     /// next request resumes the operation.
@@ -76,7 +78,8 @@ impl Problem {
             Err(any) => any,
         };
         let ours = any.downcast_ref::<idem_core::Error>();
-        // A refusal must not stand for an effect that may have been done.
+        // A problem inside the error is used only if the step or effect was certainly not done. Otherwise the
+        // client would get a refusal for an effect that may have been done.
         let undone =
             ours.filter(|error| matches!(error.kind(), ErrorKind::RolledBack | ErrorKind::EffectNotDone));
         if let Some(Boxed(problem)) = undone.and_then(StdError::source).unwrap_or(&*any).downcast_ref() {
@@ -115,7 +118,8 @@ impl Problem {
         self
     }
 
-    /// Sets a text that says what the client can do. It is sent, so it must not contain a key, a body or a secret.
+    /// Sets a text that says what the client can do. It is sent, so it must not contain a key, a body or a
+    /// secret.
     #[must_use]
     pub fn detail(mut self, detail: impl Into<Cow<'static, str>>) -> Self {
         self.detail = Some(detail.into());
@@ -133,9 +137,10 @@ impl Problem {
 
     /// Does not store this 4xx, so that the client can correct its request and send it with the same key.
     ///
-    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it changes
-    /// nothing, and the problem is final like any 4xx. In a handler that runs at most once, it is your promise
-    /// that nothing was done. If an earlier attempt got a 5xx, the key stays bound to its request.
+    /// Use it for a check that comes before all effects and steps; recorded values do not count. Later it
+    /// changes nothing, and the problem is final like any 4xx. In a handler that runs at most once, it is
+    /// your promise that nothing was done. If an earlier attempt got a 5xx, the key stays bound to its
+    /// request.
     ///
     /// ```
     /// # use {http::StatusCode, idem_http::Problem};
@@ -174,7 +179,7 @@ impl Problem {
             headers.insert(header::RETRY_AFTER, delay_seconds(wait).into());
         }
         if self.frees_key {
-            Meaning::of(&mut response).leaves_key_free = true;
+            EndingOverride::of(&mut response).leaves_key_free = true;
         }
         if let Some(rejection) = &self.rejection {
             // A rejection never ends the operation of the handler that returns it.
@@ -210,7 +215,8 @@ impl From<Problem> for BoxError {
     }
 }
 
-/// A problem cannot be an `Error` itself, because every `Error` converts into one.
+/// Wraps a problem as an `Error`. `Problem` cannot implement `Error` itself, because every `Error` converts
+/// into a `Problem`.
 #[derive(Debug, thiserror::Error)]
 #[error("the problem {} with status {}", .0.kind, .0.status.as_u16())]
 pub(crate) struct Boxed(pub(crate) Problem);

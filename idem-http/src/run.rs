@@ -1,4 +1,4 @@
-//! Handles one request: checks it, and runs it or answers it from its record.
+//! Handles one request: checks it, and then runs the handler or responds from the key's record.
 
 pub(crate) mod admit;
 pub(crate) mod slot;
@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use crate::{
     Idempotency, Rejection,
-    ending_override::Meaning,
+    ending_override::EndingOverride,
     idempotency::{IDEMPOTENCY_ATTEMPT, Settings},
     problem::rejection::pause_after_runs,
     request::{budget::Reservation, route::route, upload},
@@ -36,13 +36,13 @@ pub(crate) enum Failed<E> {
     Service(E),
     /// The start of the handler could not be recorded, so the handler was not called.
     NotStarted(idem_core::Error),
-    /// A response from in front of the handler must not be sent, and the operation is blocked.
+    /// An extractor or a layer has given a response that must not be sent, and the operation is blocked.
     Blocked(Rejection),
 }
 
 /// Calls the handler, without an operation if the request has no key.
 ///
-/// Boxed, because this module would otherwise be compiled again for every handler.
+/// The call is boxed, because this module would otherwise be compiled again for every handler.
 type Call<B, C, E> = Box<
     dyn FnOnce(Option<Operation>, Request<B>) -> BoxFuture<'static, Result<Response<C>, Failed<E>>> + Send,
 >;
@@ -56,13 +56,14 @@ where
 }
 
 impl Idempotency {
-    /// Answers a request from its record, or with the response of `call`.
+    /// Responds to a request from its record, or with the response of `call`.
     ///
     /// # Errors
     /// The service's own error.
     ///
     /// # Cancel safety
-    /// The same as for `Engine::run`: after the claim is sent, the work goes on even if the future is dropped.
+    /// The same as for `Engine::run`: after the claim is sent, the work goes on even if the future is
+    /// dropped.
     pub(crate) async fn respond<B, C, E>(
         &self,
         request: Request<B>,
@@ -78,38 +79,38 @@ impl Idempotency {
     {
         // Whether a layer further out decides how the response ends the operation.
         let mut is_inner = false;
-        let answering = async {
+        let responding = async {
             let style = &self.settings.style;
             let (mut parts, mut body) = request.into_parts();
-            let closes = upload::grows_buffer(&parts, &body);
+            let closes_connection = upload::grows_buffer(&parts, &body);
             let is_http_1 = parts.version < Version::HTTP_2;
             let refuse = |rejection: Rejection| {
                 let mut response = rejection.response(style);
-                if closes {
+                if closes_connection {
                     response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
                 }
                 response
             };
-            // The bytes of a body that is searched for its key.
-            let mut searched = None;
-            let id = match self.settings.admit(&parts, &mut body, &mut searched).await {
+            // The memory reservation for a body that `admit` reads to find the key.
+            let mut key_search_reservation = None;
+            let id = match self.settings.admit(&parts, &mut body, &mut key_search_reservation).await {
                 Ok(Admitted::Keyed(id)) => id,
-                Ok(Admitted::FromWorker(visit)) => {
-                    // The handler may send another request with these extensions.
+                Ok(Admitted::FromWorker(worker_request)) => {
+                    // The slot is removed, because the handler may reuse these extensions.
                     parts.extensions.remove::<Slot>();
-                    return Box::pin(self.receive(visit, parts, call)).await;
+                    return Box::pin(self.hand_over_to_worker(worker_request, parts, call)).await;
                 }
                 Ok(Admitted::Unkeyed(operation)) => {
                     if operation.is_some() {
                         is_inner = true;
-                        // The handler may send another request with these extensions.
+                        // The slot is removed, because the handler may reuse these extensions.
                         parts.extensions.remove::<Slot>();
                     }
                     return match call(operation, Request::from_parts(parts, body)).await {
                         Ok(response) => Ok(response.map(ResponseBody::untouched)),
                         Err(Failed::Service(error)) => Err(error),
                         Err(Failed::NotStarted(error)) => Ok(Rejection::of(&error).response(style)),
-                        Err(Failed::Blocked(rejection)) => Ok(rejection.unlogged(style)),
+                        Err(Failed::Blocked(rejection)) => Ok(rejection.unlogged_response(style)),
                     };
                 }
                 Err(rejection) => {
@@ -117,27 +118,31 @@ impl Idempotency {
                     return Ok(refuse(rejection));
                 }
             };
-            drop(searched);
+            drop(key_search_reservation);
             let mut reservation = self.settings.budget.reservation(Some(id.scope().clone()));
-            let answer = match upload::read(&parts, body, self.settings.max_request, &mut reservation).await {
+            let result = match upload::read(&parts, body, self.settings.max_request, &mut reservation).await {
                 Ok(body) => self.run(id, parts, body, reservation, call).await?,
                 Err(rejection) => Ok(refuse(rejection)),
             };
-            let mut response = answer.unwrap_or_else(|rejection| rejection.response(style));
-            // Otherwise each retry would come back to the server that refuses it.
+            let mut response = result.unwrap_or_else(|rejection| rejection.response(style));
+            // A draining server closes the connection. Otherwise each retry would come back to the server
+            // that refuses it.
             if is_http_1 && self.engine.is_draining() && response.extensions().get::<Rejection>().is_some() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
             Ok::<_, E>(response)
         };
-        let mut response = answering.await?;
+        let mut response = responding.await?;
         if !is_inner {
-            // A handler may return this response as its own response.
-            response.extensions_mut().remove::<Meaning>();
+            // A handler may return this response as its own, and the override must not apply to that
+            // handler's operation.
+            response.extensions_mut().remove::<EndingOverride>();
         }
         Ok(response)
     }
 
+    /// Claims the key of an admitted request, runs the handler if the claim succeeds, and turns the engine's
+    /// `Answer` into a response.
     async fn run<B, C, E>(
         &self,
         id: KeyId,
@@ -168,7 +173,7 @@ impl Idempotency {
         let is_resent = settings.doubt_unseen && is_retry(&parts.headers);
         let is_compressed = crate::request::header::is_compressed(&parts.headers);
         let work = move |operation: Operation| async move {
-            // The run keeps the body after its client has hung up.
+            // The run holds the reservation, because it keeps the body after its client has hung up.
             let _reservation = reservation;
             let response = call(Some(operation), Request::from_parts(parts, B::from(body))).await?;
             let (reported, response) = judge.ending(response).await;
@@ -177,12 +182,12 @@ impl Idempotency {
             Ok(reported)
         };
         let prepared = settings
-            .first_mark
-            .announce(self.engine.prepare(id, fingerprints, &settings.policy))
+            .first_start_record
+            .add_to_claim(self.engine.prepare(id, fingerprints, &settings.policy))
             .route(route)
             .replay_tombstones();
         let answer = prepared.store_request(captured).resent(is_resent).wait(settings.wait).run(work).await;
-        // A run that waits for its store goes on, and has no response yet.
+        // The channel is empty if the work has not returned, as when the run still waits for its store.
         let (inner, run) = handed_over.try_recv().ok().unzip();
         let mut response = match answer {
             Ok(Answer::Executed(stored)) => {
@@ -191,7 +196,7 @@ impl Idempotency {
             }
             Ok(Answer::Replayed(stored)) => replay::replayed(&stored),
             Ok(Answer::NotKept) => {
-                inner.ok_or(Rejection::OutcomeUnknown).map(|it| replay::marked(it, "false"))
+                inner.ok_or(Rejection::OutcomeUnknown).map(|it| replay::with_replay_header(it, "false"))
             }
             Ok(Answer::Unfinished) => inner.ok_or(Rejection::OutcomeUnknown),
             Ok(Answer::InProgress { retry_after }) => Err(Rejection::InProgress { retry_after }),
@@ -200,11 +205,15 @@ impl Idempotency {
             Ok(Answer::Mismatch) => Err(Rejection::Mismatch),
             Err(RunError::Work(Failed::Service(error))) => return Err(error),
             Err(RunError::Work(Failed::NotStarted(error)) | RunError::Engine(error)) => {
-                Ok(Rejection::of(&error).unlogged(&settings.style))
+                Ok(Rejection::of(&error).unlogged_response(&settings.style))
             }
-            Err(RunError::Work(Failed::Blocked(rejection))) => Ok(rejection.unlogged(&settings.style)),
+            Err(RunError::Work(Failed::Blocked(rejection))) => {
+                Ok(rejection.unlogged_response(&settings.style))
+            }
             Err(RunError::Panicked) => Err(Rejection::HandlerPanicked),
         };
+        // While a call to a provider keeps failing, a longer `Retry-After` gives the worker time to reconcile
+        // it.
         if let Some(pause) = run.and_then(|run| run.runs_without_finding()).map(pause_after_runs)
             && let Ok(response) = &mut response
             && let Some(wait) = response.headers_mut().get_mut(header::RETRY_AFTER)
@@ -235,13 +244,14 @@ impl Settings {
         if let Some(request) = capture(name, parts, body, &headers)? {
             return Ok(Some(request));
         }
-        // The worker can do without it.
+        // The request may fit without the key's header, which the worker can add from the record.
         headers.remove(crate::IDEMPOTENCY_KEY);
         capture(name, parts, body, &headers)
     }
 }
 
-/// Returns whether the client says that an earlier attempt may have arrived. A missing or invalid header says nothing.
+/// Returns whether the client says that an earlier attempt may have arrived. A missing or invalid header says
+/// nothing.
 fn is_retry(headers: &HeaderMap) -> bool {
     let attempt = headers.get(IDEMPOTENCY_ATTEMPT).and_then(|value| value.to_str().ok()?.parse().ok());
     attempt.is_some_and(|attempt: u64| attempt > 1)

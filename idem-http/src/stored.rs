@@ -1,4 +1,4 @@
-//! The request that is stored with a claim, and from which a worker rebuilds it.
+//! Stores a request with its claim, and rebuilds the request for the worker.
 
 pub(crate) mod captured;
 pub(crate) mod rebuilt;

@@ -1,4 +1,5 @@
-//! Converts requests and answers. actix-web has the types of http 0.2, and the rules those of http 1.
+//! Converts requests and responses between actix-web, which uses the types of http 0.2, and the rest of this
+//! crate, which uses those of http 1. In this module, `theirs` is the first form and `ours` the second.
 
 use std::{error::Error, io, pin::Pin};
 
@@ -23,10 +24,10 @@ use crate::{
     run::{slot::Slot, worker_request::FixedHead},
 };
 
-/// Our extensions of an answer, inside those of actix-web.
+/// Carries the http 1 extensions of a response inside the extensions of actix-web.
 struct Carried(Extensions);
 
-/// Marks the answer that the handler gave.
+/// The extension that identifies the response which the handler gave.
 #[derive(Clone, Copy)]
 struct OfHandler {
     has_body: bool,
@@ -53,13 +54,13 @@ pub(super) fn request(theirs: &HttpRequest, payload: Payload) -> Result<Request<
     Ok(ours)
 }
 
-/// Leaves out lines that HTTP does not allow.
+/// Converts the headers, and leaves out lines that HTTP does not allow.
 fn headers(theirs: &old::header::HeaderMap) -> HeaderMap {
     let mut lines: Vec<(HeaderName, _)> = theirs
         .iter()
         .filter_map(|(name, value)| Some((name.as_str().parse().ok()?, value.as_bytes().try_into().ok()?)))
         .collect();
-    // Their order is random, and a rule for fingerprints may go through them.
+    // actix-web lists headers in random order, and a custom fingerprint rule may iterate over them.
     lines.sort_by(|(one, _), (other, _)| one.as_str().cmp(other.as_str()));
     lines.into_iter().collect()
 }
@@ -69,7 +70,8 @@ pub(super) fn payload(body: Pipe) -> Payload {
     Payload::Stream { payload: Box::pin(body.into_data_stream().map_err(broken)) }
 }
 
-/// Also returns the head, whose error and extensions cannot leave the thread.
+/// Converts a response of actix-web. Its head is returned separately, because the head's error and extensions
+/// cannot leave the thread.
 pub(super) fn from_actix(theirs: HttpResponse) -> (HttpResponse<()>, Response<Pipe>) {
     let (mut head, body) = theirs.into_parts();
     let size = body.size();
@@ -90,7 +92,8 @@ pub(super) fn from_actix(theirs: HttpResponse) -> (HttpResponse<()>, Response<Pi
     (head, ours)
 }
 
-/// If the answer is the handler's, it gets its head back, for the middleware.
+/// Converts a response for actix-web. The handler's own response gets its original `head` back, because
+/// middleware may read the error and the extensions in it.
 pub(super) fn to_actix(ours: Response<ResponseBody<Pipe>>, head: Option<HttpResponse<()>>) -> HttpResponse {
     let of_handler = ours.extensions().get::<OfHandler>().copied();
     let ours = ours.map(|body| {
@@ -110,7 +113,7 @@ fn with_head(ours: Response<BoxBody>, head: Option<HttpResponse<()>>) -> HttpRes
     let mut theirs = head.unwrap_or_else(|| HttpResponse::with_body(old::StatusCode::OK, ())).set_body(body);
     *theirs.status_mut() = status(parts.status);
     theirs.headers_mut().clear();
-    // actix-web ignores the header.
+    // actix-web ignores the `Connection` header, and reads the connection type instead.
     if parts.headers.get("connection").is_some_and(|value| value == "close") {
         theirs.head_mut().set_connection_type(old::ConnectionType::Close);
     }
@@ -126,6 +129,7 @@ fn with_head(ours: Response<BoxBody>, head: Option<HttpResponse<()>>) -> HttpRes
     theirs
 }
 
+/// Converts a response whose body is in memory.
 pub(super) fn whole(ours: Response<Bytes>) -> HttpResponse {
     with_head(ours.map(BoxBody::new), None)
 }

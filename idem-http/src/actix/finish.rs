@@ -1,4 +1,4 @@
-//! Finishes stored requests without their client, by a call of the application.
+//! Lets the worker finish stored requests, by sending them to an application of actix-web.
 
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
@@ -27,32 +27,33 @@ use tracing::{Instrument as _, Span};
 use super::{AtMostOnce, Idempotency, OperationHandler, Restore, Resumable, convert, pipe::Pipe};
 use crate::{discovery, run::slot::Slot};
 
-type Answer = Result<Response<Pipe>, BoxError>;
+type ServiceResult = Result<Response<Pipe>, BoxError>;
 
-/// The routes of the application that a worker calls.
+/// What is known about the routes of the application that the worker calls.
 #[derive(Clone, Copy)]
 enum Routes {
-    /// It has one, which is wrapped.
+    /// The application has a single route, whose handler is wrapped.
     Wrapped,
+    /// The application is the user's, and may have handlers that are not wrapped.
     Unknown,
 }
 
 impl Idempotency {
-    /// Sets how a worker rebuilds the extensions that middleware adds to a request, such as the account of the
-    /// caller. Only the scope is known, because credentials are never stored.
+    /// Sets how a worker rebuilds the extensions that middleware adds to a request, such as the account of
+    /// the caller. Only the scope is known, because credentials are never stored.
     #[must_use]
     pub fn restore(self, extensions: impl Fn(&Scope, &mut Extensions) + Send + Sync + 'static) -> Self {
         Self { restore: Some(Arc::new(extensions)), ..self }
     }
 
-    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests of
-    /// all routes that [store their requests](crate::Idempotency::store_requests).
+    /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests
+    /// of all routes that [store their requests](crate::Idempotency::store_requests).
     ///
-    /// `app` is a closure like that of `HttpServer::new`. It is called for each try, on a thread of
-    /// tokio's blocking pool. A stored request has no credentials, so leave out the middleware that
-    /// authenticates, and add what it would with [`restore`](Self::restore). The rules of
-    /// [the finisher for axum](crate::Idempotency::finisher_of) apply, but actix-web does not show which routes are
-    /// wrapped. So prefer [`Worker::route`](idem_core::worker::Worker::route).
+    /// `app` is a closure like that of `HttpServer::new`. It is called for each try, on a thread of tokio's
+    /// blocking pool. A stored request has no credentials, so leave out the middleware that authenticates,
+    /// and add what it would with [`restore`](Self::restore). The rules of
+    /// [the finisher for axum](crate::Idempotency::finisher_of) apply, but actix-web does not show which
+    /// routes are wrapped. So prefer [`Worker::route`](idem_core::worker::Worker::route).
     #[deprecated(
         since = "0.1.5",
         note = "use `Worker::route`; a layer, a fallback or a rollback can lead this worker to a handler that is not \
@@ -85,7 +86,7 @@ impl Idempotency {
     {
         let app = Arc::new(app);
         let restore = self.restore.clone();
-        let call = move |request| -> BoxFuture<'static, Answer> {
+        let call = move |request| -> BoxFuture<'static, ServiceResult> {
             let app = Arc::clone(&app);
             let restore = restore.clone();
             Box::pin(on_thread(async move || call(&*app, routes, request, restore).await))
@@ -136,13 +137,14 @@ where
     }
 }
 
-/// Only the module `test` of actix-web can make a request and a service without a server.
+/// Builds the application, and sends it the worker's request. This uses the module `test` of actix-web,
+/// because nothing else can make a request and a service without a server.
 async fn call<T, B>(
     app: &impl Fn() -> App<T>,
     routes: Routes,
     request: Request<Bytes>,
     restore: Option<Restore>,
-) -> Answer
+) -> ServiceResult
 where
     T: ServiceFactory<
             ServiceRequest,
@@ -178,25 +180,26 @@ where
     Ok(convert::from_actix(response).1)
 }
 
-/// Runs work that is not `Send`. Its sockets belong to this runtime, so a pool can use them after its end.
-async fn on_thread(work: impl AsyncFnOnce() -> Answer + Send + 'static) -> Answer {
-    let (mut answer, answered) = oneshot::channel();
+/// Runs work that is not `Send` on a blocking thread. The work's sockets belong to the caller's runtime, so a
+/// connection pool can still use them after the work has ended.
+async fn on_thread(work: impl AsyncFnOnce() -> ServiceResult + Send + 'static) -> ServiceResult {
+    let (mut sender, receiver) = oneshot::channel();
     let (runtime, run, span) = (Handle::current(), CurrentRun::get(), Span::current());
     drop(spawn_blocking(move || {
         let serving = async {
             let mut response = tokio::select! {
                 response = run.scope(work().instrument(span)) => response,
-                () = answer.closed() => return,
+                () = sender.closed() => return,
             };
-            // A local task reads the body, for as long as the response lives.
+            // A local task of this thread reads the body, so the thread waits until the response is dropped.
             let (alive, dropped) = oneshot::channel::<()>();
             drop(
                 response.as_mut().ok().and_then(|response| response.extensions_mut().insert(Arc::new(alive))),
             );
-            drop(answer.send(response));
+            drop(sender.send(response));
             drop(dropped.await);
         };
         runtime.block_on(LocalSet::new().run_until(serving));
     }));
-    answered.await.unwrap_or_else(|_| Err("the application panicked".into()))
+    receiver.await.unwrap_or_else(|_| Err("the application panicked".into()))
 }

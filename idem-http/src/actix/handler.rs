@@ -1,4 +1,4 @@
-//! The two kinds of wrapped handlers.
+//! Wrappers that run a handler of actix-web once for each key: at most once, or resumably.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
@@ -8,8 +8,8 @@ use idem_core::{Effect, Operation, engine::Ending};
 
 use super::{Idempotency, convert, local::Call};
 use crate::{
-    Rejection, ending_override::Meaning, idempotency::start_record::FirstMark, problem::rejection::Style,
-    response::refusal::refused, run::Failed,
+    Rejection, ending_override::EndingOverride, idempotency::start_record::FirstStartRecord,
+    problem::rejection::Style, response::refusal::refused, run::Failed,
 };
 
 /// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
@@ -58,7 +58,7 @@ impl Idempotency {
         &self,
         handler: H,
     ) -> AtMostOnce<H, Args> {
-        let idem = self.for_wrapper::<H>().first_mark(FirstMark::Handler(Arc::default()));
+        let idem = self.for_wrapper::<H>().first_start_record(FirstStartRecord::Handler(Arc::default()));
         AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
     }
 
@@ -80,8 +80,8 @@ impl Idempotency {
         Self { rules: self.rules.clone().for_wrapper::<H>(false), ..self.clone() }
     }
 
-    fn first_mark(self, mark: FirstMark) -> Self {
-        self.settings(|rules| rules.set(|settings| settings.first_mark = mark))
+    fn first_start_record(self, start_record: FirstStartRecord) -> Self {
+        self.settings(|rules| rules.set(|settings| settings.first_start_record = start_record))
     }
 }
 
@@ -114,7 +114,7 @@ impl<H, Args> Resumable<H, Args> {
     /// [`Prepared::first_effect`](idem_core::engine::Prepared::first_effect).
     #[must_use]
     pub fn first_effect(self, name: &'static str, effect: Effect) -> Self {
-        Self { idem: self.idem.first_mark(FirstMark::Effect(name, effect)), ..self }
+        Self { idem: self.idem.first_start_record(FirstStartRecord::Effect(name, effect)), ..self }
     }
 }
 
@@ -128,11 +128,11 @@ where
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, errors_are_final, .. } = self.clone();
-        let mark = idem.rules.settings.first_mark.clone();
+        let start_record = idem.rules.settings.first_start_record.clone();
         let call: Call = Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
-                let mark = if operation.is_some() { mark } else { FirstMark::Unknown };
-                let arguments = match mark.watch(Args::from_request(&request, &mut payload)).await {
+                let start_record = if operation.is_some() { start_record } else { FirstStartRecord::Unknown };
+                let arguments = match start_record.watch(Args::from_request(&request, &mut payload)).await {
                     Ok(arguments) => arguments,
                     Err(error) => {
                         let refusal = head.convert(HttpResponse::from_error(error));
@@ -145,7 +145,7 @@ where
                 let response = handler.call(arguments).await.respond_to(&request).map_into_boxed_body();
                 let mut response = head.convert(response);
                 if errors_are_final {
-                    Meaning::of(&mut response).is_final = true;
+                    EndingOverride::of(&mut response).is_final = true;
                 }
                 Ok(response)
             })
@@ -169,14 +169,14 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
                     let response = convert::whole(Rejection::MissingKey.response(&Style::default()));
                     return Ok(head.convert(response));
                 };
-                let answer = match Args::from_request(&request, &mut payload).await {
+                let responder = match Args::from_request(&request, &mut payload).await {
                     Ok(arguments) => handler.run(operation, arguments).await,
                     Err(error) => {
                         let refusal = head.convert(HttpResponse::from_error(error));
                         return Ok(refused(Some(operation), refusal, Ending::NotDone).await);
                     }
                 };
-                Ok(head.convert(answer.respond_to(&request).map_into_boxed_body()))
+                Ok(head.convert(responder.respond_to(&request).map_into_boxed_body()))
             })
         });
         Box::pin(idem.respond(request, payload.into_inner(), call))

@@ -1,4 +1,5 @@
-//! Lets the engine's task run a handler that is not `Send`.
+//! Lets the engine's task run a handler that is not `Send`. The handler stays in a local task on the thread
+//! of actix-web, and channels carry its arguments and its result.
 
 use std::{
     cell::Cell,
@@ -22,10 +23,10 @@ use crate::{
 };
 
 pub(super) type Call =
-    Box<dyn FnOnce(Option<Operation>, HttpRequest, Payload, Head) -> LocalBoxFuture<'static, Answer>>;
-type Answer = Result<Response<Pipe>, Failed<Infallible>>;
+    Box<dyn FnOnce(Option<Operation>, HttpRequest, Payload, Head) -> LocalBoxFuture<'static, HandlerResult>>;
+type HandlerResult = Result<Response<Pipe>, Failed<Infallible>>;
 
-/// Keeps the head of the handler's response on its thread, because it is not `Send`.
+/// Keeps the head of the handler's response on the handler's thread, because the head is not `Send`.
 #[derive(Clone, Default)]
 pub(super) struct Head(Rc<Cell<Option<HttpResponse<()>>>>);
 
@@ -38,12 +39,13 @@ impl Head {
     }
 }
 
+/// The message with which the engine's task tells the local task to call the handler.
 struct Start {
     operation: Option<Operation>,
     body: Pipe,
     run: CurrentRun,
     span: Span,
-    answer: oneshot::Sender<thread::Result<Answer>>,
+    result_sender: oneshot::Sender<thread::Result<HandlerResult>>,
 }
 
 impl Idempotency {
@@ -72,15 +74,16 @@ impl Idempotency {
             Ok(request) => request,
             Err(problem) => return (*problem).into(),
         };
-        let (head, (start, job)) = (Head::default(), oneshot::channel());
-        // Only this task can spawn a local one, and it may be gone by the time that the key is claimed.
-        actix_web::rt::spawn(serve(job, theirs, call, head.clone()));
+        let (head, (start, start_receiver)) = (Head::default(), oneshot::channel());
+        // The local task is spawned before the claim, because only the request's task can spawn it, and the
+        // request's task may be gone by the time that the key is claimed.
+        actix_web::rt::spawn(serve(start_receiver, theirs, call, head.clone()));
         let remote = async move |operation, request: Request<Pipe>| {
-            let (answer, answered) = oneshot::channel();
+            let (result_sender, result_receiver) = oneshot::channel();
             let (run, span) = (CurrentRun::get(), Span::current());
-            drop(start.send(Start { operation, body: request.into_body(), run, span, answer }));
-            // A worker thread that stops in the middle counts like a panic.
-            answered
+            drop(start.send(Start { operation, body: request.into_body(), run, span, result_sender }));
+            // If the thread of actix-web stops in the middle of the handler, that counts as a panic.
+            result_receiver
                 .await
                 .unwrap_or_else(|stopped| Err(Box::new(stopped)))
                 .unwrap_or_else(|it| resume_unwind(it))
@@ -90,14 +93,15 @@ impl Idempotency {
     }
 }
 
-/// Ends at once if the handler is not called, as for a replay. Drops the handler if the engine drops its work.
-async fn serve(job: oneshot::Receiver<Start>, request: HttpRequest, call: Call, head: Head) {
-    let Ok(Start { operation, body, run, span, mut answer }) = job.await else { return };
+/// Runs the handler in the local task. The task ends at once if the handler is not called, as for a replay,
+/// and it drops the handler if the engine drops its work.
+async fn serve(start_receiver: oneshot::Receiver<Start>, request: HttpRequest, call: Call, head: Head) {
+    let Ok(Start { operation, body, run, span, mut result_sender }) = start_receiver.await else { return };
     let work = async { call(operation, request, convert::payload(body), head).await };
     let ended = tokio::select! {
         biased;
-        () = answer.closed() => return,
+        () = result_sender.closed() => return,
         ended = AssertUnwindSafe(run.scope(work.instrument(span))).catch_unwind() => ended,
     };
-    drop(answer.send(ended));
+    drop(result_sender.send(ended));
 }

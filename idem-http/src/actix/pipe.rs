@@ -12,9 +12,10 @@ use http_body::{Body, Frame, SizeHint};
 use idem_core::BoxError;
 use tokio::sync::mpsc;
 
+/// A body that is `Send`: bytes in memory, or chunks that a local task forwards.
 pub(super) enum Pipe {
     Whole(Bytes),
-    /// The end is sent too, so that a sender that has panicked does not look like one.
+    /// The end of the stream is sent as `None`, so that a sender that has panicked is not taken for the end.
     Stream {
         chunks: mpsc::Receiver<Option<Result<Bytes, BoxError>>>,
         left: Option<u64>,
@@ -30,10 +31,10 @@ impl Pipe {
         let (sender, chunks) = mpsc::channel(1);
         actix_web::rt::spawn(async move {
             let mut stream = pin!(stream.map(|chunk| chunk.map_err(|error| error.to_string().into())));
-            while let Ok(place) = sender.reserve().await {
+            while let Ok(permit) = sender.reserve().await {
                 let next = tokio::select! { next = stream.next() => next, () = sender.closed() => return };
                 let is_last = !matches!(next, Some(Ok(_)));
-                place.send(next);
+                permit.send(next);
                 if is_last {
                     return;
                 }

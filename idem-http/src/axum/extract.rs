@@ -11,7 +11,8 @@ use crate::{
     run::slot::{NOT_LAYERED, Slot},
 };
 
-/// An axum extractor that holds the [`Operation`] under a [resumable layer](crate::IdempotencyLayer::resumable).
+/// An axum extractor that holds the [`Operation`] under a
+/// [resumable layer](crate::IdempotencyLayer::resumable).
 ///
 /// A handler with it is an ordinary one, so `#[axum::debug_handler]` and `utoipa_axum::routes!` accept it.
 ///

@@ -1,6 +1,7 @@
 //! Lets a worker call a wrapped handler of axum directly.
 //!
-//! It gets a router of its own, so that neither a prefix nor a layer of the application changes the request.
+//! The handler gets a router of its own, so that neither a prefix nor a layer of the application changes the
+//! request.
 
 use axum::{Router, body::Body, handler::Handler, routing::any};
 use idem_core::worker::{self, Wrapped};
@@ -50,12 +51,18 @@ where
     /// #[derive(Clone)]
     /// struct Account(String);
     ///
-    /// async fn charge(op: Operation, Extension(account): Extension<Account>, order: String) -> Result<Reply, Problem> {
+    /// async fn charge(
+    ///     op: Operation,
+    ///     Extension(account): Extension<Account>,
+    ///     order: String,
+    /// ) -> Result<Reply, Problem> {
     ///     Ok(op.complete(StoredResponse::json(201, &(account.0, order))?).await?.into())
     /// }
     ///
     /// fn start(store: impl Admin + Clone) -> Router {
-    ///     let idem = Idempotency::new(Engine::new(store.clone()), |parts| Scope::new(&*parts.extensions.get::<Account>()?.0).ok());
+    ///     let idem = Idempotency::new(Engine::new(store.clone()), |parts| {
+    ///         Scope::new(&*parts.extensions.get::<Account>()?.0).ok()
+    ///     });
     ///     let idem = idem.restore(|scope, extensions| {
     ///         extensions.insert(Account(scope.as_str().to_owned()));
     ///     });
@@ -63,7 +70,8 @@ where
     ///     Worker::new(&store).finish("charges", charge.finisher("/v1/charges/{id}", ())).spawn();
     ///     Router::new().nest("/v1", Router::new().route("/charges/{id}", post(charge)))
     /// }
-    /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async { start(idem_memory::MemoryStore::new()) });
+    /// # tokio::runtime::Builder::new_current_thread().enable_time().build()?
+    /// #     .block_on(async { start(idem_memory::MemoryStore::new()) });
     /// # Ok::<_, Box<dyn std::error::Error>>(())
     /// ```
     ///
@@ -104,13 +112,15 @@ fn for_worker<T: 'static, S: Clone + Send + Sync + 'static>(
 ) -> (Option<String>, worker::Handler) {
     let name = idem.settings.completable.clone();
     let app = Router::new().route(path, any(handler.clone()));
-    // A layer may have rewritten the stored path before it matched. But a name can stand for another route too,
-    // and a fallback gets no parameters.
+    // The stored path may not match `path`, because a layer may have rewritten the client's path before the
+    // router saw it. So the handler is the fallback too, with two exceptions: a `completable` name can also
+    // stand for another route, and a fallback gets no path parameters.
     let app = if name.is_none() && !path.contains('{') { app.fallback(handler) } else { app };
     (name, finisher(idem, app, state))
 }
 
-/// `app` has only the wrapped handler, and serves to extract the parameters of its path.
+/// Returns the worker's handler for `app`. That router has only the wrapped handler, and serves to extract
+/// the parameters of its path.
 fn finisher<S: Clone + Send + Sync + 'static>(
     idem: &Idempotency,
     app: Router<S>,

@@ -12,18 +12,19 @@ use idem_core::{Effect, Operation, engine::Ending};
 
 use crate::{
     Idempotency, Rejection, ResponseBody,
-    ending_override::Meaning,
-    idempotency::start_record::FirstMark,
+    ending_override::EndingOverride,
+    idempotency::start_record::FirstStartRecord,
     response::refusal::refused,
     run::{Failed, boxed},
 };
 
-/// The response of a handler that has not started yet.
+/// The call of a handler whose arguments are extracted. The handler starts when this future is polled.
 type Ready = Pin<Box<dyn Future<Output = Response> + Send>>;
 
 /// An axum handler without an [`Operation`]: a function of extractors.
 ///
-/// Wrap it with [`Idempotency::at_most_once`]. The trait is implemented for `async` functions of up to twelve extractors.
+/// Wrap it with [`Idempotency::at_most_once`]. The trait is implemented for `async` functions of up to twelve
+/// extractors.
 #[diagnostic::on_unimplemented(
     message = "`at_most_once` cannot wrap this handler",
     label = "expected an `async` function of extractors",
@@ -37,7 +38,8 @@ pub trait PlainHandler<T, S>: Clone + Send + Sync + Sized + 'static {
     fn ready(self, request: Request, state: S) -> impl Future<Output = Result<Ready, Response>> + Send;
 }
 
-/// An axum handler that records what it does: a function whose first argument is the [`Operation`], followed by extractors.
+/// An axum handler that records what it does: a function whose first argument is the [`Operation`], followed
+/// by extractors.
 ///
 /// Wrap it with [`Idempotency::resumable`].
 #[diagnostic::on_unimplemented(
@@ -172,7 +174,7 @@ impl Idempotency {
         let idem = self
             .clone()
             .for_wrapper::<H>(false)
-            .set(|settings| settings.first_mark = FirstMark::Handler(Arc::default()));
+            .set(|settings| settings.first_start_record = FirstStartRecord::Handler(Arc::default()));
         AtMostOnce { idem, handler, errors_are_final: false, of: PhantomData }
     }
 
@@ -226,7 +228,8 @@ impl<H, T, S> AtMostOnce<H, T, S> {
     /// Also stores and replays responses with the status 408, 425, 429 and 5xx. By default they leave the
     /// operation in doubt.
     ///
-    /// Use it when an error of the handler always means that nothing was done, and a client has to use a new key to try again.
+    /// Use it when an error of the handler always means that nothing was done, and a client has to use a new
+    /// key to try again.
     #[must_use]
     pub fn errors_are_final(self) -> Self {
         Self { errors_are_final: true, ..self }
@@ -245,7 +248,12 @@ impl<H, T, S> Resumable<H, T, S> {
     /// [`Prepared::first_effect`](idem_core::engine::Prepared::first_effect).
     #[must_use]
     pub fn first_effect(self, name: &'static str, effect: Effect) -> Self {
-        Self { idem: self.idem.set(|settings| settings.first_mark = FirstMark::Effect(name, effect)), ..self }
+        Self {
+            idem: self
+                .idem
+                .set(|settings| settings.first_start_record = FirstStartRecord::Effect(name, effect)),
+            ..self
+        }
     }
 }
 
@@ -259,10 +267,11 @@ where
 
     fn call(self, request: Request, state: S) -> Ready {
         let Self { idem, handler, errors_are_final, .. } = self;
-        let first_mark = idem.settings.first_mark.clone();
+        let first_start_record = idem.settings.first_start_record.clone();
         let call = async move |operation: Option<Operation>, request: Request| {
-            let first_mark = if operation.is_some() { first_mark } else { FirstMark::Unknown };
-            let ready = match first_mark.watch(handler.ready(request, state)).await {
+            let first_start_record =
+                if operation.is_some() { first_start_record } else { FirstStartRecord::Unknown };
+            let ready = match first_start_record.watch(handler.ready(request, state)).await {
                 Ok(ready) => ready,
                 Err(refusal) => return Ok(refused(operation, refusal, Ending::NotStarted).await),
             };
@@ -271,11 +280,11 @@ where
             }
             let mut response = ready.await;
             if errors_are_final {
-                Meaning::of(&mut response).is_final = true;
+                EndingOverride::of(&mut response).is_final = true;
             }
             Ok(response)
         };
-        Box::pin(async move { answer(idem.respond(request, boxed(call)).await) })
+        Box::pin(async move { into_axum(idem.respond(request, boxed(call)).await) })
     }
 }
 
@@ -297,11 +306,11 @@ where
                 Err(refusal) => Ok(refusal),
             }
         };
-        Box::pin(async move { answer(idem.respond(request, boxed(call)).await) })
+        Box::pin(async move { into_axum(idem.respond(request, boxed(call)).await) })
     }
 }
 
-fn answer(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> Response {
+fn into_axum(response: Result<http::Response<ResponseBody<Body>>, Infallible>) -> Response {
     let Ok(response) = response;
     response.map(Body::new)
 }

@@ -13,9 +13,11 @@ use tower::layer::layer_fn;
 
 use super::{Wiring, watch};
 
+/// Returns `app` with a layer that responds with 404 in place of each route that is certainly not wrapped.
 pub(crate) fn guarded(app: &Router, wiring: Wiring) -> Router {
     let all = app.clone();
-    // `with_state` builds the layers, for which some need a runtime. A new layer then gets a copy of every route.
+    // `with_state` builds the layers, and some layers need a runtime, so this is done lazily. Adding a layer
+    // then clones every route, which makes the wrappers report themselves.
     let shown = Arc::new(LazyLock::new(move || {
         let all: Router = all.with_state(());
         watch(|| all.clone().layer(layer_fn(|route| route))).1

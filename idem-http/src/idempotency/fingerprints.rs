@@ -3,10 +3,12 @@
 use super::Idempotency;
 
 impl Idempotency {
-    /// Gives new records [the revised fingerprints](idem_core::fingerprint::FingerprintBuilder::revised): the order of a form or query
-    /// counts if a name repeats, and a byte order mark before JSON does not. Default off.
+    /// Gives new records [the revised fingerprints](idem_core::fingerprint::FingerprintBuilder::revised): the
+    /// order of a form or query counts if a name repeats, and a byte order mark before JSON does not. Default
+    /// off.
     ///
-    /// Set it unless a process of idem 0.1.0 shares the store. Records of both kinds match with and without it.
+    /// Set it unless a process of idem 0.1.0 shares the store. Records of both kinds match with and without
+    /// it.
     #[must_use]
     pub fn revised_fingerprints(self) -> Self {
         self.set(|settings| settings.fingerprint.is_revised = true)
@@ -19,7 +21,7 @@ impl Idempotency {
     #[must_use]
     pub fn pepper(self, secret: impl Into<Vec<u8>>) -> Self {
         let secret = secret.into();
-        // Not refused, because records may exist that were written with it.
+        // A short pepper is not refused, because records may exist that were written with it.
         if secret.len() < 16 {
             tracing::warn!("the pepper has fewer than 16 bytes and can be guessed; use 32 random bytes");
         }
@@ -46,10 +48,11 @@ impl Idempotency {
 
     /// Also recognises retries whose record was written under the fingerprint rule of `other`; default none.
     ///
-    /// The rule consists of [`ignore_query`](Self::ignore_query), [`fingerprint_header`](Self::fingerprint_header),
-    /// [`fingerprint`](Self::fingerprint), the pepper, and all that `other` accepts. New records get the rule of
-    /// `self`. Deploy in the same steps as for [`accept_pepper`](Self::accept_pepper). Meanwhile, two requests
-    /// may count as the same if one of the rules says so.
+    /// The rule consists of [`ignore_query`](Self::ignore_query),
+    /// [`fingerprint_header`](Self::fingerprint_header), [`fingerprint`](Self::fingerprint), the pepper, and
+    /// all that `other` accepts. New records get the rule of `self`. Deploy in the same steps as for
+    /// [`accept_pepper`](Self::accept_pepper). Meanwhile, two requests may count as the same if one of the
+    /// rules says so.
     ///
     /// ```
     /// # fn set(old: idem_http::Idempotency) {

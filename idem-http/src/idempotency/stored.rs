@@ -8,8 +8,9 @@ use idem_core::Scope;
 use super::Idempotency;
 
 impl Idempotency {
-    /// Stores each request with its claim, so that a [`Worker`](idem_core::worker::Worker) can finish the requests that clients
-    /// abandon; default off. Give the worker each wrapped handler with [`route`](idem_core::worker::Worker::route).
+    /// Stores each request with its claim, so that a [`Worker`](idem_core::worker::Worker) can finish the
+    /// requests that clients abandon; default off. Give the worker each wrapped handler with
+    /// [`route`](idem_core::worker::Worker::route).
     ///
     /// The stored parts are the method, the path and query that the client sent, the headers `Accept`,
     /// `Accept-Language`, `Content-Encoding`, `Content-Language` and `Content-Type`, the header with the key,
@@ -18,22 +19,24 @@ impl Idempotency {
     /// `X-Api-Key`, are never stored. The request is kept until its response is stored, and without a
     /// response at most as long as the record.
     ///
-    /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The worker
-    /// runs nothing if its request gives another scope or fingerprint, and lists the operation as blocked. Name
-    /// every other header that the handler acts on with `store_header` or `fingerprint_header`.
+    /// A header whose value is a part of the scope is stored too, unless its name is like a secret. The
+    /// worker runs nothing if its request gives another scope or fingerprint, and lists the operation as
+    /// blocked. Name every other header that the handler acts on with `store_header` or `fingerprint_header`.
     ///
-    /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all runs, but is not
-    /// stored. If its client abandons it, it is only reported.
+    /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all
+    /// runs, but is not stored. If its client abandons it, it is only reported.
     #[must_use]
     pub fn store_requests(self) -> Self {
         self.set(|settings| settings.stores_requests = true)
     }
 
     /// Stores one more header with the request, for the worker's run. Unlike with
-    /// [`fingerprint_header`](Self::fingerprint_header), a retry may have another value, as with the shopper's address.
+    /// [`fingerprint_header`](Self::fingerprint_header), a retry may have another value, as with the
+    /// shopper's address.
     ///
-    /// The worker's run gets the first request's value, and a retry's run that of the retry. If a keyed call has to be the same each time, keep the value with
-    /// [`Operation::record`](idem_core::Operation::record). `Host`, credentials and names like secrets are never stored.
+    /// The worker's run gets the first request's value, and a retry's run that of the retry. If a keyed call
+    /// has to be the same each time, keep the value with [`Operation::record`](idem_core::Operation::record).
+    /// `Host`, credentials and names like secrets are never stored.
     #[must_use]
     pub fn store_header(self, name: HeaderName) -> Self {
         self.set(|settings| settings.stored_headers.push(name))
@@ -49,8 +52,8 @@ impl Idempotency {
         self.store_requests().set(|settings| settings.completable = Some(route.into()))
     }
 
-    /// Sets how a worker rebuilds the extensions that layers further out add to a request, such as the account of the caller. Only the
-    /// scope is known, because credentials are never stored.
+    /// Sets how a worker rebuilds the extensions that layers further out add to a request, such as the
+    /// account of the caller. Only the scope is known, because credentials are never stored.
     ///
     /// ```
     /// # use idem_http::Idempotency;

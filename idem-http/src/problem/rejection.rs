@@ -1,4 +1,4 @@
-//! The answers that the library gives in place of the handler: one for each cause.
+//! The responses that the library gives in place of the handler: one for each cause.
 
 use std::{
     borrow::Cow,
@@ -8,15 +8,17 @@ use std::{
 use http::{HeaderValue, StatusCode};
 use idem_core::error::{ErrorKind, Invalid};
 
-/// The `Retry-After` when the store did not answer, or when nothing was done.
+/// The `Retry-After` when the store did not respond, or when nothing was done.
 const STORE_RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The `Retry-After` when the outcome is unknown. It is longer, because the record probably keeps its lease for a while.
+/// The `Retry-After` when the outcome is unknown. It is longer, because the record probably keeps its lease
+/// for a while.
 const UNKNOWN_RETRY_AFTER: Duration = Duration::from_secs(5);
-/// The `Retry-After` when an operator or a look-up has to decide.
+/// The `Retry-After` when an operator or a reconciliation has to decide.
 const IN_DOUBT_RETRY_AFTER: Duration = Duration::from_mins(2);
 
-/// Returns the `Retry-After` while a keyed call keeps failing. It grows slowly, since most outages are short. At
-/// last it exceeds the worker's grace, because each retry puts a reconciliation off by that time.
+/// Returns the `Retry-After` while a call with a provider key keeps failing. The pause grows slowly, since
+/// most outages are short. In the end it exceeds the worker's grace period, because each retry delays
+/// reconciliation by that period.
 pub(crate) fn pause_after_runs(runs: u64) -> Duration {
     match runs {
         0..=2 => UNKNOWN_RETRY_AFTER,
@@ -28,8 +30,9 @@ pub(crate) fn pause_after_runs(runs: u64) -> Duration {
 
 /// A response that the library gives in place of the handler.
 ///
-/// Layers further out find this value in the extensions of the response. A rejection is never stored and never has the header
-/// `Idempotent-Replayed`. Each cause has a stable type URI: `urn:idem:problem:` and [`Rejection::name`].
+/// Layers further out find this value in the extensions of the response. A rejection is never stored and
+/// never has the header `Idempotent-Replayed`. Each cause has a stable type URI: `urn:idem:problem:` and
+/// [`Rejection::name`].
 ///
 /// **Source:** draft-ietf-httpapi-idempotency-key-header, section 2.7; RFC 9457.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,31 +68,36 @@ pub enum Rejection {
         /// The time since when the operation is in doubt, by the store's clock. The client does not get it.
         since: SystemTime,
     },
-    /// 422, unless [`mismatch_status`](crate::Idempotency::mismatch_status) is set: the key was used for another request.
+    /// 422, unless [`mismatch_status`](crate::Idempotency::mismatch_status) is set: the key was used for
+    /// another request.
     #[error("the key was used for another request")]
     Mismatch,
     /// 503: the store did not respond, or the engine takes no new work. The handler did not run.
     #[error("the store is unavailable, or the engine takes no new work; nothing was done")]
     StoreUnavailable,
-    /// 503: the handler returned [`Problem::not_done`](crate::Problem::not_done), which says that it did nothing.
+    /// 503: the handler returned [`Problem::not_done`](crate::Problem::not_done), which says that it did
+    /// nothing.
     #[error("the handler reported that it did nothing")]
     NotDone,
     /// 503: another service that the handler called did not accept the call. The call has no effect.
     #[error("another service did not accept a call of the handler")]
     EffectNotDone,
-    /// 503: the transaction that was to end the operation was rolled back. Earlier parts of the request may have an effect.
+    /// 503: the transaction that was to end the operation was rolled back. Earlier parts of the request may
+    /// have an effect.
     #[error("the transaction was rolled back")]
     RolledBack,
     /// 503: the handler ran, but it could not be confirmed that its response is stored.
     #[error("the outcome could not be confirmed in time")]
     OutcomeUnknown,
-    /// 500: the handler panicked. A retry with the same key runs the handler again, or learns that the operation is in doubt.
+    /// 500: the handler panicked. A retry with the same key runs the handler again, or learns that the
+    /// operation is in doubt.
     #[error("the handler panicked")]
     HandlerPanicked,
     /// 500: the record cannot be trusted. An operator has to examine it.
     #[error("the record of this key is corrupt; examine it")]
     Corrupt,
-    /// 500: the service is configured or programmed wrongly. The text tells its developer what to change. It is logged, and not sent.
+    /// 500: the service is configured or programmed wrongly. The text tells its developer what to change. It
+    /// is logged, and not sent.
     #[error("{0}")]
     Misconfigured(Cow<'static, str>),
 }
@@ -104,7 +112,7 @@ pub(crate) struct Style {
 }
 
 impl Rejection {
-    /// Returns the answer for an error of the engine.
+    /// Returns the rejection for an error of the engine.
     pub(crate) fn of(error: &idem_core::Error) -> Self {
         match error.kind() {
             ErrorKind::ClaimLost => Self::InProgress { retry_after: Duration::from_secs(1) },

@@ -15,18 +15,19 @@ impl Rejection {
         Problem { retry_after: self.wait(), rejection: Some(self.clone()), ..problem }
     }
 
-    /// Counts and logs the rejection, and returns the answer with this value in its extensions.
+    /// Counts and logs the rejection, and returns its response, which has the rejection in its extensions.
     pub(crate) fn response<B: From<Bytes>>(self, style: &Style) -> Response<B> {
         self.log();
-        self.unlogged(style)
+        self.unlogged_response(style)
     }
 
     /// Like [`response`](Self::response), for a cause that the engine has logged.
-    pub(crate) fn unlogged<B: From<Bytes>>(self, style: &Style) -> Response<B> {
+    pub(crate) fn unlogged_response<B: From<Bytes>>(self, style: &Style) -> Response<B> {
         self.styled(self.problem(), style)
     }
 
-    /// The answer to a mismatch that may come from compression alone, since gzip has a time stamp.
+    /// Returns the response to a mismatch that may come from compression alone, since gzip includes a time
+    /// stamp.
     pub(crate) fn compressed_mismatch<B: From<Bytes>>(style: &Style) -> Response<B> {
         let hint =
             "The body was compared in its Content-Encoding, so a retry needs the same compressed bytes.";

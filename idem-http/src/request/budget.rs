@@ -7,6 +7,8 @@ use std::{
 
 use idem_core::Scope;
 
+/// The memory that request bodies may use together. A scope may hold only as much as is still free, so that
+/// it leaves room for other scopes.
 pub(crate) struct Budget {
     limit: usize,
     used: Mutex<Used>,
@@ -15,7 +17,7 @@ pub(crate) struct Budget {
 #[derive(Default)]
 struct Used {
     total: usize,
-    /// `None` stands for all requests whose scope is not known yet.
+    /// The bytes that each scope holds. `None` stands for all requests whose scope is not known yet.
     scopes: HashMap<Option<Scope>, usize>,
 }
 
@@ -34,7 +36,7 @@ impl Budget {
     pub(crate) const DEFAULT_LIMIT: usize = 256 << 20;
 
     pub(crate) fn new(limit: usize) -> Self {
-        // Half of it must count as something.
+        // A body counts as half of the limit at most, and that half must not be zero.
         Self { limit: limit.max(2), used: Mutex::default() }
     }
 
@@ -50,7 +52,8 @@ impl Budget {
 impl Reservation {
     pub(crate) fn grow_to(&mut self, bytes: usize) -> Result<(), Exhausted> {
         let limit = self.budget.limit;
-        // Otherwise a body that `max_request` allows might never fit.
+        // A body counts as half of the budget at most. Otherwise a body that `max_request` allows might never
+        // fit.
         let more = bytes.min(limit / 2).saturating_sub(self.bytes);
         if more == 0 {
             return Ok(());

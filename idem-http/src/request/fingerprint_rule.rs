@@ -1,4 +1,4 @@
-//! Decides which requests are the same, unless a route has its own rule.
+//! Computes the fingerprints of a request, by the default rule or by the route's own.
 
 use std::{fmt, sync::Arc};
 
@@ -9,31 +9,33 @@ use idem_core::{
     fingerprint::{FingerprintBuilder, Fingerprints},
 };
 
-/// The rule of a route, which gets the head and the body of the request.
+/// A route's own fingerprint rule, which gets the head and the body of the request.
 pub(crate) type Custom = Arc<dyn Fn(&Parts, &Bytes) -> Fingerprints + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(crate) struct FingerprintRule {
     pub(crate) custom: Option<Custom>,
     pub(crate) ignored_query: Vec<String>,
-    /// The headers whose values count.
+    /// The headers whose values are part of the fingerprint.
     pub(crate) headers: Vec<HeaderName>,
     pub(crate) pepper: Option<Vec<u8>>,
     pub(crate) is_revised: bool,
-    /// The other peppers and rules that a record may have. Each pepper counts with each rule, so the order of the
-    /// settings does not matter.
+    /// The other peppers and rules with which an existing record may have been written. Each pepper is tried
+    /// with each rule, so the order of the settings does not matter.
     pub(crate) other_peppers: Vec<Vec<u8>>,
     pub(crate) other_rules: Vec<Self>,
 }
 
 impl FingerprintRule {
-    /// Returns the fingerprint for a new record, and all that an existing record of this request may have.
+    /// Returns the fingerprint for a new record, and all fingerprints that an existing record of this request
+    /// may have.
     pub(crate) fn of(&self, parts: &Parts, body: &Bytes) -> Fingerprints {
         let others = self.other_rules.iter().map(|rule| self.under(rule, parts, body));
         others.fold(self.under(self, parts, body), |all, more| more.iter().fold(all, Fingerprints::accept))
     }
 
-    /// Applies one rule with each pepper of `self`, and with none for records from before the first pepper.
+    /// Applies one rule with each pepper of `self`, and also without a pepper, for records from before the
+    /// first pepper was set.
     fn under(&self, rule: &Self, parts: &Parts, body: &Bytes) -> Fingerprints {
         if let Some(custom) = &rule.custom {
             return custom(parts, body);
@@ -80,9 +82,11 @@ impl fmt::Debug for FingerprintRule {
     }
 }
 
-/// Returns the path that the client sent. Inside axum's `nest`, `/v1/charges` and `/v2/charges` both appear as `/charges`.
+/// Returns the path that the client sent. Inside axum's `nest`, `/v1/charges` and `/v2/charges` both appear
+/// as `/charges`.
 ///
-/// A handler may send another request with the extensions of its own request. Then the path is not the end of the original path.
+/// A handler may send another request with the extensions of its own request. The new request's path is then
+/// not the end of `OriginalUri`, so `OriginalUri` is ignored.
 pub(crate) fn original_path(parts: &Parts) -> &str {
     #[cfg(feature = "axum")]
     if let Some(axum::extract::OriginalUri(uri)) = parts.extensions.get()

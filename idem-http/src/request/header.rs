@@ -16,7 +16,7 @@ pub const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key
 
 const GZIP: &[u8] = b"\x1f\x8b";
 
-/// The settings for the place and the format of keys.
+/// The settings that say where a request has its key, and in which format.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyHeader {
     pub(crate) names: Vec<HeaderName>,
@@ -36,8 +36,8 @@ impl KeyHeader {
     /// Returns the key, or `None` if no header has one.
     ///
     /// # Errors
-    /// [`Invalid`] if there are several header lines with a key, under any of the names, if the value is not a key, or if the key
-    /// is in a header that is not configured.
+    /// [`Invalid`] if there are several header lines with a key, under any of the names, if the value is not
+    /// a key, or if the key is in a header that is not configured.
     ///
     /// **Source:** draft-ietf-httpapi-idempotency-key-header, section 2.1; RFC 9651, section 4.2.5.
     pub(crate) fn read(&self, headers: &HeaderMap) -> Result<Option<Key>, Invalid> {
@@ -59,7 +59,8 @@ impl KeyHeader {
         parse_key(text).map(Some)
     }
 
-    /// Returns the key from a JSON object or a form. Returns `None` if no member is configured or the body does not have it.
+    /// Returns the key from a JSON object or a form. Returns `None` if no member is configured or the body
+    /// does not have it.
     ///
     /// # Errors
     /// [`Invalid`] if the member is not a key, or if the body may have a key that cannot be read.
@@ -68,7 +69,8 @@ impl KeyHeader {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         let form = || form_urlencoded::parse(body).map(|(name, text)| (name.into(), Some(text.into())));
         let text = String::from_utf8_lossy(body);
-        // The handler may accept values in other members that `serde_json` cannot decode, so only texts are decoded.
+        // The handler may accept values in other members that `serde_json` cannot decode, so only texts are
+        // decoded.
         let json = serde_json::from_str::<HashMap<String, &RawValue>>(&text).map(|members| {
             members.into_iter().map(|(name, value)| (name, serde_json::from_str(value.get()).ok())).collect()
         });
@@ -84,17 +86,18 @@ impl KeyHeader {
                 || names_a_key(body, name)
                 || text.contains(&format!("; name=\"{name}\"")) =>
             {
-                let place = format!(
+                let expected = format!(
                     "sent as the top-level member {name} of a valid JSON object or a URL-encoded form, in UTF-8"
                 );
-                Err(Invalid::new("key", place))
+                Err(Invalid::new("key", expected))
             }
             None => Ok(None),
         }
     }
 }
 
-/// Reads a key from the text of an `Idempotency-Key` header, with or without quotes, as a wrapped handler does.
+/// Reads a key from the text of an `Idempotency-Key` header, with or without quotes, as a wrapped handler
+/// does.
 ///
 /// ```
 /// assert_eq!(idem_http::parse_key(r#""order-42""#)?, idem_http::parse_key("order-42")?);
@@ -169,8 +172,8 @@ fn is_meant_as_key(name: &str) -> bool {
             .contains(&name.as_str())
 }
 
-/// Returns whether the text comes from a broken client: a variable without a value, or a template that was not filled in.
-/// Different operations would have the same key.
+/// Returns whether the text comes from a broken client: a variable without a value, or a template that was
+/// not filled in. Different operations would have the same key.
 fn is_placeholder(text: &str) -> bool {
     let text = text.trim_matches(['"', '\'', ' ']).to_ascii_lowercase();
     let digits = text.bytes().filter(u8::is_ascii_digit).count();

@@ -1,4 +1,4 @@
-//! The name of a request's route, for operators.
+//! Names the route of a request, for operators and the worker.
 
 use http::request::Parts;
 
@@ -6,7 +6,8 @@ use http::request::Parts;
 #[derive(Clone)]
 pub(crate) struct Pattern(pub(crate) String);
 
-/// The method and the pattern of the path, which has no ids of customers. Only a router knows it.
+/// Returns the method and the pattern of the path, which unlike the path has no ids of customers. Returns
+/// `None` outside a router, because only a router knows the pattern.
 pub(crate) fn route(parts: &Parts) -> Option<String> {
     let path = parts.extensions.get::<Pattern>().map(|pattern| pattern.0.as_str());
     #[cfg(feature = "axum")]

@@ -14,8 +14,8 @@ use crate::{Rejection, request::budget::Reservation};
 /// The longest silence in an upload. A dead connection would otherwise keep its reservation for good.
 const MAX_SILENCE: Duration = Duration::from_mins(1);
 
-/// What a body without a length reserves while it is read. Otherwise thousands would begin, and each would
-/// grow the buffer of its connection before it is refused.
+/// The bytes that a body without a length reserves while it is read. Otherwise thousands of uploads would
+/// begin, and each would grow the buffer of its connection before it is refused.
 const UNANNOUNCED: usize = 1 << 20;
 
 /// The limits for discarding a body.
@@ -25,11 +25,11 @@ const DRAIN_WITHIN: Duration = Duration::from_secs(30);
 /// A body of up to so many bytes hardly enlarges the read buffer of its connection.
 const SMALL: u64 = 16 << 10;
 
-/// The large bodies that the process discards at the same time.
+/// The permits for discarding large bodies, which limit how many the process discards at the same time.
 static DRAINS: Semaphore = Semaphore::const_new(128);
 
-/// Returns whether reading the body may grow the buffer of an HTTP/1 connection: in hyper to 400 KiB, which
-/// stay until it closes.
+/// Returns whether reading the body may grow the buffer of an HTTP/1 connection. hyper grows the buffer to
+/// 400 KiB, and keeps that memory until the connection closes.
 pub(crate) fn grows_buffer(parts: &Parts, body: &impl Body) -> bool {
     parts.version < Version::HTTP_2 && !is_small(body)
 }
@@ -38,7 +38,7 @@ fn is_small(body: &impl Body) -> bool {
     body.size_hint().upper().is_some_and(|bytes| bytes <= SMALL)
 }
 
-/// Discards the rest of the body of a refused request. The response does not wait for a large one.
+/// Discards the rest of the body of a refused request. The response does not wait for a large body.
 ///
 /// Many clients read the response only after they have sent the whole request. If the server closes the
 /// connection earlier, they see a broken pipe. A client that sent `Expect` waits for the response first.
@@ -50,11 +50,11 @@ where
         return;
     }
     let is_small = is_small(&body);
-    let needs_turn = grows_buffer(parts, &body);
+    let needs_permit = grows_buffer(parts, &body);
     let mut rest: Pin<Box<dyn Body<Data = B::Data, Error = BoxError> + Send>> =
         Box::pin(Limited::new(body, DRAIN_BYTES));
     let discarding = timeout(DRAIN_WITHIN, async move {
-        let _turn = if needs_turn { DRAINS.acquire().await.ok() } else { None };
+        let _permit = if needs_permit { DRAINS.acquire().await.ok() } else { None };
         while let Some(Ok(_)) = std::future::poll_fn(|cx| rest.as_mut().poll_frame(cx)).await {}
     });
     if is_small && *why != Rejection::StoreUnavailable {
@@ -98,20 +98,23 @@ where
         return Err(Rejection::IncompleteBody);
     }
     if parts.version >= Version::HTTP_2 {
-        // A layer that replaces the body often leaves the header, so an exact hint goes first.
+        // A layer that replaces the body often leaves `Content-Length` unchanged, so an exact size hint takes
+        // precedence.
         if hint.exact().or(announced).is_some_and(|announced| length < announced) {
             return Err(Rejection::IncompleteBody);
         }
         if announced != Some(length) {
-            // Only the server knows of a reset, since wrappers of bodies need not pass `is_end_stream` on. It
-            // drops the request at its next wait, which therefore has to come before the claim.
+            // Only the server knows whether the stream was reset, since wrappers of bodies need not pass
+            // `is_end_stream` on. The server drops a reset request when its future next yields, so the future
+            // has to yield before the claim.
             tokio::task::yield_now().await;
         }
     }
     Ok(whole.into())
 }
 
-/// Copies each chunk, because a tiny one may keep a large buffer of its connection alive.
+/// Reads the body into one buffer. Each chunk is copied, because a tiny chunk may keep a large buffer of its
+/// connection alive.
 async fn collect<B: Body<Error: Into<BoxError>>>(
     mut body: Pin<&mut B>,
     expected: usize,
@@ -129,7 +132,7 @@ async fn collect<B: Body<Error: Into<BoxError>>>(
     };
     let expected = expected.min(limit).max(usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX));
     reserve(expected)?;
-    // Without a real limit, a false length must not cause a huge allocation.
+    // The capacity is capped, so that a false length cannot cause a huge allocation if `limit` is very high.
     let mut whole = Vec::with_capacity(expected.min(DRAIN_BYTES));
     while let Some(frame) = timeout(MAX_SILENCE, body.frame()).await.map_err(|_| Rejection::IncompleteBody)? {
         if let Ok(data) = frame.map_err(|error| cause(&*error.into()))?.into_data() {

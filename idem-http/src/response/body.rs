@@ -12,10 +12,11 @@ use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use idem_core::BoxError;
 
-/// A response body. It has the bytes of the record, or the body of the inner service with the part that was already read.
+/// A response body. It has the bytes of the record, or the body of the inner service with the part that was
+/// already read.
 ///
-/// If the inner body broke off with an error, this body gives the same bytes and then the error. So the server aborts the
-/// connection, and no client takes the part for the whole.
+/// If the inner body broke off with an error, this body gives the same bytes and then the error. So the
+/// server aborts the connection, and no client takes the part for the whole.
 pub struct ResponseBody<C> {
     read: VecDeque<Bytes>,
     trailers: Option<HeaderMap>,

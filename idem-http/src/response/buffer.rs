@@ -1,4 +1,4 @@
-//! Reads the bodies of answers into memory, with limits for size and time.
+//! Reads response bodies into memory, with limits for size and time.
 
 use std::{collections::VecDeque, future::poll_fn, pin::Pin, time::Duration};
 
@@ -13,8 +13,8 @@ use crate::response::body::{ResponseBody, Rest};
 pub(crate) enum Buffered<C> {
     /// The whole body.
     Whole(Bytes),
-    /// The body cannot be stored, because it is over the limit, slow, broken, or has trailers. It still has the part that was
-    /// read.
+    /// The body cannot be stored, because it is over the limit, slow, broken, or has trailers. It still has
+    /// the part that was read.
     Partial(ResponseBody<C>),
 }
 
@@ -58,7 +58,7 @@ where
                 }
             }
             Err(frame) => {
-                // Trailers cannot be stored, and without them the answer would be another one.
+                // Trailers cannot be stored, and a replay without them would be a different response.
                 if let Ok(trailers) = frame.into_trailers() {
                     return Buffered::Partial(ResponseBody::trailed(read, trailers, Rest::Body(body)));
                 }

@@ -1,4 +1,4 @@
-//! Decides how a response ends its operation, and what is stored of it.
+//! Decides how a response ends its operation, and which parts of the response are stored.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +13,7 @@ use idem_core::{
 
 use crate::{
     IDEMPOTENT_REPLAYED, Idempotency, Rejection,
-    ending_override::Meaning,
+    ending_override::EndingOverride,
     idempotency::Settings,
     request::header::media_type,
     response::{
@@ -26,6 +26,7 @@ use crate::{
 /// How long the body of a response is awaited. A slower response is sent to its caller, and is not stored.
 const BUFFER_WITHIN: Duration = Duration::from_secs(30);
 
+/// Classifies the handler's response to one request, by the settings of its route.
 pub(crate) struct Judge {
     settings: Arc<Settings>,
     is_head: bool,
@@ -43,27 +44,28 @@ impl Judge {
         C::Error: Into<BoxError>,
     {
         let (mut parts, body) = response.into_parts();
-        // Only this library may set the marker.
+        // Only this library may set `Idempotent-Replayed`.
         parts.headers.remove(IDEMPOTENT_REPLAYED);
-        let meaning = parts.extensions.remove::<Meaning>().unwrap_or_default();
-        // The handler may return the rejection of another route.
+        let overrides = parts.extensions.remove::<EndingOverride>().unwrap_or_default();
+        // The handler may pass on another route's "in progress" or "in doubt". Such a 409 is not final.
         let tells_to_wait =
             matches!(parts.extensions.get(), Some(Rejection::InProgress { .. } | Rejection::InDoubt { .. }));
-        let ending = match meaning.take_ending() {
+        // `None` means that the response is a candidate for storing, so its body has to be read.
+        let ending = match overrides.take_ending() {
             Some(ending @ (Ending::Completed(_) | Ending::NotStarted)) => Some(ending),
             // If the handler turned an error into a success of its own, that counts like any other response.
             _ if parts.status.is_success() => None,
             Some(Ending::NotDone) => Some(Ending::NotDone),
-            _ if meaning.is_final => None,
+            _ if overrides.is_final => None,
             Some(ending) => Some(ending),
             None => (is_try_again(parts.status.as_u16()) || tells_to_wait).then_some(Ending::Unfinished),
         };
         let (ending, body) = match ending {
             Some(ending) => (ending, ResponseBody::untouched(body)),
-            None => self.kept(&parts, body).await,
+            None => self.buffer_final(&parts, body).await,
         };
         let mut reported = Reported::from(ending);
-        reported.leaves_key_free = meaning.leaves_key_free && parts.status.is_client_error();
+        reported.leaves_key_free = overrides.leaves_key_free && parts.status.is_client_error();
         reported.error = match parts.extensions.get() {
             Some(Rejection::StoreUnavailable) => Some(ErrorKind::Unavailable),
             Some(Rejection::NotDone | Rejection::EffectNotDone) => Some(ErrorKind::EffectNotDone),
@@ -72,7 +74,9 @@ impl Judge {
         (reported, Response::from_parts(parts, body))
     }
 
-    async fn kept<C>(&self, parts: &Parts, body: C) -> (Ending, ResponseBody<C>)
+    /// Buffers the body of a response that may be final. Returns the ending, which has the response to store
+    /// if it can be stored, and the body to send.
+    async fn buffer_final<C>(&self, parts: &Parts, body: C) -> (Ending, ResponseBody<C>)
     where
         C: Body<Data = Bytes> + Unpin,
         C::Error: Into<BoxError>,
@@ -83,7 +87,7 @@ impl Judge {
         if media_type(&parts.headers).eq_ignore_ascii_case("text/event-stream") {
             return (not_kept, ResponseBody::untouched(body));
         }
-        // The engine checks the size with the headers. This limit bounds the memory.
+        // The engine checks the size again, with the headers included. This limit only bounds the memory.
         match buffer_response(body, settings.policy.max_response_bytes(), BUFFER_WITHIN).await {
             Buffered::Partial(body) => (not_kept, body),
             Buffered::Whole(bytes) if self.contradicts_its_length(parts, bytes.len()) => {
@@ -91,14 +95,14 @@ impl Judge {
                 (not_kept, ResponseBody::of([bytes].into(), broken))
             }
             Buffered::Whole(bytes) => match stored(parts, bytes.clone()) {
-                Ok(answer) if settings.unfinished.as_ref().is_some_and(|rule| rule(&answer)) => {
+                Ok(response) if settings.unfinished.as_ref().is_some_and(|rule| rule(&response)) => {
                     (Ending::Unfinished, bytes.into())
                 }
-                Ok(answer) => {
-                    let answer = answer.retain_headers(|name| {
-                        explains_status(name) || is_stored(name, &settings.kept_headers)
+                Ok(response) => {
+                    let response = response.retain_headers(|name| {
+                        explains_status(name) || is_stored(name, &settings.replayed_headers)
                     });
-                    (Ending::Answer(answer), bytes.into())
+                    (Ending::Answer(response), bytes.into())
                 }
                 // The status is not final, for example a switch of protocols.
                 Err(_) => (not_kept, bytes.into()),
@@ -106,7 +110,8 @@ impl Judge {
         }
     }
 
-    /// Returns whether the body is shorter or longer than its announced length. Then something has cut it without an error.
+    /// Returns whether the body is shorter or longer than its `Content-Length`, as when something has cut the
+    /// body without an error.
     fn contradicts_its_length(&self, parts: &Parts, length: usize) -> bool {
         let has_no_body = self.is_head
             || parts.status == StatusCode::NO_CONTENT
@@ -116,11 +121,10 @@ impl Judge {
     }
 }
 
-/// Returns the response with all its headers.
+/// Converts a response into a `StoredResponse` with all its headers.
 pub(crate) fn stored(parts: &Parts, body: Bytes) -> Result<StoredResponse, Invalid> {
-    let answer = StoredResponse::new(parts.status.as_u16(), body)?;
-    Ok(parts
-        .headers
-        .iter()
-        .fold(answer, |answer, (name, value)| answer.header(name, Bytes::copy_from_slice(value.as_bytes()))))
+    let response = StoredResponse::new(parts.status.as_u16(), body)?;
+    Ok(parts.headers.iter().fold(response, |response, (name, value)| {
+        response.header(name, Bytes::copy_from_slice(value.as_bytes()))
+    }))
 }

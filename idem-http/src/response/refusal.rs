@@ -1,4 +1,4 @@
-//! Responses that are given in front of the handler, such as the rejection of an extractor.
+//! Handles responses that are given before the handler is reached, such as the refusal of an extractor.
 
 use http::StatusCode;
 use idem_core::{Operation, engine::is_try_again};
@@ -12,7 +12,8 @@ use {
 
 use crate::Rejection;
 
-/// Returns what replaces such a response if a client would wrongly conclude from it that nothing was done.
+/// Blocks the operation and returns a 500 to send instead, if an earlier run has begun effects and a client
+/// would wrongly conclude from `status` that nothing was done.
 pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option<Rejection> {
     if !operation.has_effects() || is_try_again(status.as_u16()) {
         return None;
@@ -23,7 +24,7 @@ pub(crate) async fn overrule(operation: Operation, status: StatusCode) -> Option
          the requests of open operations",
         status.as_u16()
     );
-    // This lists the operation for operators. The engine logs the cause.
+    // Blocking lists the operation for operators. The engine logs the cause.
     operation.block(&cause).await;
     Some(Rejection::Misconfigured(cause.into()))
 }
@@ -38,7 +39,7 @@ pub(crate) async fn refused<B: From<Bytes> + Send>(
     if let Some(operation) = operation
         && let Some(rejection) = overrule(operation, refusal.status()).await
     {
-        return rejection.unlogged(&Style::default());
+        return rejection.unlogged_response(&Style::default());
     }
     ending_with(ending, refusal)
 }

@@ -1,4 +1,4 @@
-//! Turns a stored response into one of HTTP.
+//! Turns a stored response into an HTTP response, for the first client and for replays.
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header, response::Parts};
@@ -22,16 +22,17 @@ pub const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-
 /// # Errors
 /// [`Rejection::Corrupt`] if the stored response is not a valid HTTP message.
 pub(crate) fn replayed<B: From<Bytes>>(stored: &StoredResponse) -> Result<Response<B>, Rejection> {
-    let mut response = marked(response_of(stored).ok_or(Rejection::Corrupt)?, "true");
-    // With the header, a client that does not know this problem would take it for the operation's refusal.
+    let mut response = with_replay_header(response_of(stored).ok_or(Rejection::Corrupt)?, "true");
+    // With `Idempotent-Replayed`, a client that does not know the problem `expired` would conclude that the
+    // operation was refused.
     if stored.status() == 409 && *stored == StoredResponse::expired() {
         response.headers_mut().remove(IDEMPOTENT_REPLAYED);
     }
     Ok(response)
 }
 
-/// Marks a response as the one that ended its operation.
-pub(crate) fn marked<B>(mut response: Response<B>, replayed: &'static str) -> Response<B> {
+/// Adds `Idempotent-Replayed`, which tells the client that this response has ended its operation.
+pub(crate) fn with_replay_header<B>(mut response: Response<B>, replayed: &'static str) -> Response<B> {
     response.headers_mut().insert(IDEMPOTENT_REPLAYED, HeaderValue::from_static(replayed));
     // Stripe's SDKs would ask again for a response that cannot change.
     if response.status() == StatusCode::CONFLICT || is_try_again(response.status().as_u16()) {
@@ -40,7 +41,8 @@ pub(crate) fn marked<B>(mut response: Response<B>, replayed: &'static str) -> Re
     response
 }
 
-/// Returns the stored status, headers and bytes, with those headers of the inner response that are never stored.
+/// Returns the response for the client whose request ran the handler: the stored status, headers and bytes,
+/// plus those headers of the handler's response, `inner`, that are never stored.
 ///
 /// # Errors
 /// As [`replayed`].
@@ -62,9 +64,9 @@ pub(crate) fn executed<B: From<Bytes>>(
         }
         for (name, value) in inner.headers.iter().filter(|(name, _)| !FRAMING.contains(&name.as_str())) {
             if stored.headers().iter().any(|(stored, _)| name == stored.as_str()) {
-                continue; // the committed value counts
+                continue; // The committed value takes precedence.
             }
-            if is_stored(name.as_str(), &settings.kept_headers) {
+            if is_stored(name.as_str(), &settings.replayed_headers) {
                 tracing::warn!(%name, "header not sent: put it into the response that completes the operation");
             } else {
                 response.headers_mut().append(name, value.clone());
@@ -72,7 +74,7 @@ pub(crate) fn executed<B: From<Bytes>>(
         }
         *response.extensions_mut() = inner.extensions;
     }
-    Ok(marked(response, "false"))
+    Ok(with_replay_header(response, "false"))
 }
 
 fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Option<Response<B>> {

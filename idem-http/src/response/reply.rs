@@ -1,4 +1,4 @@
-//! The answer of a handler that ends its operation.
+//! `Reply`, the response of a handler that completes its operation itself, and conversions for axum.
 
 use http::Response;
 use idem_core::engine::Completed;

@@ -13,7 +13,7 @@ use crate::{
     request::{budget::Reservation, header::media_type, upload},
     run::{
         slot::Slot,
-        worker_request::{LAYERED_TWICE, Visit},
+        worker_request::{LAYERED_TWICE, WorkerRequest},
     },
 };
 
@@ -23,15 +23,18 @@ const NO_SCOPE: &str = "the request has no scope; put authentication outside the
 
 /// The decision about a request before anything is claimed.
 pub(crate) enum Admitted {
+    /// The request has this scope and key, which are to be claimed.
     Keyed(KeyId),
-    FromWorker(Arc<Visit>),
-    /// The request has no key or is not covered, or a layer further out has claimed it.
+    /// The worker has sent the request, and has claimed its key already.
+    FromWorker(Arc<WorkerRequest>),
+    /// Nothing is to be claimed. The request has no key or is not covered, or a layer further out has claimed
+    /// the key and passes this operation on.
     Unkeyed(Option<Operation>),
 }
 
 impl Settings {
-    /// Returns whether the request is covered. A worker's request was covered when its client sent it. So it
-    /// always is for a handler, and for a layer that stores requests.
+    /// Returns whether idempotency applies to the request. A worker's request was covered when its client
+    /// sent it. So a wrapped handler, and a layer that stores requests, always cover a worker's request.
     pub(crate) fn covers(&self, parts: &request::Parts) -> bool {
         let is_from_worker = parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some());
         let takes_workers = self.stores_requests || !self.is_layer;
@@ -48,7 +51,8 @@ impl Settings {
         }
     }
 
-    /// Applies the rules in the documented order. The body is read only if it may have the key, and is whole afterwards.
+    /// Checks a request in the order that the crate's documentation gives. The body is read only if it may
+    /// have the key, and is then replaced by its bytes, so that it can be read again.
     pub(crate) async fn admit<B>(
         &self,
         parts: &request::Parts,
@@ -63,8 +67,8 @@ impl Settings {
             return Ok(Admitted::Unkeyed(None));
         }
         if let Some(slot) = parts.extensions.get::<Slot>() {
-            if let Some(visit) = &slot.from_worker {
-                return Ok(Admitted::FromWorker(Arc::clone(visit)));
+            if let Some(worker_request) = &slot.from_worker {
+                return Ok(Admitted::FromWorker(Arc::clone(worker_request)));
             }
             let Ok(Some(operation)) = slot.take() else {
                 return Err(Rejection::Misconfigured(LAYERED_TWICE.into()));
@@ -76,7 +80,8 @@ impl Settings {
         }
         let mut key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
         if key.is_none() && self.key.member.is_some() {
-            // Where keys are optional, the closure need not expect the callers who send none.
+            // If keys are optional, the scope closure is not called yet, because it need not handle callers
+            // who send no key.
             let scope = self.required.then(|| (self.scope)(parts)).flatten();
             let reservation = reservation.insert(self.budget.reservation(scope));
             let sent = mem::replace(body, Bytes::new().into());

@@ -1,4 +1,4 @@
-//! The place in a request where a layer puts the operation, and from which the handler takes it.
+//! The request extension in which a layer puts the operation, and from which the handler takes it.
 
 use std::{
     mem,
@@ -8,11 +8,11 @@ use std::{
 use http::Extensions;
 use idem_core::Operation;
 
-use super::worker_request::Visit;
+use super::worker_request::WorkerRequest;
 use crate::Rejection;
 
-/// Takes the operation of a request, for a service inside a [resumable layer](crate::IdempotencyLayer::resumable). Returns `None`
-/// if the request has no key.
+/// Takes the operation of a request, for a service inside a
+/// [resumable layer](crate::IdempotencyLayer::resumable). Returns `None` if the request has no key.
 ///
 /// An operation can be taken once. After the service has completed the operation, the client gets the
 /// committed response.
@@ -54,23 +54,25 @@ const TAKEN_LATE: &str =
 
 /// The extension that holds the operation, in every request that a layer covers.
 ///
-/// An extension has to be `Clone`, but an operation must not be. So the operation is shared and can be taken out once.
+/// An extension has to be `Clone`, but an operation must not be. So the operation is shared and can be taken
+/// out once.
 #[derive(Clone)]
 pub(crate) struct Slot {
-    left: Arc<Mutex<Left>>,
-    /// Set if the request comes from a worker and not through a layer.
-    pub(crate) from_worker: Option<Arc<Visit>>,
+    content: Arc<Mutex<Content>>,
+    /// This is set if the request comes from the worker, and `None` if a layer has made the slot.
+    pub(crate) from_worker: Option<Arc<WorkerRequest>>,
 }
 
-/// `None` if the request has no key. A rejection if the service must not have the operation.
-type Left = Result<Option<Operation>, Rejection>;
+/// The content of a slot. It is `None` if the request has no key, and a rejection if the service must not
+/// have the operation.
+type Content = Result<Option<Operation>, Rejection>;
 
 impl Slot {
-    pub(crate) fn of(left: Left, from_worker: Option<Arc<Visit>>) -> Self {
-        Self { left: Arc::new(Mutex::new(left)), from_worker }
+    pub(crate) fn of(content: Content, from_worker: Option<Arc<WorkerRequest>>) -> Self {
+        Self { content: Arc::new(Mutex::new(content)), from_worker }
     }
 
-    pub(crate) fn take(&self) -> Left {
+    pub(crate) fn take(&self) -> Content {
         self.take_leaving(TAKEN_TWICE)
     }
 
@@ -79,10 +81,11 @@ impl Slot {
         self.take_leaving(TAKEN_LATE).ok().flatten()
     }
 
-    fn take_leaving(&self, why: &'static str) -> Left {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
-        match &*left {
-            Ok(Some(_)) => mem::replace(&mut *left, Err(Rejection::Misconfigured(why.into()))),
+    /// Takes the operation. Later calls get a configuration error with the text `why`.
+    fn take_leaving(&self, why: &'static str) -> Content {
+        let mut content = self.content.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*content {
+            Ok(Some(_)) => mem::replace(&mut *content, Err(Rejection::Misconfigured(why.into()))),
             Ok(None) => Ok(None),
             Err(why) => Err(why.clone()),
         }

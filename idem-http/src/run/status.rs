@@ -12,17 +12,18 @@ const COVERED: &str =
     "an idempotency layer has claimed the key that this request asks about; take its route out of the layer";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum KeyAction {
     Status,
     Cancel,
 }
 
 #[cfg(feature = "axum")]
-type Answering = futures_util::future::BoxFuture<'static, axum::response::Response>;
+type ResponseFuture = futures_util::future::BoxFuture<'static, axum::response::Response>;
 
 #[cfg(feature = "axum")]
 impl Idempotency {
-    /// Returns an axum handler that says what has become of the key in the request's header. It writes nothing.
+    /// Returns an axum handler that says what has become of the key in the request's header. It writes
+    /// nothing.
     ///
     /// The response is a 200 with a JSON object. Its `state` is the [name](KeyStatus::name) of the status,
     /// and for `done` its `response` has the stored response. [`KeyStatus::NeedsRetry`] adds
@@ -34,69 +35,72 @@ impl Idempotency {
     /// axum::Router::new().route("/keys", axum::routing::get(idem.status()).delete(idem.cancel()))
     /// # }
     /// ```
-    pub fn status(&self) -> impl Fn(Parts) -> Answering + Clone + Send + Sync + use<> {
-        self.handler_of(Question::Status)
+    pub fn status(&self) -> impl Fn(Parts) -> ResponseFuture + Clone + Send + Sync + use<> {
+        self.handler_of(KeyAction::Status)
     }
 
-    /// Returns an axum handler that [cancels](idem_core::Engine::cancel) the key in the request's header, for the
-    /// retention of this policy.
+    /// Returns an axum handler that [cancels](idem_core::Engine::cancel) the key in the request's header, for
+    /// the retention of this policy.
     ///
     /// It responds like [`status`](Self::status): with 200 if the key is cancelled, and else with 409.
-    pub fn cancel(&self) -> impl Fn(Parts) -> Answering + Clone + Send + Sync + use<> {
-        self.handler_of(Question::Cancel)
+    pub fn cancel(&self) -> impl Fn(Parts) -> ResponseFuture + Clone + Send + Sync + use<> {
+        self.handler_of(KeyAction::Cancel)
     }
 
-    fn handler_of(&self, question: Question) -> impl Fn(Parts) -> Answering + Clone + Send + Sync + use<> {
+    fn handler_of(
+        &self,
+        action: KeyAction,
+    ) -> impl Fn(Parts) -> ResponseFuture + Clone + Send + Sync + use<> {
         let idem = self.clone();
         move |parts| {
             let idem = idem.clone();
-            Box::pin(async move { idem.answer(question, &parts).await.map(Into::into) })
+            Box::pin(async move { idem.respond_with_status(action, &parts).await.map(Into::into) })
         }
     }
 }
 
 impl Idempotency {
-    pub(crate) async fn answer(&self, question: Question, parts: &Parts) -> Response<Bytes> {
+    pub(crate) async fn respond_with_status(&self, action: KeyAction, parts: &Parts) -> Response<Bytes> {
         if parts.extensions.get::<Slot>().is_some() {
             report_failure(&Rejection::Misconfigured(COVERED.into()));
-            // Any other answer would use up the key.
+            // Any other response would use up the key that the layer has claimed.
             return Problem::not_done().response();
         }
-        let status = match self.status_of(question, parts).await {
+        let status = match self.status_of(action, parts).await {
             Ok(status) => status,
             Err(rejection) => return rejection.response(&self.settings.style),
         };
         let mut document = json!({ "type": "urn:idem:key-status", "state": status.name() });
         match (&status, document.as_object_mut()) {
-            (KeyStatus::Done(answer), Some(members)) => {
-                members.insert("response".to_owned(), described(answer))
+            (KeyStatus::Done(stored), Some(members)) => {
+                members.insert("response".to_owned(), described(stored))
             }
-            // Not a state of its own, which released clients would refuse.
+            // This is a flag and not a new `state`, because released clients would refuse an unknown state.
             (KeyStatus::NeedsRetry, Some(members)) => members.insert("needs_retry".to_owned(), true.into()),
             _ => None,
         };
         let mut response = Response::new(Bytes::from(document.to_string()));
-        if question == Question::Cancel && status != KeyStatus::Cancelled {
+        if action == KeyAction::Cancel && status != KeyStatus::Cancelled {
             *response.status_mut() = StatusCode::CONFLICT;
         }
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        // Every key has the same address.
+        // Every key has the same URL, so a cache would mix up their states.
         response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response
     }
 
-    async fn status_of(&self, question: Question, parts: &Parts) -> Result<KeyStatus, Rejection> {
+    async fn status_of(&self, action: KeyAction, parts: &Parts) -> Result<KeyStatus, Rejection> {
         let settings = &self.settings;
         let key = settings.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
         let key = key.ok_or(Rejection::MissingKey)?;
         let id = KeyId::new(settings.scope_of(parts)?, key);
-        let status = match question {
-            Question::Status => self.engine.status(&id).await,
-            Question::Cancel => self.engine.cancel(&id, &settings.policy).await,
+        let status = match action {
+            KeyAction::Status => self.engine.status(&id).await,
+            KeyAction::Cancel => self.engine.cancel(&id, &settings.policy).await,
         };
         status.map_err(|error| {
             let rejection = Rejection::of(&error);
-            // The rejection logs this cause itself.
+            // A configuration error is logged when its rejection becomes a response.
             if !matches!(rejection, Rejection::Misconfigured(_)) {
                 report_failure(&error);
             }
@@ -105,11 +109,11 @@ impl Idempotency {
     }
 }
 
-fn described(answer: &StoredResponse) -> Value {
-    let headers = answer.headers().iter().map(|(name, value)| json!([name, String::from_utf8_lossy(value)]));
-    let (member, body) = match str::from_utf8(answer.body()) {
+fn described(stored: &StoredResponse) -> Value {
+    let headers = stored.headers().iter().map(|(name, value)| json!([name, String::from_utf8_lossy(value)]));
+    let (member, body) = match str::from_utf8(stored.body()) {
         Ok(text) => ("body", text.to_owned()),
-        Err(_) => ("body_base64", BASE64_STANDARD.encode(answer.body())),
+        Err(_) => ("body_base64", BASE64_STANDARD.encode(stored.body())),
     };
-    json!({ "status": answer.status(), "headers": headers.collect::<Value>(), member: body })
+    json!({ "status": stored.status(), "headers": headers.collect::<Value>(), member: body })
 }

@@ -1,7 +1,8 @@
-//! A worker's request on its way through the application, and what the wrapper does with it.
+//! Handles a stored request that the worker sends through the application to a wrapper.
 //!
-//! The way only serves to find the handler and its extensions. The wrapper hands the call over to the worker,
-//! which makes it outside all layers, so that none of them can cancel it or replace its result.
+//! The request passes the router and the layers only to find its handler and to collect extensions. The
+//! wrapper does not call the handler, but hands the call over to the worker. The worker makes the call
+//! outside all layers, so that no layer can cancel it or replace its result.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -27,28 +28,37 @@ pub(super) const LAYERED_TWICE: &str = "two idempotency layers cover this reques
 const NO_ROUTE: &str = "the worker ran nothing, because it has no wrapped handler for this request: the route was \
     renamed, is not wrapped in this release, belongs to another service, or was nested after `finisher_of`";
 
-/// A layer may fail for a moment, but a handler that is not wrapped may charge at each try.
-const MISSES: u32 = 3;
+/// The worker stops after so many tries that have failed without reaching the wrapper. It tries again because
+/// a layer may fail for a moment, but not often, because a handler that is not wrapped may charge at each
+/// try.
+const MAX_MISSES: u32 = 3;
 
-/// Calls the handler, and judges its response. `None` if its service has returned an error.
+/// Calls the handler, and returns how its response ends the operation. The result is `None` if the service
+/// has returned an error of its own, which goes to the layers.
 pub(crate) type HandlerCall =
     Box<dyn FnOnce(Operation) -> BoxFuture<'static, Option<Result<Reported, BoxError>>> + Send>;
 
-/// The extension of a request whose handler gets the framework's own head, which cannot be replaced.
+/// The extension of a request whose handler reads the framework's own request head, as in actix-web. Changes
+/// that middleware has made to that head cannot be undone.
 #[derive(Clone)]
 pub(crate) struct FixedHead;
 
-pub(crate) struct Visit {
+/// What the worker attaches to its request for the wrapper.
+pub(crate) struct WorkerRequest {
     pub(crate) rebuilt: Rebuilt,
+    /// The scope of the operation that the worker has claimed.
     pub(crate) scope: Scope,
+    /// Sends the handler's call to the worker. The first wrapper takes the sender, so a second one finds
+    /// `None`.
     pub(crate) hand_over: Mutex<Option<oneshot::Sender<HandlerCall>>>,
 }
 
 impl Idempotency {
-    /// Hands the call over to the worker, and returns its response for the layers.
-    pub(super) async fn receive<B, C, E>(
+    /// Hands the handler's call over to the worker, and returns the handler's response for the layers. If the
+    /// request differs from the client's, the call blocks the operation and does not run the handler.
+    pub(super) async fn hand_over_to_worker<B, C, E>(
         &self,
-        visit: Arc<Visit>,
+        worker_request: Arc<WorkerRequest>,
         mut parts: Parts,
         call: Call<B, C, E>,
     ) -> Result<Response<ResponseBody<C>>, E>
@@ -59,51 +69,55 @@ impl Idempotency {
         C::Error: Into<BoxError> + Send,
     {
         let style = &self.settings.style;
-        let Some(hand_over) = visit.hand_over.lock().unwrap_or_else(PoisonError::into_inner).take() else {
+        let Some(hand_over) = worker_request.hand_over.lock().unwrap_or_else(PoisonError::into_inner).take()
+        else {
             return Ok(Rejection::Misconfigured(LAYERED_TWICE.into()).response(style));
         };
-        let change =
-            visit.rebuilt.undo_changes(&mut parts).filter(|_| parts.extensions.get::<FixedHead>().is_some());
+        let change = worker_request
+            .rebuilt
+            .undo_changes(&mut parts)
+            .filter(|_| parts.extensions.get::<FixedHead>().is_some());
         let change = change.map(|what| {
             format!("the worker ran nothing, because a middleware has changed {what}; give the worker the application without it")
         });
-        let objection =
-            change.or_else(|| visit.rebuilt.difference(&self.settings, &parts, &visit.scope).map(Into::into));
+        let objection = change.or_else(|| {
+            worker_request.rebuilt.difference(&self.settings, &parts, &worker_request.scope).map(Into::into)
+        });
         let judge = Judge::of(self, &parts.method);
-        let doubts = self.settings.doubt_unseen;
-        let (answer, answered) = oneshot::channel();
+        let doubt_unseen = self.settings.doubt_unseen;
+        let (response_sender, response_receiver) = oneshot::channel();
         let handler_call = async move |operation: Operation| {
-            if doubts {
+            if doubt_unseen {
                 operation.doubt_unseen();
             }
             if let Some(cause) = objection {
                 operation.block(&cause).await;
                 return Some(Err(cause.into()));
             }
-            let response =
-                match call(Some(operation), Request::from_parts(parts, visit.rebuilt.body.clone().into()))
-                    .await
-                {
-                    Ok(response) => response,
-                    Err(Failed::NotStarted(error)) => return Some(Err(error.into())),
-                    Err(Failed::Blocked(rejection)) => return Some(Err(rejection.to_string().into())),
-                    Err(Failed::Service(error)) => {
-                        drop(answer.send(Err(error)));
-                        return None;
-                    }
-                };
+            let request = Request::from_parts(parts, worker_request.rebuilt.body.clone().into());
+            let response = match call(Some(operation), request).await {
+                Ok(response) => response,
+                Err(Failed::NotStarted(error)) => return Some(Err(error.into())),
+                Err(Failed::Blocked(rejection)) => return Some(Err(rejection.to_string().into())),
+                Err(Failed::Service(error)) => {
+                    drop(response_sender.send(Err(error)));
+                    return None;
+                }
+            };
             let (reported, response) = judge.ending(response).await;
-            let reported = without_client(reported, &response);
-            drop(answer.send(Ok(response)));
+            let reported = discount_refusal(reported, &response);
+            drop(response_sender.send(Ok(response)));
             Some(reported)
         };
         drop(hand_over.send(Box::new(|operation| Box::pin(handler_call(operation)))));
-        answered.await.unwrap_or_else(|_| Ok(Rejection::OutcomeUnknown.unlogged(style)))
+        response_receiver.await.unwrap_or_else(|_| Ok(Rejection::OutcomeUnknown.unlogged_response(style)))
     }
 }
 
-/// A stored request has no credentials, and its extensions come from `restore`. So these refusals end nothing.
-pub(crate) fn without_client<B>(
+/// Keeps an extractor's refusal, a 401 or a 403 from ending the operation in a worker's run. A stored request
+/// has no credentials, and its extensions come from `restore`, so the client's own request might not have
+/// been refused.
+pub(crate) fn discount_refusal<B>(
     mut reported: Reported,
     response: &Response<B>,
 ) -> Result<Reported, BoxError> {
@@ -116,22 +130,23 @@ pub(crate) fn without_client<B>(
         )
         .into());
     }
-    if matches!(&reported.ending, Ending::Answer(answer) if matches!(answer.status(), 401 | 403)) {
+    if matches!(&reported.ending, Ending::Answer(stored) if matches!(stored.status(), 401 | 403)) {
         reported.ending = Ending::Unfinished;
     }
     Ok(reported)
 }
 
-/// Notes that something other than the operation's handler has responded, or has failed to. Returns the cause.
-pub(crate) async fn missed(mut operation: Operation, answered: Result<StatusCode, BoxError>) -> String {
+/// Records that the worker's request has not reached the operation's handler: something else has responded,
+/// or has failed. Returns the cause.
+pub(crate) async fn record_miss(mut operation: Operation, result: Result<StatusCode, BoxError>) -> String {
     counter!("idem_miswired_total").increment(1);
-    let status = answered.as_ref().map_or(500, StatusCode::as_u16);
+    let status = result.as_ref().map_or(500, StatusCode::as_u16);
     if matches!(status, 404 | 405) {
         // Another process may have the route.
         operation.block(NO_ROUTE).await;
         return NO_ROUTE.to_owned();
     }
-    let cause = match answered {
+    let cause = match result {
         Ok(_) if status < 400 => {
             format!("a layer, or a handler that is not wrapped and may have run, answered {status}")
         }
@@ -142,11 +157,13 @@ pub(crate) async fn missed(mut operation: Operation, answered: Result<StatusCode
         ),
         Err(error) => error.to_string(),
     };
-    // Then the client's retry does not do it again either. After an effect, only the worker can be stopped.
+    // A handler that is not wrapped may have done the work. A start record puts the operation in doubt, so
+    // that the client's retry does not repeat the work either. If the operation has effects already, only the
+    // worker can be stopped.
     if status < 300 && !operation.has_effects() && operation.at_most_once().await.is_ok() {
         return cause;
     }
-    operation.stop_worker_after(if status < 400 { 1 } else { MISSES }, &cause).await;
+    operation.stop_worker_after(if status < 400 { 1 } else { MAX_MISSES }, &cause).await;
     if !is_try_again(status) {
         operation.block(&cause).await;
     }

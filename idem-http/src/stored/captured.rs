@@ -14,14 +14,16 @@ use crate::{
     request::fingerprint_rule::{FingerprintRule, original_path},
 };
 
-/// Version 1: method, path with query, headers and body. Each of them except the body has its length before it.
+/// Version 1: method, path with query, headers and body. Each of them except the body has its length before
+/// it.
 const V1: u8 = 1;
 
-/// The headers that are always stored. They say how to read the body and how to write the answer.
+/// The headers that are always stored. They say how to read the body and how to write the response.
 const ALLOWED: [&str; 5] =
     ["accept", "accept-language", "content-encoding", "content-language", "content-type"];
 
-/// The headers that are never stored, even if they are configured: credentials, and headers of one connection.
+/// The headers that are never stored, even if they are configured: credentials, and headers of one
+/// connection.
 const DENIED: [&str; 12] = [
     "authorization",
     "connection",
@@ -43,10 +45,10 @@ const SECRET: [&str; 8] = ["api-key", "apikey", "auth", "csrf", "password", "sec
 /// The client's fingerprint. It is stored as a header, so that every reader of version 1 can decode it.
 pub(crate) const FINGERPRINT: HeaderName = HeaderName::from_static("idem-stored-fingerprint");
 
-/// Only 0.1.3 has stored it. No handler gets it.
+/// A header that only release 0.1.3 stores. It is removed before a handler gets the request.
 pub(crate) const WRAPPER: HeaderName = HeaderName::from_static("idem-stored-wrapper");
 
-/// Adds the headers that a route stores without comparing them.
+/// Adds the headers that a route stores although they are not part of the fingerprint.
 pub(crate) fn with_uncompared(
     mut stored: HeaderMap,
     parts: &Parts,
@@ -76,7 +78,8 @@ pub(crate) fn headers(
     rule: &FingerprintRule,
     fingerprint: Fingerprint,
 ) -> HeaderMap {
-    // A header that chose the account must choose it again. The record has its value already, in the scope.
+    // A header that chose the account must choose it again in the worker's run. Storing the header reveals
+    // nothing, because the record has its value already, in the scope.
     let scope = scope.as_str().to_ascii_lowercase();
     let mut stored = HeaderMap::new();
     for (name, value) in sent {
@@ -97,7 +100,7 @@ pub(crate) fn headers(
 /// Returns whether the value stands in the scope as whole words, as in `[7,"shop"]` or `7/shop`.
 fn is_part_of(scope: &str, value: &HeaderValue) -> bool {
     let value = String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase();
-    // A tuple is JSON, which escapes quotes and backslashes.
+    // A scope that was made from a tuple is JSON, which escapes quotes and backslashes.
     let escaped = value.replace('\\', "\\\\").replace('"', "\\\"").replace('\t', "\\t");
     [value, escaped]
         .iter()
@@ -122,9 +125,9 @@ pub(crate) fn capture(
     let fits = |data: &Bytes| data.len() <= StoredRequest::MAX_DATA;
     let encoded = |headers: &HeaderMap| fits(body).then(|| encode(parts, body, headers)).filter(fits);
     let data = crate::stored::trace::added(headers).as_ref().and_then(encoded).or_else(|| encoded(headers));
-    let is_kept = data.is_some();
+    let is_stored = data.is_some();
     let request = StoredRequest::new(route, data.unwrap_or_default())?;
-    Ok(is_kept.then_some(request))
+    Ok(is_stored.then_some(request))
 }
 
 fn encode(parts: &Parts, body: &Bytes, headers: &HeaderMap) -> Bytes {
@@ -224,10 +227,10 @@ mod tests {
         let request = request.body(Bytes::from("body")).expect("a request");
         let more: Vec<_> = secrets.into_iter().chain(["x-version"]).map(HeaderName::from_static).collect();
         let again = through(&more, request);
-        let mut kept: Vec<_> = again.headers().keys().map(HeaderName::as_str).collect();
-        kept.sort_unstable();
+        let mut names: Vec<_> = again.headers().keys().map(HeaderName::as_str).collect();
+        names.sort_unstable();
         assert_eq!(
-            kept,
+            names,
             [
                 "accept",
                 "accept-language",

@@ -1,4 +1,4 @@
-//! The request that a worker has rebuilt, and its comparison with what is known of the client's.
+//! Checks that the request which the worker has rebuilt still matches the client's request.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -25,7 +25,7 @@ pub(crate) struct Rebuilt {
     uri: Uri,
     headers: HeaderMap,
     pub(crate) body: Bytes,
-    /// The client's fingerprint, if it may rest on more than was stored.
+    /// The client's fingerprint, if it may depend on parts of the request that were not stored.
     fingerprint: Option<HeaderValue>,
 }
 
@@ -42,8 +42,8 @@ impl Rebuilt {
         }
     }
 
-    /// Takes back what layers have changed in the head, and names one such change. Extensions and
-    /// added headers stay.
+    /// Undoes the changes that layers have made to the head, and returns the name of one changed part.
+    /// Extensions and added headers stay.
     pub(crate) fn undo_changes(&self, parts: &mut Parts) -> Option<String> {
         let mut headers = self.headers.clone();
         for (name, value) in &parts.headers {
@@ -70,7 +70,8 @@ impl Rebuilt {
         change
     }
 
-    /// Returns why the request must not run for an operation in this scope.
+    /// Returns why the request must not run: it gives another scope than `scope`, or another fingerprint than
+    /// the client's.
     pub(crate) fn difference(
         &self,
         settings: &Settings,
@@ -78,25 +79,29 @@ impl Rebuilt {
         scope: &Scope,
     ) -> Option<&'static str> {
         let views = views(parts);
-        // No scope is no difference: credentials are never stored, and `restore` adds only what handlers need.
-        let scopes: Vec<_> = views.iter().filter_map(|view| attempt(|| (settings.scope)(view))?).collect();
+        // A request that gives no scope at all is accepted, because credentials are never stored, and
+        // `restore` adds only what handlers need.
+        let scopes: Vec<_> =
+            views.iter().filter_map(|view| catch_panic(|| (settings.scope)(view))?).collect();
         if !scopes.is_empty() && !scopes.contains(scope) {
             return Some(OTHER_SCOPE);
         }
         let recorded = self.fingerprint.as_ref()?;
         let mut rebuilt =
-            views.iter().filter_map(|view| attempt(|| settings.fingerprint.of(view, &self.body)));
+            views.iter().filter_map(|view| catch_panic(|| settings.fingerprint.of(view, &self.body)));
         let is_same = rebuilt.any(|all| all.iter().any(|one| *recorded == hex(one)));
         (!is_same).then_some(OTHER_FINGERPRINT)
     }
 }
 
-/// A rule that was written for clients may `expect` what their authentication adds.
-fn attempt<T>(rule: impl FnOnce() -> T) -> Option<T> {
+/// Calls a scope or fingerprint rule, and returns `None` if it panics. A rule that was written for clients
+/// may `expect` what their authentication adds.
+fn catch_panic<T>(rule: impl FnOnce() -> T) -> Option<T> {
     catch_unwind(AssertUnwindSafe(rule)).ok()
 }
 
-/// Returns the head as a rule may have seen it: a nested router hides a prefix, which a finisher does not.
+/// Returns each form in which a rule may have seen the client's head. A nested router hides a prefix of the
+/// path, but the worker's router does not.
 fn views(parts: &Parts) -> Vec<Parts> {
     let path = parts.uri.path();
     let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();

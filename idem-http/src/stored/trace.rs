@@ -4,7 +4,8 @@ use http::{HeaderMap, HeaderName};
 use idem_core::trace_context::TraceContext;
 use tracing::{Span, info_span};
 
-/// Headers, so that every reader of stored requests can decode them. The client's own may be in the fingerprint.
+/// The context is stored as headers, so that every reader of stored requests can decode it. The headers have
+/// names of their own, because the client's trace headers may be in the fingerprint.
 const STORED: [HeaderName; 2] =
     [HeaderName::from_static("idem-stored-traceparent"), HeaderName::from_static("idem-stored-tracestate")];
 
