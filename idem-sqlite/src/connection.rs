@@ -1,5 +1,5 @@
-//! The ways to the file. Every read of the store goes through [`Database::read`], every write through a
-//! [`Write`](write::Write).
+//! Opens the database file, and holds its connections. Every read of the store goes through
+//! [`Database::read`], and every write through a [`Write`](write::Write).
 
 mod checkpoints;
 pub(crate) mod clock;
@@ -34,7 +34,7 @@ use crate::Settings;
 use checkpoints::Checkpoints;
 use error::Failure;
 use files::Files;
-use meta::{Meta, Witness};
+use meta::{LastSeen, Meta};
 use pools::Pools;
 use write::Writer;
 
@@ -44,14 +44,17 @@ pub(crate) type Bound = Query<'static, Sqlite, SqliteArguments>;
 pub(crate) struct Database {
     pub(crate) settings: Settings,
     pub(crate) files: Arc<Files>,
+    /// The connections for the application's own statements.
     pub(crate) pools: Arc<Pools>,
     pub(crate) job_commits: JobCommits,
+    /// The connections for the store's reads.
     readers: SqlitePool,
     options: SqliteConnectOptions,
     writer: Arc<Mutex<Writer>>,
-    /// One line in the log is enough for all that wait for the same transaction.
-    has_told_of_wait: AtomicBool,
-    witness: Witness,
+    /// Whether a long wait for the write lock has been logged. One line is enough for all writes that wait
+    /// for the same transaction.
+    has_logged_wait: AtomicBool,
+    last_seen: LastSeen,
     checkpoints: Checkpoints,
 }
 
@@ -70,16 +73,18 @@ impl Database {
             .pragma("wal_autocheckpoint", "4000")
             .pragma("journal_size_limit", "67108864")
             .busy_timeout(settings.lock_timeout)
-            // Each new connection sets it, so the caller's mode must not stay.
+            // Each new connection sets the journal mode, so the mode in the caller's options has to be
+            // replaced.
             .journal_mode(SqliteJournalMode::Wal);
         let mut anchor = connect_in_wal(&options, Instant::now() + settings.lock_timeout).await?;
         version::warn_of_bugs(&mut anchor).await?;
-        let witness = Witness::default();
+        let last_seen = LastSeen::default();
         if let Some(meta) = Meta::read(&mut anchor).await? {
             meta.check_version()?;
-            witness.saw(meta);
+            last_seen.set(meta);
         }
-        // A killed process may have left a commit that can be read and is not synced. This syncs the log.
+        // A killed process may have left a commit that is readable but not synced. This checkpoint syncs the
+        // write-ahead log.
         sqlx::raw_sql("PRAGMA wal_checkpoint(PASSIVE)").execute(&mut anchor).await?;
         let (files, pools) = (Arc::new(Files::watch(path)?), Arc::new(Pools::new(&options)));
         let writer = Arc::default();
@@ -89,24 +94,25 @@ impl Database {
             files: Arc::clone(&files),
             pools: Arc::clone(&pools),
             writer: Arc::clone(&writer),
-            patience: (settings.lock_timeout / 4).min(Duration::from_secs(1)),
+            max_pause: (settings.lock_timeout / 4).min(Duration::from_secs(1)),
         };
         Ok(Self {
             checkpoints: checkpointer.start()?,
             job_commits: JobCommits::default(),
             readers: pools::lazy(&options, 4),
-            has_told_of_wait: AtomicBool::new(false),
+            has_logged_wait: AtomicBool::new(false),
             files,
             pools,
             writer,
             options,
             settings,
-            witness,
+            last_seen,
         })
     }
 
-    /// When a write that begins to wait now gives up. A checkpoint of the application holds the write lock
-    /// while it waits for readers, for all of `lock_timeout`, and must not fail the writes behind it.
+    /// Returns the deadline of a write that begins to wait now. It is a fifth longer than `lock_timeout`,
+    /// because a WAL checkpoint of the application may hold the write lock for all of `lock_timeout` while it
+    /// waits for readers, and that must not fail the writes behind it.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + self.settings.lock_timeout * 6 / 5
     }
@@ -117,10 +123,12 @@ impl Database {
         Ok(self.readers.begin().await?)
     }
 
-    /// Opens a snapshot of the tables that this process knows. It waits for no writer.
+    /// Opens a snapshot, and verifies that its tables are those that this process has seen before. It waits
+    /// for no writer.
     pub(crate) async fn read(&self) -> Result<Transaction<'static, Sqlite>, Failure> {
-        // Before the snapshot, which may be older than what another task sees meanwhile.
-        let known = self.witness.latest();
+        // This is read before the snapshot begins. Otherwise another task could note a later commit
+        // meanwhile, and the snapshot would look like a replaced file.
+        let known = self.last_seen.latest();
         let gone = |failure: Failure| failure.after_tables(known.is_some());
         let mut snapshot = self.snapshot().await.map_err(gone)?;
         let meta = Meta::read(&mut snapshot).await.map_err(gone)?;
@@ -138,12 +146,12 @@ impl Database {
             if is_empty || Instant::now() >= until {
                 return is_empty;
             }
-            // The writers get at least half of the time.
+            // Each attempt pauses the writers, so this pause leaves them at least half of the time.
             pause(began.elapsed() + 10 * POLL).await;
         }
     }
 
-    /// Commits one statement, which gets the time. Returns the number of changed rows.
+    /// Commits one statement, for which `query` gets the store's time. Returns the number of changed rows.
     pub(crate) async fn execute(&self, query: impl FnOnce(i64) -> Bound + Send) -> Result<u64, Failure> {
         let mut write = self.write().await?;
         let changed = query(write.time()).execute(&mut *write).await?.rows_affected();
@@ -152,7 +160,8 @@ impl Database {
     }
 }
 
-/// Connects with options that ask for WAL mode. SQLite does not wait for others when it changes the mode.
+/// Connects with options that ask for WAL mode. It retries while the file is busy, because SQLite does not
+/// wait for other connections when it changes the mode.
 pub(crate) async fn connect_in_wal(
     options: &SqliteConnectOptions,
     until: Instant,
@@ -169,7 +178,7 @@ pub(crate) async fn connect_in_wal(
     Ok(connection)
 }
 
-/// The pause between two tries for a lock. Other processes cannot wake this one.
+/// The pause between two tries for a lock. The store polls, because other processes cannot wake it.
 pub(crate) const POLL: Duration = Duration::from_millis(1);
 
 pub(crate) async fn pause(span: Duration) {

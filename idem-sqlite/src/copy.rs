@@ -1,4 +1,4 @@
-//! Reads and adds the rows of all tables, for a copy.
+//! Exports and imports the rows of all tables, for a copy between stores.
 
 use futures_util::TryStreamExt as _;
 use idem_core::{
@@ -26,7 +26,8 @@ const DECIDED: &str = "SELECT DISTINCT scope, key FROM idempotency_key_decision
   WHERE (scope, key) > ($1, $2) ORDER BY scope, key LIMIT $3";
 const EVENTS: &str = "SELECT * FROM idempotency_key_inbox
   WHERE (consumer, event) > ($1, $2) ORDER BY consumer, event LIMIT $3";
-/// In two parts, since SQLite would read a long queue from its start for each page.
+/// Reads the unpublished messages by order key. The query has two parts, since SQLite would otherwise read a
+/// long queue from its start for each page.
 const QUEUES: &str = "
 SELECT * FROM (SELECT * FROM idempotency_key_outbox WHERE published_at IS NULL AND order_key = $1 AND seq > $2
   ORDER BY seq LIMIT $3)
@@ -37,7 +38,8 @@ LIMIT $3";
 const MESSAGES: &str = "SELECT * FROM idempotency_key_outbox WHERE id > $1 ORDER BY id LIMIT $2";
 
 const ADD_EVENT: &str = "INSERT INTO idempotency_key_inbox VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
-/// `seq` is new, since the numbers of Postgres are not unique. The messages of a queue come in their order.
+/// The message gets a new `seq`, since the numbers of Postgres are not unique. The order stays, because the
+/// messages of a queue are imported in their order.
 const ADD_MESSAGE: &str = "
 INSERT INTO idempotency_key_outbox (id, operation, topic, order_key, content_type, headers, payload, created_at,
   due_at, token, tries, published_at, expires_at, dead_at, error)

@@ -1,4 +1,4 @@
-//! What the harness of idem-conformance needs.
+//! The hook with which the harness of idem-conformance lets time pass.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use idem_core::error::StoreError;
 
 use crate::{
     SqliteStore,
-    connection::{clock::micros, error::told},
+    connection::{clock::micros, error::named},
 };
 
 impl SqliteStore {
@@ -20,6 +20,6 @@ UPDATE idempotency_key SET claimed_at = claimed_at - $1, lease_until = lease_unt
 UPDATE idempotency_key_inbox SET received_at = received_at - $1, expires_at = expires_at - $1;
 UPDATE idempotency_key_outbox SET created_at = created_at - $1, due_at = due_at - $1,
   published_at = published_at - $1, expires_at = expires_at - $1, dead_at = dead_at - $1";
-        told("elapse", self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by)))).await.map(drop)
+        named("elapse", self.database.execute(|_| sqlx::query(ELAPSE).bind(micros(by)))).await.map(drop)
     }
 }

@@ -10,11 +10,11 @@ use crate::{
     SqliteStore,
     connection::{
         clock::{self, micros},
-        error::{Failure, told},
+        error::{Failure, named},
     },
 };
 
-const MARK: &str = "
+const ADD_MARKERS: &str = "
 INSERT INTO idempotency_key_inbox SELECT $1, value, $3, $3 + $4 FROM json_each($2) WHERE true
 ON CONFLICT DO NOTHING RETURNING event";
 
@@ -64,7 +64,7 @@ impl Inbox {
         Ok(self.once_each(tx, consumer, &[event]).await?.contains(&true))
     }
 
-    /// [`once`](Self::once) for a batch. An event that is in it twice is new only at its first place.
+    /// [`once`](Self::once) for a batch. An event that is in the batch twice is new only the first time.
     ///
     /// # Errors
     /// As for [`once`](Self::once). After an error no event is marked.
@@ -81,13 +81,13 @@ impl Inbox {
         let database = &self.store.database;
         let marking = async {
             database.files.verify()?;
-            let query = sqlx::query_scalar(MARK).bind(consumer).bind(json!(events).to_string());
+            let query = sqlx::query_scalar(ADD_MARKERS).bind(consumer).bind(json!(events).to_string());
             let query = query.bind(clock::now()).bind(micros(database.settings.inbox_retention));
             let new = query.fetch_all(&mut **tx).await.map_err(Failure::of_application)?;
-            database.pools.locked();
+            database.pools.reserve();
             Ok(new)
         };
-        let mut new: HashSet<String> = told("mark the event", marking).await?.into_iter().collect();
+        let mut new: HashSet<String> = named("mark the event", marking).await?.into_iter().collect();
         Ok(events.iter().map(|event| new.remove(*event)).collect())
     }
 }

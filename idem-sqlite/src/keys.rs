@@ -1,4 +1,5 @@
-//! The records of keys. The pure functions of `idem_core::store::state` decide each call under the write lock.
+//! Implements `KeyStore`. The pure functions of `idem_core::store::state` decide each call under the write
+//! lock.
 
 mod admin;
 mod erase;
@@ -19,7 +20,7 @@ use idem_core::{
 
 use crate::{
     SqliteStore,
-    connection::{clock, error::told},
+    connection::{clock, error::named},
     records::{
         Records,
         call::{Call, owned},
@@ -36,7 +37,7 @@ impl KeyStore for Unencrypted {
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        let record = told("look", self.queue.leases.current(&request.id)).await?;
+        let record = named("look", self.queue.leases.current(&request.id)).await?;
         state::look(record.as_ref(), request, clock::time(clock::now()))
     }
 
@@ -74,7 +75,7 @@ impl KeyStore for Unencrypted {
     async fn ended(&self, _claim: &Claim) {}
 
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        told("key_status", async {
+        named("key_status", async {
             let mut snapshot = self.database.read().await?;
             let records = Records::read(vec![id], &mut snapshot).await?;
             let record = records.for_status(id, &self.queue.leases, &mut snapshot).await?;
@@ -85,12 +86,13 @@ impl KeyStore for Unencrypted {
 
     async fn cancel_key(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
         state::check_span("cancel_key", "retention", retention)?;
-        // The transaction of the request may hold the write lock.
+        // The status is first read without the write lock, which the transaction of the key's own request may
+        // hold.
         let status = self.key_status(id).await?;
         if status != KeyStatus::Unknown {
             return Ok(status);
         }
-        told("cancel_key", async {
+        named("cancel_key", async {
             let mut write = self.database.write().await?;
             let mut records = Records::read(vec![id], &mut write).await?;
             let record = records.for_status(id, &self.queue.leases, &mut write).await?;

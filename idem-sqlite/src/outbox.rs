@@ -44,7 +44,7 @@ impl Outbox {
         let (id, message) = message.for_outbox(self.store.keyring.as_ref())?;
         self.store.database.files.verify().map_err(|failure| failure.of(ADD))?;
         insert(tx, id, None, &message, clock::now()).await?;
-        self.store.database.pools.locked();
+        self.store.database.pools.reserve();
         self.store.database.job_commits.note_added(&message);
         Ok(id)
     }
@@ -69,8 +69,9 @@ impl Outbox {
     }
 }
 
-/// A message whose id exists already is not changed. A delayed job has its time in `created_at` too, which no other
-/// statement changes. So its age counts from then, and a claim can tell that it comes too early.
+/// Adds a message, unless its id exists already. A delayed job has its due time in `created_at` too, which no
+/// other statement changes. So the job's age counts from that time, and a relay can tell that it has claimed
+/// the job too early.
 pub(crate) async fn insert(
     tx: &mut SqliteConnection,
     id: MessageId,

@@ -23,11 +23,12 @@ use crate::connection::{
     error::Failure,
     write::{FirstRead, Write},
 };
-use call::{Answer, Call};
+use call::{Call, CallResult};
 use leases::Leases;
 use row::{COLUMNS, Stored};
 
-/// Each statement is a trip to another thread, so it takes many rows. With few sizes, all stay prepared.
+/// The numbers of rows that one statement can take. Each statement is a round trip to the connection's
+/// thread, so it should take many rows. There are few sizes, so that all statements stay prepared.
 const SIZES: [usize; 7] = [64, 32, 16, 8, 4, 2, 1];
 
 type Statements = [(usize, Arc<str>); SIZES.len()];
@@ -45,8 +46,8 @@ static READ_ONE: LazyLock<String> = LazyLock::new(|| {
     format!("SELECT scope, key, {COLUMNS} FROM idempotency_key WHERE scope = $2 AND key = $3")
 });
 
-/// SQLite rewrites an index for each assignment to its columns, even of the same value. So the usual write
-/// leaves out those that stay for the life of an operation.
+/// The columns that stay the same for the life of an operation. The usual write leaves them out, because
+/// SQLite rewrites an index for each assignment to its columns, even of the same value.
 const LASTING: &[&str] = &["operation", "created_at"];
 
 static WRITE: LazyLock<Statements> =
@@ -56,9 +57,10 @@ static REPLACE: LazyLock<Statements> =
 static WRITE_AND_COMMIT: LazyLock<Arc<str>> =
     LazyLock::new(|| (upsert(&parameters(row::VALUES), LASTING) + "; COMMIT").into());
 
-/// A failure rolls the whole transaction back, so that SQLite needs no journal for the statement.
-fn upsert(values: &str, kept: &[&str]) -> String {
-    let changed = COLUMNS.split(", ").filter(|column| !kept.contains(column));
+/// Returns the statement that writes records. With `OR ROLLBACK`, a failure rolls the whole transaction back,
+/// so that SQLite needs no statement journal.
+fn upsert(values: &str, unchanged: &[&str]) -> String {
+    let changed = COLUMNS.split(", ").filter(|column| !unchanged.contains(column));
     let new: Vec<String> = changed.map(|column| format!("{column} = excluded.{column}")).collect();
     format!(
         "INSERT OR ROLLBACK INTO idempotency_key (scope, key, name, {COLUMNS}) VALUES {values}
@@ -90,7 +92,7 @@ pub(crate) fn first_read(id: &KeyId) -> FirstRead<'_> {
     FirstRead(&READ_ONE, [id.scope().as_str(), id.key().as_str()])
 }
 
-/// A damaged row fails only the calls for its key.
+/// The records that one transaction has read and changed. A damaged row fails only the calls for its key.
 pub(crate) struct Records {
     rows: HashMap<KeyId, Result<Stored, Failure>>,
     changed: BTreeSet<KeyId>,
@@ -103,7 +105,8 @@ impl Records {
         Self::read_after(None, ids, tx).await
     }
 
-    /// Reads those records that the first read, given by its key and its rows, has left.
+    /// Reads the records of `ids`. `first` is a key that was read together with `BEGIN`, with the rows that
+    /// were found. That key is not read again.
     pub(crate) async fn read_after(
         first: Option<(&KeyId, Vec<SqliteRow>)>,
         mut ids: Vec<&KeyId>,
@@ -132,14 +135,15 @@ impl Records {
         self.rows.get(id).map(Result::as_ref).transpose().map_err(Failure::clone)
     }
 
-    /// Decides a call. Its answer counts after the [`commit`](Self::commit).
+    /// Applies a call to its record in memory. The call's result is valid only after the
+    /// [`commit`](Self::commit).
     pub(crate) async fn apply(
         &mut self,
         call: &Call,
         now: i64,
         leases: &Leases,
         tx: &mut SqliteConnection,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<CallResult, Failure> {
         let refused = |failure: Failure| Ok(Err(failure.of(call.name())));
         let old = match self.get(call.id()) {
             Ok(old) => old,
@@ -159,13 +163,13 @@ impl Records {
         {
             return refused(failure);
         }
-        let (write, answer) = call.decide(record.as_ref(), time(now));
-        let Some(write) = write else { return Ok(answer) };
+        let (write, result) = call.decide(record.as_ref(), time(now));
+        let Some(write) = write else { return Ok(result) };
         if let Call::Resolve(seen, decision, decided, _) = call {
             log(&seen.id, &LoggedDecision::of(seen, decision, decided, time(now)), tx).await?;
         }
         self.put(write, tx).await?;
-        Ok(answer)
+        Ok(result)
     }
 
     /// Replaces a record that was read, or adds one that was missing. [`commit`](Self::commit) has to follow.
@@ -193,7 +197,7 @@ impl Records {
         Ok(Some(record))
     }
 
-    /// Commits, unless there is nothing to sync.
+    /// Commits if anything was written. Otherwise it rolls back, which saves a sync.
     pub(crate) async fn end(self, write: Write, database: &Database) -> Result<(), Failure> {
         if self.changed.is_empty() {
             write.end(database, false).await

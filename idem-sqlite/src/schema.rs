@@ -1,4 +1,4 @@
-//! Creating the tables, and examining them at the start.
+//! Creates the tables, and checks them at the start.
 
 use std::time::Duration;
 
@@ -9,20 +9,21 @@ use crate::{
     SqliteStore,
     connection::{
         clock::{self, span},
-        error::{Failure, told},
+        error::{Failure, named},
         meta::Meta,
     },
 };
 
 const TABLES: &str = include_str!("../migrations/0001_tables.sql");
-/// The store also works without these. Each has its name and its SQL.
+/// The optional indexes, each with its name and its SQL. The store also works without them.
 const INDEXES: [(&str, &str); 2] = [
     ("idempotency_key_created", include_str!("../migrations/0002_index.sql")),
     ("idempotency_key_outbox_created", include_str!("../migrations/0003_waiting.sql")),
 ];
 
 impl SqliteStore {
-    /// Creates the tables and indexes that are missing, in one transaction. Every process may call it at its start.
+    /// Creates the tables and indexes that are missing, in one transaction. Every process may call it at its
+    /// start.
     ///
     /// # Errors
     /// `Invalid` if the tables are from a newer release, or another table has one of their names.
@@ -35,7 +36,7 @@ impl SqliteStore {
             return Ok(());
         }
         let database = &self.database;
-        told("migrate", async {
+        named("migrate", async {
             let mut write = database.lock().await?;
             if Meta::read(&mut write).await?.is_none() {
                 sqlx::raw_sql(TABLES).execute(&mut *write).await?;
@@ -53,7 +54,7 @@ impl SqliteStore {
     /// # Errors
     /// `Invalid` if the tables are from a newer release; the errors of every read.
     pub async fn needs_migration(&self) -> Result<bool, StoreError> {
-        told("migrate", async {
+        named("migrate", async {
             let meta = Meta::read(&mut *self.database.snapshot().await?).await?;
             Ok(meta.map(Meta::check_version).transpose()?.is_none())
         })
@@ -70,7 +71,7 @@ impl SqliteStore {
             let indexes = INDEXES.map(|(_, index)| index).concat();
             return Ok(format!("BEGIN;\n{TABLES}\n{indexes}COMMIT;\n"));
         }
-        told("migrate", async {
+        named("migrate", async {
             let mut snapshot = self.database.snapshot().await?;
             let mut missing = String::new();
             for (name, index) in INDEXES {
@@ -94,7 +95,7 @@ impl SqliteStore {
     /// It changes no record.
     pub async fn check(&self) -> Result<(), StoreError> {
         let database = &self.database;
-        told("check", async {
+        named("check", async {
             let meta = Meta::read(&mut *database.read().await?).await?.ok_or_else(Failure::no_tables)?;
             let idle = clock::now() - meta.written_at;
             if span(-idle) > Duration::from_mins(1) {

@@ -16,7 +16,7 @@ use crate::{
     Settings,
     connection::{
         Database,
-        error::{Failure, told},
+        error::{Failure, named},
     },
     records::group::Queue,
 };
@@ -53,7 +53,7 @@ impl SqliteStore {
                 "mode=rw" => settings = settings.must_exist(),
                 "mode=ro" | "mode=memory" => return Err(invalid("the mode must be rw or rwc")),
                 _ if format!("sqlite:?{parameter}").parse::<SqliteConnectOptions>().is_ok() => {}
-                // Without its value, which may be the key of an encrypted file.
+                // The error leaves out the parameter's value, which may be the key of an encrypted file.
                 _ => {
                     let name = parameter.split('=').next().unwrap_or_default();
                     return Err(invalid(&format!(
@@ -77,7 +77,7 @@ impl SqliteStore {
     /// # Cancel safety
     /// A dropped call may have created an empty database.
     pub async fn with(options: SqliteConnectOptions, settings: Settings) -> Result<Self, StoreError> {
-        let database = Arc::new(told("connect", Database::open(options, settings)).await?);
+        let database = Arc::new(named("connect", Database::open(options, settings)).await?);
         Ok(Self { queue: Arc::new(Queue::new(&database)), database, keyring: None })
     }
 
@@ -96,7 +96,7 @@ impl SqliteStore {
     /// behind writers that wait for it. A clone that was made before is the shared pool. Do not write through
     /// either while you hold a transaction: the write would wait for that transaction, and fail.
     pub fn pool(&self) -> &SqlitePool {
-        self.database.pools.of_task()
+        self.database.pools.for_current_task()
     }
 
     /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
@@ -109,11 +109,12 @@ impl SqliteStore {
     /// # Cancel safety
     /// A dropped call may have committed.
     pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
-        told("commit", async {
-            self.database.pools.unlocked(tokio::task::try_id());
+        named("commit", async {
+            self.database.pools.release(tokio::task::try_id());
             let depth = SqliteTransactionManager::get_transaction_depth(&tx);
             if depth != 1 {
-                // Dropping it ends only one level, and the pool would keep the write lock.
+                // Dropping the transaction ends only one level, and the pooled connection would keep the
+                // write lock.
                 (1..depth).for_each(|_| SqliteTransactionManager::start_rollback(&mut tx));
                 return Err(Failure::invalid("the transaction has ended, or a savepoint is still open"));
             }

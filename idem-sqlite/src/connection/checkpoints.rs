@@ -1,7 +1,8 @@
-//! Copies the log into the file, and empties it. No call of the store depends on a checkpoint.
+//! Makes WAL checkpoints: copies SQLite's write-ahead log into the database file, and empties the log. These
+//! are not the checkpoints of a journal, and no call of the store depends on them.
 //!
-//! By itself SQLite copies only after 16 MB, and starts its log again only at a moment without readers. The
-//! work is on a thread, so that it outlives any runtime and can finish while the store is dropped.
+//! By itself, SQLite copies the log only after 16 MB, and restarts the log only at a moment without readers.
+//! The work has its own thread, so that it outlives any runtime and can finish while the store is dropped.
 
 use std::{
     sync::Arc,
@@ -23,33 +24,37 @@ use tracing::warn;
 use super::{POLL, error::Failure, files::Files, pause, pools::Pools, write::Writer};
 
 const EVERY: Duration = Duration::from_secs(1);
-/// The log keeps old copies of deleted answers, so that of a busy service is emptied too.
+/// The log keeps old copies of deleted responses, so even the log of a busy service is emptied at this
+/// interval.
 const EMPTY_EVERY: Duration = Duration::from_mins(1);
-/// From so many pages on, writers pause until the readers have left the log. Twice SQLite's own limit.
+/// When the log has so many pages, writers pause until the readers have left the log. This is twice the size
+/// at which SQLite makes its own checkpoint.
 const LONG: i64 = 8000;
-/// A reader is named in a warning when it keeps so many pages in the log, and again at each doubling.
+/// A warning is logged when a long read keeps so many pages in the log, and again at each doubling.
 const TOO_LONG: i64 = 16 * LONG;
-/// The wait for readers when the store is dropped. Its own end their transactions on other threads.
+/// The wait for readers when the store is dropped. The store's own readers end their transactions on other
+/// threads, so they may still be open.
 const LAST_WAIT: Duration = Duration::from_millis(100);
 
-/// Dropping it makes the last checkpoint.
+/// The handle of the checkpoint thread. Dropping the handle makes the last checkpoint, and waits for it.
 pub(super) struct Checkpoints(Option<(mpsc::UnboundedSender<Request>, JoinHandle<()>)>);
 
 /// Asks to empty the log now. The reply says whether it is empty.
 type Request = oneshot::Sender<bool>;
 
 pub(super) struct Checkpointer {
-    /// SQLite deletes its log when the last connection closes, which would look like a deleted file.
+    /// The connection that makes the checkpoints. It stays open for the life of the store, because SQLite
+    /// deletes its log when the last connection closes, which would look like a deleted file.
     pub(super) anchor: SqliteConnection,
     pub(super) options: SqliteConnectOptions,
     pub(super) files: Arc<Files>,
     pub(super) pools: Arc<Pools>,
     pub(super) writer: Arc<Mutex<Writer>>,
     /// The longest pause of the writers.
-    pub(super) patience: Duration,
+    pub(super) max_pause: Duration,
 }
 
-/// The pages in the log, and how many of them are in the file.
+/// The number of pages in the log, and how many of them are copied into the database file.
 #[derive(Clone, Copy, Default)]
 struct Log {
     pages: i64,
@@ -59,7 +64,7 @@ struct Log {
 /// What earlier rounds have seen.
 struct History {
     log: Log,
-    /// Changes with each commit.
+    /// SQLite's counter, which changes with each commit.
     data_version: i64,
     emptied_at: Instant,
     may_pause_at: Instant,
@@ -95,23 +100,24 @@ impl Checkpointer {
         };
         let writer = Arc::clone(&self.writer);
         loop {
-            let turn = async {
+            let next_round = async {
                 pause(EVERY).await;
-                // Beside a commit the copy would never be complete, and so the log would not start again.
+                // The writers wait during a round. While they commit, the copy would never be complete, and
+                // so the log would never restart.
                 writer.lock().await
             };
-            let _turn = tokio::select! {
-                turn = turn => turn,
+            let _writer_lock = tokio::select! {
+                guard = next_round => guard,
                 request = requests.recv() => {
                     let Some(reply) = request else { break };
-                    let Ok(_turn) = timeout(self.patience, writer.lock()).await else { continue };
+                    let Ok(_writer_lock) = timeout(self.max_pause, writer.lock()).await else { continue };
                     let _ = reply.send(!self.has_work() || matches!(self.empty_in_a_pause().await, Ok(true)));
                     continue;
                 }
             };
             let failure = self.round(&mut history).await.err().filter(|failure| !failure.is_busy());
-            let is_told = std::mem::replace(&mut has_failed, failure.is_some());
-            if let Some(failure) = failure.filter(|_| !is_told) {
+            let was_logged = std::mem::replace(&mut has_failed, failure.is_some());
+            if let Some(failure) = failure.filter(|_| !was_logged) {
                 warn!(error = %failure.of("checkpoint"), "the log could not be copied into the database file; no commit is lost");
             }
         }
@@ -132,9 +138,11 @@ impl Checkpointer {
         let Some(log) = self.copy().await? else { return Ok(()) };
         let data_version = sqlx::query_scalar("PRAGMA data_version").fetch_one(&mut self.anchor).await?;
         let (now, is_copied) = (Instant::now(), log.copied == log.pages);
-        // Emptying the log fails a transaction that has read and then writes, as a commit does.
+        // Like a commit, emptying the log fails any transaction that has read and then writes. So it is best
+        // done while the database is idle.
         let is_idle = data_version == history.data_version && !self.pools.is_in_use();
-        // A reader that was there in the last round would outlast the pause too.
+        // If the copy has not advanced since the last round, a long read blocks it, and that read would
+        // outlast a pause of the writers too.
         let has_moved = is_copied || log.copied != history.log.copied;
         (history.log, history.data_version) = (log, data_version);
         let mut is_emptied = false;
@@ -154,12 +162,14 @@ impl Checkpointer {
         Ok(())
     }
 
-    /// Holds the write lock until the readers of older commits have ended. Later ones read only the file.
+    /// Empties the log while the writers pause, and returns whether that succeeded. It holds the write lock
+    /// until the readers of older commits have ended. Later readers read only the database file.
     ///
-    /// SQLite's own wait is not enough: it waits for a slot of readers, which the next reader takes at once.
+    /// SQLite's own wait is not enough: it waits for a reader's slot in the log's index, which the next
+    /// reader takes at once.
     async fn empty_in_a_pause(&mut self) -> Result<bool, Failure> {
         let mut lock = self.options.clone().busy_timeout(Duration::ZERO).connect().await?;
-        let until = Instant::now() + self.patience;
+        let until = Instant::now() + self.max_pause;
         let rest = || until.saturating_duration_since(Instant::now());
         while let Err(failure) =
             sqlx::raw_sql("BEGIN IMMEDIATE").execute(&mut lock).await.map_err(Failure::from)
@@ -174,7 +184,7 @@ impl Checkpointer {
         Ok(is_copied && self.empty(rest()).await?)
     }
 
-    /// Returns whether the whole log is in the file.
+    /// Copies the log for at most `wait`, and returns whether the whole log is in the database file.
     async fn copy_within(&mut self, wait: Duration) -> Result<bool, Failure> {
         let until = Instant::now() + wait;
         while self.copy().await?.is_none_or(|log| log.copied < log.pages) {
@@ -186,14 +196,15 @@ impl Checkpointer {
         Ok(true)
     }
 
-    /// Copies what no reader needs, and waits for nobody. `None` during a checkpoint of another connection.
+    /// Copies the pages that no reader needs, without waiting. Returns `None` during a checkpoint of another
+    /// connection.
     async fn copy(&mut self) -> Result<Option<Log>, Failure> {
         let copy = sqlx::query_as("PRAGMA wal_checkpoint(PASSIVE)").fetch_one(&mut self.anchor);
         let (is_busy, pages, copied): (bool, i64, i64) = copy.await?;
         Ok((!is_busy).then_some(Log { pages, copied }))
     }
 
-    /// Returns whether the log was cut to nothing.
+    /// Truncates the log, and returns whether that succeeded within `wait`.
     async fn empty(&mut self, wait: Duration) -> Result<bool, Failure> {
         let wait = AssertSqlSafe(format!("PRAGMA busy_timeout = {}", wait.as_millis()));
         sqlx::raw_sql(wait).execute(&mut self.anchor).await?;

@@ -1,4 +1,4 @@
-//! The store's clock is the machine's. Stored times are corrected when it jumps.
+//! The store's clock, which is the machine's. When the clock jumps, the stored times are corrected.
 
 #![expect(clippy::disallowed_methods, reason = "this is the store's clock, which no paused runtime may move")]
 
@@ -7,11 +7,11 @@ use std::time::{Duration, Instant, SystemTime};
 use sqlx::SqliteConnection;
 use tracing::error;
 
-/// A smaller step, in microseconds, is not corrected.
+/// A jump of fewer microseconds than this is not corrected.
 const TOLERANCE: i64 = 10_000_000;
 
-/// Moves times by the jump `$1`. A machine that slept looks like a jump forward, so each time moves only to
-/// its safe side: no retention gets shorter, and no window of a provider gets longer.
+/// Moves the stored times by the jump `$1`. A machine that slept looks like a jump forward, so each time
+/// moves only in its safe direction: no retention gets shorter, and no window of a provider gets longer.
 const CORRECT: &str = "
 UPDATE idempotency_key SET lease_until = lease_until + $1,
   repeat_until = iif(repeat_until = -1, -1, repeat_until + min($1, 0)) WHERE ended_at IS NULL;
@@ -20,7 +20,7 @@ UPDATE idempotency_key_inbox SET expires_at = expires_at + $1 WHERE $1 > 0;
 UPDATE idempotency_key_outbox SET due_at = due_at + $1 WHERE $1 < 0 AND published_at IS NULL;
 UPDATE idempotency_key_meta SET jumps = jumps + 1";
 
-/// Microseconds since 1970.
+/// Returns the time in its stored form, microseconds since 1970.
 pub(crate) fn now() -> i64 {
     stored(SystemTime::now())
 }
@@ -29,7 +29,7 @@ pub(crate) fn micros(span: Duration) -> i64 {
     i64::try_from(span.as_nanos().div_ceil(1000)).unwrap_or(i64::MAX)
 }
 
-/// A negative span is zero.
+/// Converts microseconds into a duration. A negative number becomes zero.
 pub(crate) fn span(micros: i64) -> Duration {
     Duration::from_micros(micros.max(0).unsigned_abs())
 }
@@ -42,7 +42,8 @@ pub(crate) fn time(stored: i64) -> SystemTime {
     SystemTime::UNIX_EPOCH + span(stored) - span(stored.saturating_neg())
 }
 
-/// The time of day beside the monotonic clock.
+/// The wall clock and the monotonic clock, read at the same moment. Two readings show a jump of the wall
+/// clock.
 #[derive(Clone, Copy)]
 pub(super) struct Reading {
     pub(super) now: i64,

@@ -1,4 +1,4 @@
-//! What an error of SQLite means for the caller.
+//! Translates the errors of SQLite into the kinds of `StoreError`.
 
 use std::{borrow::Cow, sync::Arc};
 
@@ -15,7 +15,7 @@ const BUSY: &str =
     "the database file is busy: another transaction held the write lock for longer than lock_timeout";
 const CORRUPT: &str = "SQLite could not read a page; `idem check` or `PRAGMA integrity_check` shows whether the file is damaged";
 
-/// An error that all calls of a group can share.
+/// An error that does not name its call yet. It is `Clone`, so that all calls of a group commit can share it.
 #[derive(Clone, Debug)]
 pub(crate) struct Failure {
     kind: StoreErrorKind,
@@ -40,7 +40,8 @@ impl Failure {
         Self::invalid(NO_TABLES)
     }
 
-    /// `migrate` is the wrong advice for tables that this process has used: new ones would know no key.
+    /// Rewords "the tables are missing" if this process has used the tables. `migrate` is the wrong advice
+    /// then, because new tables would know no key.
     pub(super) fn after_tables(self, were_there: bool) -> Self {
         let gone = "the tables have gone: they were dropped, or the database file was deleted or replaced";
         if were_there && [NO_TABLES, NO_DATABASE].contains(&&*self.reason) {
@@ -54,7 +55,8 @@ impl Failure {
         Self::new(Unavailable, BUSY)
     }
 
-    /// In a transaction that has read, SQLite refuses the first write without a wait.
+    /// Converts an error in a transaction of the application. "Busy" gets another text there, because SQLite
+    /// refuses the first write of a transaction that has read without any wait.
     pub(crate) fn of_application(error: sqlx::Error) -> Self {
         let failure = Self::from(error);
         let reason = "the database file is busy: another transaction has the write lock, or has written since \
@@ -66,16 +68,19 @@ impl Failure {
         self.reason == BUSY
     }
 
-    /// A commit that failed may still be in the log, unless it was refused or had no room there.
+    /// Makes the outcome unknown, because a failed commit may still be in the write-ahead log, unless it was
+    /// refused or the disk was full.
     pub(crate) fn at_commit(self) -> Self {
         if self.kind == Invalid || self.reason == FULL { self } else { Self { kind: Unknown, ..self } }
     }
 
-    /// At the commit of a handler's transaction, a constraint is about the handler's rows, and no fault of the call.
+    /// Turns a violated constraint into `Unavailable`. At the commit of a handler's transaction, the
+    /// constraint is about the handler's rows, so the store's call was not invalid.
     pub(crate) fn at_commit_of_handler(self) -> Self {
         if self.reason == VIOLATED { Self { kind: Unavailable, ..self } } else { self }
     }
 
+    /// Returns the `StoreError` for the call with this name.
     pub(crate) fn of(self, operation: &'static str) -> StoreError {
         let error = StoreError::new(self.kind, operation).because(self.reason);
         match self.source {
@@ -87,12 +92,12 @@ impl Failure {
 
 impl From<sqlx::Error> for Failure {
     fn from(error: sqlx::Error) -> Self {
-        let told = error.as_database_error();
-        if told.is_some_and(|it| it.message().starts_with("no such table: idempotency_key")) {
+        let database_error = error.as_database_error();
+        if database_error.is_some_and(|it| it.message().starts_with("no such table: idempotency_key")) {
             return Self::no_tables();
         }
         // The low byte is SQLite's primary result code.
-        let code = told.and_then(|it| it.code()?.parse::<i32>().ok()).map(|code| code & 0xff);
+        let code = database_error.and_then(|it| it.code()?.parse::<i32>().ok()).map(|code| code & 0xff);
         let (kind, reason) = match code {
             Some(5 | 6) => (Unavailable, BUSY),
             Some(3 | 8 | 14) => {
@@ -112,8 +117,8 @@ impl From<sqlx::Error> for Failure {
     }
 }
 
-/// Names the call in the error of its work.
-pub(crate) async fn told<T>(
+/// Awaits `work`, and turns its failure into a `StoreError` that names the call.
+pub(crate) async fn named<T>(
     operation: &'static str,
     work: impl Future<Output = Result<T, Failure>> + Send,
 ) -> Result<T, StoreError> {

@@ -1,4 +1,5 @@
-//! The files on the disk. SQLite goes on writing to a deleted file, so the store looks for itself.
+//! Creates the database's files, and detects that one was deleted or replaced. SQLite would go on writing to
+//! a deleted file, so the store compares inodes itself.
 
 use std::{
     fs::{self, OpenOptions},
@@ -18,7 +19,7 @@ use super::error::Failure;
 const REPLACED: &str = "the database file or its log was deleted or replaced while in use; keys may be missing, so the store \
      refuses all calls until the process starts again";
 
-/// The database, its log and the log's index, as they were at the start.
+/// The paths and inodes that the database, its write-ahead log and the log's index had when the store opened.
 pub(crate) struct Files {
     known: [(PathBuf, Inode); 3],
     is_replaced: AtomicBool,
@@ -54,7 +55,8 @@ impl Files {
         Ok(())
     }
 
-    /// Like [`verify`](Self::verify), but stops nothing: a folder may be deleted before its store is dropped.
+    /// Checks like [`verify`](Self::verify), but does not stop the store, because a folder may be deleted
+    /// before its store is dropped.
     pub(super) fn are_in_place(&self) -> bool {
         let is_same = |(path, known): &(PathBuf, Inode)| inode(path).is_ok_and(|found| found == *known);
         !self.is_replaced.load(Ordering::Relaxed) && self.known.iter().all(is_same)
@@ -104,7 +106,7 @@ pub(super) fn prepare(path: &Path, must_exist: bool) -> Result<PathBuf, Failure>
              {name}-shm to start without keys"
         )));
     }
-    // One that exists may have keys, so it opens.
+    // An existing file with such a name is still opened, because it may have keys.
     if (name.contains(char::is_control) || name.trim() != name) && !path.exists() {
         return Err(Failure::invalid(format!(
             "the name {name:?} has a control character, or a space at one end; remove it from the URL"
@@ -120,9 +122,11 @@ pub(super) fn prepare(path: &Path, must_exist: bool) -> Result<PathBuf, Failure>
     Ok(whole)
 }
 
-/// Creates a file that is private, or has the owner and rights of another. Returns `false` if it exists.
+/// Creates a file that only its owner can read, or with the owner and permissions of the file `like`. Returns
+/// `false` if the file exists.
 pub(crate) fn create(path: &Path, like: Option<&Path>) -> Result<bool, Failure> {
-    // Closing a file ends all locks of the process on it, so no other store may open it before.
+    // Closing a file releases all of the process's locks on it, so no other store may open the file before
+    // this function has closed it.
     static CREATING: Mutex<()> = Mutex::new(());
     let _alone = CREATING.lock();
     let creating = || -> io::Result<()> {
@@ -134,7 +138,8 @@ pub(crate) fn create(path: &Path, like: Option<&Path>) -> Result<bool, Failure> 
         #[cfg(unix)]
         {
             use std::os::unix::fs::{MetadataExt as _, fchown};
-            // Only root may give a file away, and then it must.
+            // Only root may change the owner, so an error is ignored. But root has to, or the database's
+            // owner could not use the file.
             drop(fchown(&file, Some(like.uid()), Some(like.gid())));
         }
         file.set_permissions(like.permissions())

@@ -1,4 +1,5 @@
-//! The row that says which database this is. It shows a file whose content was replaced in place.
+//! Reads the row that identifies the database and counts its commits. The row reveals a file whose content
+//! was replaced in place.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -15,9 +16,11 @@ const LOST_ROW: &str = "idempotency_key_meta has lost its row; if no keys were d
 #[derive(Clone, Copy)]
 pub(crate) struct Meta {
     version: i64,
+    /// The oldest `VERSION` of code that can use these tables.
     oldest_code: i64,
     identity: i64,
     pub(super) commits: i64,
+    /// The number of clock jumps for which the stored times were corrected.
     pub(super) jumps: i64,
     pub(crate) written_at: i64,
 }
@@ -57,6 +60,8 @@ impl Meta {
         self.identity == earlier.identity && self.commits >= earlier.commits
     }
 
+    /// Stops the store if this row is from another database than `known`, or from an older copy of it. Also
+    /// checks the version.
     pub(super) fn verify(self, known: Option<Self>, files: &Files) -> Result<(), Failure> {
         if known.is_some_and(|known| !self.follows(known)) {
             return Err(files.replaced());
@@ -65,16 +70,16 @@ impl Meta {
     }
 }
 
-/// The last commit that this process has seen.
+/// The meta row of the last commit that this process has seen.
 #[derive(Default)]
-pub(super) struct Witness(Mutex<Option<Meta>>);
+pub(super) struct LastSeen(Mutex<Option<Meta>>);
 
-impl Witness {
+impl LastSeen {
     pub(super) fn latest(&self) -> Option<Meta> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn saw(&self, meta: Meta) {
+    pub(super) fn set(&self, meta: Meta) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(meta);
     }
 }

@@ -1,5 +1,9 @@
-//! The application's connections. A writer keeps its connection while it waits for the write lock, so a few
-//! of them empty a pool. The task that they wait for therefore has its own.
+//! The two connection pools for the application's own statements, behind `SqliteStore::pool`.
+//!
+//! SQLite has one write lock, and a task keeps its connection while it waits for that lock. So a few waiting
+//! writers can exhaust a pool. If the task that holds the lock then needed another connection, for a read, it
+//! would wait for the writers that are waiting for it. To avoid this deadlock, the lock's holder gets its
+//! connections from a reserved pool, and all other tasks use the shared pool.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -9,18 +13,23 @@ use sqlx::{
 };
 use tokio::task::{self, Id};
 
+/// The size of each of the two pools.
 const CONNECTIONS: u32 = 10;
 
 pub(crate) struct Pools {
+    /// The pool for all tasks that do not hold the write lock.
     shared: SqlitePool,
+    /// The pool for the task that holds the write lock.
     reserved: SqlitePool,
-    /// The task that took the write lock last, until it is seen to end its transaction.
-    holder: Mutex<Option<Id>>,
+    /// The task that took the write lock last. The store does not see the end of every transaction of the
+    /// application, so the task may have released the lock since.
+    lock_holder: Mutex<Option<Id>>,
 }
 
-/// Ends the reservation when a transaction of the store ends.
-pub(crate) struct Holding(Arc<Pools>, Option<Id>);
+/// A guard that gives one task the reserved pool, until a handler's transaction ends and drops the guard.
+pub(crate) struct ReservationGuard(Arc<Pools>, Option<Id>);
 
+/// Returns a pool that opens its connections only when they are needed.
 pub(super) fn lazy(options: &SqliteConnectOptions, connections: u32) -> SqlitePool {
     let pool = SqlitePoolOptions::new().test_before_acquire(false).max_connections(connections);
     pool.connect_lazy_with(options.clone())
@@ -29,39 +38,43 @@ pub(super) fn lazy(options: &SqliteConnectOptions, connections: u32) -> SqlitePo
 impl Pools {
     pub(super) fn new(options: &SqliteConnectOptions) -> Self {
         let pool = || lazy(options, CONNECTIONS);
-        Self { shared: pool(), reserved: pool(), holder: Mutex::default() }
+        Self { shared: pool(), reserved: pool(), lock_holder: Mutex::default() }
     }
 
-    pub(crate) fn of_task(&self) -> &SqlitePool {
-        let holder = *self.holder();
-        if holder.is_some() && holder == task::try_id() { &self.reserved } else { &self.shared }
+    /// Returns the reserved pool if the current task holds the write lock, and else the shared pool.
+    pub(crate) fn for_current_task(&self) -> &SqlitePool {
+        let lock_holder = *self.lock_holder();
+        if lock_holder.is_some() && lock_holder == task::try_id() { &self.reserved } else { &self.shared }
     }
 
+    /// Returns whether the application has taken a connection out of either pool.
     pub(super) fn is_in_use(&self) -> bool {
         [&self.shared, &self.reserved].iter().any(|pool| pool.size() as usize > pool.num_idle())
     }
 
-    /// Notes that this task has the write lock.
-    pub(crate) fn locked(&self) {
-        *self.holder() = task::try_id();
+    /// Gives the reserved pool to the current task, which has just taken the write lock.
+    pub(crate) fn reserve(&self) {
+        *self.lock_holder() = task::try_id();
     }
 
-    pub(crate) fn unlocked(&self, task: Option<Id>) {
-        self.holder().take_if(|holder| Some(*holder) == task);
+    /// Ends the reservation of `task`, unless another task has taken the write lock since.
+    pub(crate) fn release(&self, task: Option<Id>) {
+        self.lock_holder().take_if(|lock_holder| Some(*lock_holder) == task);
     }
 
-    pub(crate) fn hold(self: &Arc<Self>) -> Holding {
-        self.locked();
-        Holding(Arc::clone(self), task::try_id())
+    /// Gives the reserved pool to the current task until the returned guard is dropped.
+    pub(crate) fn reserve_guarded(self: &Arc<Self>) -> ReservationGuard {
+        self.reserve();
+        ReservationGuard(Arc::clone(self), task::try_id())
     }
 
-    fn holder(&self) -> MutexGuard<'_, Option<Id>> {
-        self.holder.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_holder(&self) -> MutexGuard<'_, Option<Id>> {
+        self.lock_holder.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Holding {
+impl Drop for ReservationGuard {
     fn drop(&mut self) {
-        self.0.unlocked(self.1);
+        self.0.release(self.1);
     }
 }

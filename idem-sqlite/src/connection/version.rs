@@ -1,4 +1,5 @@
-//! The version of SQLite, which the application's other dependencies may have chosen.
+//! Warns of a version of SQLite that can lose commits. The application's other dependencies may have chosen
+//! the version.
 
 use sqlx::SqliteConnection;
 use tracing::warn;

@@ -1,6 +1,7 @@
 //! The write transaction. A process has one writing connection, for which its tasks queue in order.
 //!
-//! A trip to the connection's thread takes longer than a statement, so statements go there together.
+//! sqlx runs each connection on a thread of its own. A round trip to that thread takes longer than a
+//! statement, so several statements are sent together.
 
 use std::{
     mem,
@@ -30,26 +31,29 @@ use super::{
     Bound, Database, POLL,
     clock::{self, Reading},
     error::Failure,
-    fairness::Turns,
+    fairness::Fairness,
     meta::Meta,
     pause,
 };
 
-/// SQLite's own waiters only poll for the lock. While the application has a connection, a busy store lets go
-/// of the lock after this time.
+/// While the application uses a connection, a busy store pauses after writing for this long. SQLite's waiting
+/// connections only poll for the lock, and would otherwise never find it free.
 const TIME_SLICE: Duration = Duration::from_millis(10);
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
+/// Counts the commit in the meta row, and returns that row.
 const COUNT: &str = "UPDATE idempotency_key_meta SET commits = commits + 1, written_at = $1 RETURNING *; ";
 
-/// The first query of a transaction, with the values of `$2` and `$3`.
+/// A query that is sent together with `BEGIN`, and the values of its `$2` and `$3`.
 #[derive(Clone, Copy)]
 pub(crate) struct FirstRead<'a>(pub(crate) &'a str, pub(crate) [&'a str; 2]);
 
-/// The rows of a [`FirstRead`], unless the stored times were corrected after it.
+/// The rows of a [`FirstRead`]. They are `None` if the stored times were corrected for a clock jump after the
+/// read.
 pub(crate) type FirstRows = Option<Vec<SqliteRow>>;
 
-/// Each transaction says whether it syncs, so that none depends on the one before.
+/// Each transaction sets whether it syncs, so that it does not inherit the setting of the previous
+/// transaction.
 const SYNCED: &str = "PRAGMA synchronous = FULL; BEGIN IMMEDIATE; ";
 const UNSYNCED: &str = "PRAGMA synchronous = NORMAL; BEGIN IMMEDIATE; ";
 
@@ -61,13 +65,15 @@ struct Opening<'a> {
     read: Option<FirstRead<'a>>,
 }
 
+/// The process's writing connection, with the state that outlasts a transaction.
 pub(crate) struct Writer {
-    /// Missing after a transaction that did not end well. Closing its connection has rolled it back.
+    /// The connection between two transactions. It is `None` after a transaction that did not end cleanly,
+    /// which was rolled back by closing its connection.
     idle: Option<Connection>,
     pub(super) reading: Reading,
     busy_since: Instant,
     ended_at: Instant,
-    turns: Turns,
+    fairness: Fairness,
     began_at: Instant,
 }
 
@@ -79,7 +85,7 @@ impl Default for Writer {
             reading: Reading::take(),
             busy_since: now,
             ended_at: now,
-            turns: Turns::default(),
+            fairness: Fairness::default(),
             began_at: now,
         }
     }
@@ -90,7 +96,8 @@ struct Connection {
     hooks: Arc<Hooks>,
 }
 
-/// Some errors make SQLite roll back. A handler's later statements must not be committed alone then.
+/// The flags of SQLite's commit and rollback hooks, with which the store vetoes commits. Some errors make
+/// SQLite roll back, and a handler's later statements must not be committed on their own then.
 #[derive(Default)]
 struct Hooks {
     may_commit: AtomicBool,
@@ -101,8 +108,9 @@ struct Hooks {
 pub(crate) struct Write {
     connection: Connection,
     writer: OwnedMutexGuard<Writer>,
-    /// What the process knows once this transaction is committed.
+    /// The meta row and the clock reading that become the latest ones when this transaction commits.
     next: Option<(Meta, Reading)>,
+    /// Whether this transaction has corrected the stored times for a clock jump.
     has_corrected: bool,
 }
 
@@ -113,8 +121,8 @@ impl Database {
         Ok(self.verified(write, rows).await?.0)
     }
 
-    /// The same, with a first read. Without a sync, the commit survives the process, and gets to the disk with
-    /// the next sync or checkpoint.
+    /// Works like [`write`](Self::write), and sends a first read together with `BEGIN`. Without a sync, the
+    /// commit survives a crash of the process, and gets to the disk with the next sync or WAL checkpoint.
     pub(crate) async fn write_after(
         &self,
         read: FirstRead<'_>,
@@ -125,9 +133,9 @@ impl Database {
         self.verified(write, rows).await
     }
 
-    /// The store's commits that this process has seen.
+    /// Returns the number of the store's commits, as this process has last seen it.
     pub(crate) fn commits(&self) -> Option<i64> {
-        self.witness.latest().map(|meta| meta.commits)
+        self.last_seen.latest().map(|meta| meta.commits)
     }
 
     /// Takes the write lock, whether or not the tables exist.
@@ -135,13 +143,14 @@ impl Database {
         Ok(self.begin(Opening { begin: SYNCED, counts: false, read: None }).await?.0)
     }
 
-    /// A long wait is logged, since its caller may give up before the error comes.
+    /// Takes the write lock. A long wait is logged, since the caller may give up before the timeout returns
+    /// an error.
     async fn begin(&self, opening: Opening<'_>) -> Result<(Write, Vec<SqliteRow>), Failure> {
         let mut locking = pin!(self.take_lock(opening));
         if let Ok(locked) = timeout(LONG_WAIT, &mut locking).await {
             return locked;
         }
-        if !self.has_told_of_wait.swap(true, Ordering::Relaxed) {
+        if !self.has_logged_wait.swap(true, Ordering::Relaxed) {
             warn!(waited = ?LONG_WAIT, "a write waits for the write lock of the database file, which another transaction holds");
         }
         locking.await
@@ -163,37 +172,39 @@ impl Database {
             None => self.connection().await?,
         };
         loop {
-            let rest = writer.turns.rest(clock::now());
-            if !rest.is_zero() && Instant::now() + 2 * rest < until {
-                pause(rest).await;
+            let backoff = writer.fairness.remaining_backoff(clock::now());
+            if !backoff.is_zero() && Instant::now() + 2 * backoff < until {
+                pause(backoff).await;
             }
             writer.began_at = Instant::now();
             match opening.send(&mut connection.sqlite).await.map_err(Failure::from) {
                 Ok(rows) => {
-                    self.has_told_of_wait.store(false, Ordering::Relaxed);
+                    self.has_logged_wait.store(false, Ordering::Relaxed);
                     connection.hooks.has_rolled_back.store(false, Ordering::Release);
                     return Ok((Write { connection, writer, next: None, has_corrected: false }, rows));
                 }
                 Err(failure) if failure.is_busy() && Instant::now() < until => {
                     pause(POLL).await;
                     let waited = writer.began_at.elapsed();
-                    writer.turns.used(waited);
-                    writer.turns.met_another();
+                    writer.fairness.note_busy(waited);
+                    writer.fairness.note_contention();
                 }
-                Err(failure) => return Err(failure.after_tables(self.witness.latest().is_some())),
+                Err(failure) => return Err(failure.after_tables(self.last_seen.latest().is_some())),
             }
         }
     }
 
-    /// The first row is that of [`COUNT`], unless its table has lost it.
+    /// Verifies the meta row, and corrects the stored times after a clock jump. The first of `rows` is the
+    /// meta row from [`COUNT`], unless its table has lost that row.
     async fn verified(&self, mut write: Write, rows: Vec<SqliteRow>) -> Result<(Write, FirstRows), Failure> {
-        let (reading, known) = (Reading::take(), self.witness.latest());
+        let (reading, known) = (Reading::take(), self.last_seen.latest());
         let mut rows = rows.into_iter();
         let mut next = Meta::of(rows.next().filter(|row| row.try_column("commits").is_ok()).as_ref())?;
         let mut found = next;
         found.commits -= 1;
         found.verify(known, &self.files)?;
-        // If the count has changed, another process has seen the jump first.
+        // If the number of jumps has changed, another process has seen the jump first, and has corrected the
+        // times.
         if known.map_or(0, |known| known.jumps) == found.jumps {
             write.has_corrected = reading.correct(write.writer.reading, &mut write).await?;
         }
@@ -202,7 +213,7 @@ impl Database {
         } else {
             write.writer.reading = reading;
         }
-        self.witness.saw(found);
+        self.last_seen.set(found);
         let rows = (!write.has_corrected).then(|| rows.collect());
         Ok((Write { next: Some((next, reading)), ..write }, rows))
     }
@@ -224,8 +235,9 @@ impl Database {
 }
 
 impl Opening<'_> {
-    /// The driver makes savepoints of a handler's nested transactions only while it counts one as open. So it
-    /// begins the first one itself, and is told of no end.
+    /// Sends the first statements. sqlx turns a handler's nested transactions into savepoints only while it
+    /// counts a transaction as open. So the connection's first transaction is begun through sqlx, and sqlx is
+    /// never told of a commit or rollback.
     async fn send(self, sqlite: &mut SqliteConnection) -> sqlx::Result<Vec<SqliteRow>> {
         let mut begin = self.begin;
         if Manager::get_transaction_depth(sqlite) == 0 {
@@ -238,7 +250,8 @@ impl Opening<'_> {
 }
 
 impl Write {
-    /// The store's time. A jump during the transaction is left out, and the next transaction corrects it.
+    /// Returns the store's time. A clock jump during the transaction is subtracted, and the next transaction
+    /// corrects the stored times for it.
     pub(crate) fn time(&self) -> i64 {
         let now = Reading::take();
         now.now - self.next.and_then(|(_, begun)| now.jump_since(begun)).unwrap_or(0)
@@ -253,7 +266,8 @@ impl Write {
         self.commit_by(database, sqlx::query("COMMIT"), 0).await
     }
 
-    /// Commits with a query that has so many statements `before` its `COMMIT`.
+    /// Commits with a query that ends in `COMMIT`. `before` is the number of statements that precede the
+    /// `COMMIT`.
     pub(crate) async fn commit_by(
         mut self,
         database: &Database,
@@ -271,14 +285,14 @@ impl Write {
             done += 1;
         }
         drop(results);
-        // The results also end if the connection's thread does.
+        // The stream of results also ends, without an error, if the connection's thread dies.
         if done <= before {
             return Err(failed(sqlx::Error::WorkerCrashed, before));
         }
         self.connection.hooks.may_commit.store(false, Ordering::Release);
         database.files.verify().map_err(Failure::at_commit)?;
         if let Some((meta, reading)) = self.next {
-            database.witness.saw(meta);
+            database.last_seen.set(meta);
             self.writer.reading = reading;
         }
         self.release();
@@ -287,7 +301,7 @@ impl Write {
         Ok(())
     }
 
-    /// Commits, unless there is nothing to sync.
+    /// Commits if anything was written. Otherwise it rolls back, which saves a sync.
     pub(crate) async fn end(self, database: &Database, has_written: bool) -> Result<(), Failure> {
         if has_written || self.has_corrected {
             return self.commit(database).await;
@@ -304,7 +318,8 @@ impl Write {
     }
 
     async fn has_savepoint(&mut self) -> sqlx::Result<bool> {
-        // The rollback of a dropped one may still be on its way.
+        // The rollback of a dropped savepoint may still be queued for the connection's thread. The ping waits
+        // for it.
         if Manager::get_transaction_depth(self) > 1 {
             self.ping().await?;
         }
@@ -315,7 +330,7 @@ impl Write {
         self.writer.idle = Some(self.connection);
         self.writer.ended_at = Instant::now();
         let held = self.writer.began_at.elapsed();
-        self.writer.turns.used(held);
+        self.writer.fairness.note_busy(held);
     }
 }
 

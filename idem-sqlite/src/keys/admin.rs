@@ -1,4 +1,4 @@
-//! The calls of workers and operators.
+//! Implements `Admin`: the calls of workers and operators.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use tracing::error;
 use crate::{
     connection::{
         clock::{self, micros, span},
-        error::told,
+        error::named,
     },
     records::{
         Records,
@@ -29,8 +29,9 @@ use crate::{
     store::Unencrypted,
 };
 
-/// A tombstone counts as created in 1970. That of a dead letter stays, since a repeated erase finds the letter
-/// only through it.
+/// Deletes expired records, markers of the inbox and published messages. A tombstone has a `created_at` of 0.
+/// The tombstone of an operation with a dead letter stays, since a repeated erase finds the dead letter only
+/// through that tombstone.
 const SWEEPS: [&str; 3] = [
     "DELETE FROM idempotency_key WHERE id IN (
        SELECT id FROM idempotency_key WHERE ended_at IS NOT NULL AND expires_at <= $1
@@ -62,7 +63,7 @@ impl Admin for Unencrypted {
         for sql in SWEEPS {
             let left = i64::from(limit) - swept.cast_signed();
             swept +=
-                told("sweep", self.database.execute(|now| sqlx::query(sql).bind(now).bind(left))).await?;
+                named("sweep", self.database.execute(|now| sqlx::query(sql).bind(now).bind(left))).await?;
         }
         if swept < u64::from(limit) {
             outbox::measure(self).await;
@@ -71,7 +72,7 @@ impl Admin for Unencrypted {
     }
 
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        told("stuck", async {
+        named("stuck", async {
             let mut snapshot = self.database.read().await?;
             let (now, mut all) = (clock::now(), Vec::new());
             for row in sqlx::query(STUCK).bind(now).bind(limit).fetch_all(&mut *snapshot).await? {
@@ -102,7 +103,7 @@ impl Admin for Unencrypted {
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        told("find", async {
+        named("find", async {
             let mut snapshot = self.database.read().await?;
             let records = Records::read(vec![id], &mut snapshot).await?;
             let Some(stored) = records.get(id)? else { return Ok(None) };
@@ -125,13 +126,13 @@ impl Admin for Unencrypted {
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        told("decisions", async { row::decisions(id, &mut *self.database.read().await?).await }).await
+        named("decisions", async { row::decisions(id, &mut *self.database.read().await?).await }).await
     }
 
     /// The first call adds an index to the table, and holds the write lock meanwhile.
     async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         check_span("drop_answers", "age", older_than)?;
-        told("drop_answers", self.drop_old(older_than, limit)).await
+        named("drop_answers", self.drop_old(older_than, limit)).await
     }
 
     async fn sweep_decisions(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
@@ -139,20 +140,20 @@ impl Admin for Unencrypted {
             SELECT id FROM idempotency_key_decision WHERE decided_at <= $1 LIMIT $2)";
         check_span("sweep_decisions", "age", older_than)?;
         let sweep = |now| sqlx::query(SWEEP).bind(now - micros(older_than)).bind(limit);
-        told("sweep_decisions", self.database.execute(sweep)).await
+        named("sweep_decisions", self.database.execute(sweep)).await
     }
 
     /// Also rewrites the store's tables, each under the write lock, and empties SQLite's log, since both have
     /// copies of the content. If a long read keeps the log, the error is `Unknown`.
     async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
-        told("erase_scope", self.erase(scope, dry_run)).await
+        named("erase_scope", self.erase(scope, dry_run)).await
     }
 
     async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        told("export_rows", self.export(table, after)).await
+        named("export_rows", self.export(table, after)).await
     }
 
     async fn import_rows(&self, rows: &[Row]) -> Result<(), StoreError> {
-        told("import_rows", self.import(rows)).await
+        named("import_rows", self.import(rows)).await
     }
 }

@@ -1,4 +1,4 @@
-//! Replaces records by their tombstones, for their age or for their scope.
+//! Replaces records by tombstones, because they are old or because their scope is erased.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -23,15 +23,15 @@ use crate::{
     records::row::{self, Stored},
 };
 
-/// The rows of one transaction. Requests get the write lock in between.
-const AT_ONCE: usize = 1000;
+/// The number of rows in one transaction. Requests get the write lock between two transactions.
+const BATCH: usize = 1000;
 
 /// The tables that have content of a scope.
 const TABLES: [&str; 4] =
     ["idempotency_key", "idempotency_key_part", "idempotency_key_decision", "idempotency_key_outbox"];
 
-/// `state::tombstone` for the rows `$1`.
-const ENTOMB: &str = "
+/// Does what `state::tombstone` does, for the rows whose ids are in `$1`.
+const WRITE_TOMBSTONES: &str = "
 DELETE FROM idempotency_key_part WHERE operation IN (
   SELECT operation FROM idempotency_key WHERE id IN (SELECT value FROM json_each($1)) AND recovery_offset > 0);
 UPDATE idempotency_key SET token = token + 1, version = version + 1, fingerprint = $2, created_at = 0,
@@ -43,20 +43,23 @@ WHERE id IN (SELECT value FROM json_each($1))";
 const FAILED: &str =
     "SELECT id FROM idempotency_key WHERE id IN (SELECT value FROM json_each($1)) AND status = 'failed'";
 
-/// No migration adds the index, since it would cost each request of a service that drops no answers.
+/// No migration adds this index, since it would slow each request of a service that never drops old
+/// responses.
 const INDEX: &str = "CREATE INDEX IF NOT EXISTS idempotency_key_answer ON idempotency_key (ended_at)
   WHERE ended_at IS NOT NULL AND created_at > 0";
 const OLD: &str = "SELECT id FROM idempotency_key INDEXED BY idempotency_key_answer
   WHERE ended_at IS NOT NULL AND created_at > 0 AND ended_at <= $1 ORDER BY ended_at LIMIT $2";
 
-/// Reads only an index.
+/// Finds the rows of a scope, and reads only an index.
 const OF_SCOPE: &str = "SELECT id FROM idempotency_key WHERE scope = $1";
 
-/// A row may have been swept since, and its number given to another scope.
+/// Checks the scope again, because a row may have been swept since the search, and its id given to a row of
+/// another scope.
 const PAGE: &str = "SELECT id, scope, key, ended_at IS NULL AS is_open, fingerprint = $3 AS is_tombstone
   FROM idempotency_key NOT INDEXED WHERE id IN (SELECT value FROM json_each($2)) AND scope = $1";
 
-/// The rows that name a scope, each with whether it goes, and the statement that deletes those that do.
+/// Pairs of statements. The first finds the rows of a scope, each with whether it is to be deleted. The
+/// second deletes those rows.
 const DECISIONS: [&str; 2] = [
     "SELECT id, NOT EXISTS (SELECT 1 FROM idempotency_key k
        WHERE k.scope = d.scope AND k.key = d.key AND k.operation = d.operation AND k.ended_at IS NULL)
@@ -80,7 +83,7 @@ impl SqliteStore {
         }
         let old = sqlx::query_scalar(OLD).bind(write.time() - micros(older_than)).bind(limit);
         let ids = old.fetch_all(&mut *write).await?;
-        entomb(&ids, StoredResponse::expired_unfinished(), Some(write.time()), &mut write).await?;
+        write_tombstones(&ids, StoredResponse::expired_unfinished(), Some(write.time()), &mut write).await?;
         write.end(database, !is_indexed || !ids.is_empty()).await?;
         Ok(ids.len() as u64)
     }
@@ -89,16 +92,17 @@ impl SqliteStore {
         let (database, mut erased) = (&self.database, Erased::default());
         let of_scope = sqlx::query_scalar(OF_SCOPE).bind(scope.as_str());
         let mut rows: Vec<i64> = of_scope.fetch_all(&mut *database.read().await?).await?;
-        // In their stored order, the rows of a transaction share pages, and so do their entries in the indexes of times.
+        // In their stored order, the rows of a transaction share pages, and so do their entries in the
+        // indexes of times.
         rows.sort_unstable();
         let mut open = Vec::new();
-        for rows in rows.chunks(AT_ONCE) {
+        for rows in rows.chunks(BATCH) {
             if dry_run {
                 page(scope, rows, &mut erased, &mut open, &mut *database.read().await?).await?;
             } else {
                 let mut write = database.write().await?;
                 let ids = page(scope, rows, &mut erased, &mut open, &mut write).await?;
-                entomb(&ids, state::erased_failure(scope), None, &mut write).await?;
+                write_tombstones(&ids, state::erased_failure(scope), None, &mut write).await?;
                 write.end(database, !ids.is_empty()).await?;
             }
         }
@@ -116,7 +120,8 @@ impl SqliteStore {
                 "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
             );
         }
-        // Also if nothing was found: an earlier call may have stopped here, or a sweep may have left a copy.
+        // The tables are rewritten even if nothing was found: an earlier call may have stopped here, or a
+        // sweep may have left a copy of a row.
         for table in TABLES {
             database.rewrite(table).await?;
         }
@@ -128,7 +133,7 @@ impl SqliteStore {
         Ok(erased)
     }
 
-    /// Returns the numbers of the rows that go and of those that stay. The search holds no write lock.
+    /// Returns how many rows are deleted and how many stay. The search holds no write lock.
     async fn delete(
         &self,
         [search, delete]: [&'static str; 2],
@@ -137,7 +142,7 @@ impl SqliteStore {
     ) -> Result<(u64, u64), Failure> {
         let mut snapshot = self.database.read().await?;
         let search = sqlx::query(search).bind(scope.as_str()).fetch(&mut *snapshot);
-        let (mut batches, mut gone, mut left) = (search.try_chunks(AT_ONCE), 0, 0);
+        let (mut batches, mut gone, mut left) = (search.try_chunks(BATCH), 0, 0);
         while let Some(rows) = batches.try_next().await.map_err(|error| error.1)? {
             let mut ids: Vec<String> = Vec::new();
             for row in &rows {
@@ -156,7 +161,8 @@ impl SqliteStore {
     }
 }
 
-/// Counts the records of a scope among these rows, and adds the open ones to `open`. Returns those with content that have ended.
+/// Returns those of `rows` that belong to the scope, have ended and still have content, and counts them in
+/// `erased`. Adds the scope's unfinished records to `open`.
 async fn page(
     scope: &Scope,
     rows: &[i64],
@@ -177,9 +183,11 @@ async fn page(
     Ok(ids)
 }
 
-/// Only a failed record is read, and a damaged one may have done something. Those that have get the response
-/// `of_failure`. `frees_at` is the new expiry of the others, if the records are dropped for their age.
-async fn entomb(
+/// Replaces records by tombstones. Only failed records are decoded, to learn whether they have done
+/// something, which is assumed of a damaged record. Those that have done something get the response
+/// `of_failure`. `frees_at` is the new expiry of the other failed records, if records are dropped for their
+/// age.
+async fn write_tombstones(
     ids: &[i64],
     of_failure: StoredResponse,
     frees_at: Option<i64>,
@@ -201,13 +209,14 @@ async fn entomb(
     let mut unfinished = BTreeSet::from_iter(failed);
     let done = ids.iter().filter(|id| !unfinished.contains(id)).collect::<Vec<_>>();
     unfinished.retain(|id| !not_done.contains(id));
-    for (ids, answer, expires_at) in [
+    for (ids, response, expires_at) in [
         (json!(done), StoredResponse::expired(), None),
         (json!(unfinished), of_failure, None),
         (json!(not_done), StoredResponse::cancelled(), frees_at),
     ] {
-        let query = sqlx::query(ENTOMB).bind(ids.to_string()).bind(&TOMBSTONE[..]).bind(answer.status());
-        let query = query.bind(answer.encode_headers().to_vec()).bind(&answer.body()[..]);
+        let query =
+            sqlx::query(WRITE_TOMBSTONES).bind(ids.to_string()).bind(&TOMBSTONE[..]).bind(response.status());
+        let query = query.bind(response.encode_headers().to_vec()).bind(&response.body()[..]);
         query.bind(expires_at).execute(&mut *tx).await?;
     }
     Ok(())

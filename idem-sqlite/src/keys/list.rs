@@ -21,10 +21,12 @@ use crate::{
     records::row::{self, array},
 };
 
-/// A scope with fewer records is read as a whole. In a larger one, its records are near each other in time.
+/// A scope with fewer records is read as a whole. A larger scope is searched by time, since its records are
+/// near each other there.
 const SMALL_SCOPE: u32 = 10_000;
 
-/// The rows among which a list chooses, each through another index. `LIMIT` keeps the planner from a third.
+/// The sources of a list's rows, each through another index. `LIMIT -1` keeps the planner from choosing a
+/// different index.
 const ALL: &str = "idempotency_key";
 const IN_SCOPE: &str = "(SELECT * FROM idempotency_key WHERE scope = $5 LIMIT -1)";
 const IN_PROGRESS: &str = "idempotency_key INDEXED BY idempotency_key_lease";
@@ -62,7 +64,7 @@ ORDER BY seq LIMIT 100";
 impl SqliteStore {
     pub(super) async fn list(&self, filter: &Filter) -> Result<Listing, Failure> {
         let mut snapshot = self.database.read().await?;
-        let (from, window) = way_to(filter, &mut snapshot).await?;
+        let (from, window) = choose_source(filter, &mut snapshot).await?;
         let open = if from == IN_PROGRESS { "ended_at IS NULL AND" } else { "" };
         let rows = sqlx::query(AssertSqlSafe(format!("SELECT * FROM {from} WHERE {open} {MATCHES}")))
             .bind(window.unwrap_or(stored(filter.since)))
@@ -114,8 +116,11 @@ impl SqliteStore {
     }
 }
 
-/// Chooses the index, and the time at which the statement has to stop.
-async fn way_to(filter: &Filter, tx: &mut SqliteConnection) -> sqlx::Result<(&'static str, Option<i64>)> {
+/// Chooses the source of a list's rows, and the oldest `created_at` that the statement may reach.
+async fn choose_source(
+    filter: &Filter,
+    tx: &mut SqliteConnection,
+) -> sqlx::Result<(&'static str, Option<i64>)> {
     if !filter.is_selective() {
         return Ok((ALL, None));
     }

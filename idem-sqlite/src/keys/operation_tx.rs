@@ -8,7 +8,7 @@ use std::{
 use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
 use sqlx::SqliteConnection;
 
-use super::transaction::Open;
+use super::transaction::HandlerTx;
 use crate::{
     Message, MessageId, SqliteStore,
     records::call::{Call, owned},
@@ -22,8 +22,8 @@ use crate::{
 /// handler can then end the operation with a refusal, but not with a success.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
-    // Dropped before the operation, so that the rollback has started when the run goes on.
-    open: Open,
+    // This field is dropped before the operation, so that the rollback has started when the run goes on.
+    tx: HandlerTx,
     operation: InTransaction,
 }
 
@@ -40,8 +40,8 @@ impl SqliteStore {
     /// A dropped call has done nothing, but a success can no longer end the operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
         let operation = operation.join_transaction().await?;
-        match Open::begin(self, operation.claim(), "", operation.patience()).await {
-            Ok(open) => Ok(OperationTx { open, operation }),
+        match HandlerTx::begin(self, operation.claim(), "", operation.patience()).await {
+            Ok(tx) => Ok(OperationTx { tx, operation }),
             Err(error) => Err(operation.failed(error)),
         }
     }
@@ -57,7 +57,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.open.emit(message).await
+        self.tx.emit(message).await
     }
 
     /// Adds messages in the order given.
@@ -71,7 +71,7 @@ impl OperationTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.open.emit_all(Vec::from_iter(messages)).await
+        self.tx.emit_all(Vec::from_iter(messages)).await
     }
 
     /// Writes the response and commits. The client gets this response, even if the handler returns another
@@ -85,10 +85,10 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { open, operation } = self;
+        let Self { tx, operation } = self;
         let (claim, retention) = (owned(operation.claim()), operation.retention());
         operation
-            .complete(response, |kept| Box::pin(open.commit(Call::Complete(claim, kept, retention))))
+            .complete(response, |stored| Box::pin(tx.commit(Call::Complete(claim, stored, retention))))
             .await
     }
 
@@ -109,7 +109,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call rolls back too.
     pub async fn rollback(self) -> Operation {
-        self.open.write.roll_back().await;
+        self.tx.write.roll_back().await;
         self.operation.rolled_back()
     }
 }
@@ -118,13 +118,13 @@ impl Deref for OperationTx {
     type Target = SqliteConnection;
 
     fn deref(&self) -> &SqliteConnection {
-        &self.open.write
+        &self.tx.write
     }
 }
 
 impl DerefMut for OperationTx {
     fn deref_mut(&mut self) -> &mut SqliteConnection {
-        &mut self.open.write
+        &mut self.tx.write
     }
 }
 

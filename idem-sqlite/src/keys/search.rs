@@ -1,4 +1,4 @@
-//! Searches of operators. SQL finds the candidates, and [`Wanted::matches`] decides.
+//! Implements `Search` for operators. SQL finds the candidates, and [`Wanted::matches`] decides.
 
 use std::{ops::Range, time::SystemTime};
 
@@ -20,7 +20,7 @@ use crate::{
     SqliteStore,
     connection::{
         Bound, clock,
-        error::{Failure, told},
+        error::{Failure, named},
     },
     records::row::{self, Stored},
     store::Unencrypted,
@@ -43,7 +43,8 @@ WHERE created_at >= coalesce((SELECT created_at FROM idempotency_key ORDER BY cr
   AND (recovery_offset > 0 OR instr(recovery_data, $1) OR instr(response_body, $1))
 ORDER BY created_at DESC LIMIT $3";
 
-/// Nearly every record can be a candidate of a search by text, and then the first few are enough.
+/// The number of candidates that a search reads first. Nearly every record can be a candidate of a search by
+/// text, and then the first few are enough.
 const FIRST: u32 = 200;
 
 fn candidates(wanted: &Wanted<'_>, most: u32) -> Bound {
@@ -66,7 +67,7 @@ fn candidates(wanted: &Wanted<'_>, most: u32) -> Bound {
 #[async_trait]
 impl Search for Unencrypted {
     async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        told("search", async {
+        named("search", async {
             let mut snapshot = self.database.read().await?;
             let (mut found, mut damaged) = (Vec::new(), None);
             'search: for (seen, most) in [(0, FIRST), (FIRST as usize, u32::MAX)] {
@@ -102,7 +103,7 @@ impl Search for Unencrypted {
     }
 
     async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        told("search", async {
+        named("search", async {
             let query = sqlx::query(
                 "SELECT * FROM idempotency_key_decision ORDER BY decided_at DESC, id DESC LIMIT 100",
             );
@@ -117,32 +118,33 @@ impl Search for Unencrypted {
     }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        told("search", self.list(filter)).await
+        named("search", self.list(filter)).await
     }
 
     async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
-        told("search", self.begun(span)).await
+        named("search", self.begun(span)).await
     }
 
     async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
-        told("search", self.states(newest)).await
+        named("search", self.states(newest)).await
     }
 
     async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
-        told("search", self.emitted_by(operation)).await
+        named("search", self.emitted_by(operation)).await
     }
 
     async fn list_jobs(&self, filter: &JobFilter) -> Result<JobListing, StoreError> {
-        told("search", self.jobs(filter)).await
+        named("search", self.jobs(filter)).await
     }
 
     async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
-        told("search", self.messages(ids)).await
+        named("search", self.messages(ids)).await
     }
 }
 
 impl SqliteStore {
-    /// Without its parts, it is shown as a record whose effects cannot be read.
+    /// Returns a record for an operator, with its whole journal and its extended lease. If parts of the
+    /// journal are missing, the record is shown as one whose effects cannot be read.
     pub(super) async fn as_shown(
         &self,
         stored: Stored,

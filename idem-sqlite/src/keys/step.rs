@@ -18,7 +18,7 @@ use idem_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::SqliteConnection;
 
-use super::transaction::Open;
+use super::transaction::HandlerTx;
 use crate::{
     Message, MessageId, SqliteStore,
     records::call::{Call, owned},
@@ -26,7 +26,7 @@ use crate::{
 
 /// The open transaction of a step. The rules of [`OperationTx`](crate::OperationTx) apply.
 pub struct StepTx {
-    open: Open,
+    tx: HandlerTx,
 }
 
 impl SqliteStore {
@@ -52,8 +52,8 @@ impl SqliteStore {
         F: AsyncFnOnce(&mut StepTx) -> Result<T, BoxError>,
     {
         let name = &*name.into();
-        let begin = |claim: Arc<Claim>, patience| async move {
-            Ok(StepTx { open: Open::begin(self, &claim, name, patience).await? })
+        let begin = |claim: Arc<Claim>, retry_policy| async move {
+            Ok(StepTx { tx: HandlerTx::begin(self, &claim, name, retry_policy).await? })
         };
         Box::pin(run_step(operation, name, begin, work)).await
     }
@@ -66,11 +66,11 @@ impl StepTransaction for StepTx {
         point: RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        self.open.commit(Call::Checkpoint(owned(&claim), point, repeat)).await
+        self.tx.commit(Call::Checkpoint(owned(&claim), point, repeat)).await
     }
 
     async fn roll_back_step(self) {
-        self.open.write.roll_back().await;
+        self.tx.write.roll_back().await;
     }
 }
 
@@ -83,7 +83,7 @@ impl StepTx {
     /// # Cancel safety
     /// A dropped call may have added the message. Let the step fail.
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.open.emit(message).await
+        self.tx.emit(message).await
     }
 
     /// Adds messages in the order given.
@@ -97,7 +97,7 @@ impl StepTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.open.emit_all(Vec::from_iter(messages)).await
+        self.tx.emit_all(Vec::from_iter(messages)).await
     }
 }
 
@@ -105,13 +105,13 @@ impl Deref for StepTx {
     type Target = SqliteConnection;
 
     fn deref(&self) -> &SqliteConnection {
-        &self.open.write
+        &self.tx.write
     }
 }
 
 impl DerefMut for StepTx {
     fn deref_mut(&mut self) -> &mut SqliteConnection {
-        &mut self.open.write
+        &mut self.tx.write
     }
 }
 

@@ -1,4 +1,5 @@
-//! A handler's transaction: the fence first, and the write to the record last.
+//! The transaction of a handler, for a step or for the end of its operation. It checks the fencing token
+//! first, and writes the record last.
 
 use std::{future::pending, sync::Arc};
 
@@ -14,8 +15,8 @@ use crate::{
     SqliteStore,
     connection::{
         Database,
-        error::{Failure, told},
-        pools::Holding,
+        error::{Failure, named},
+        pools::ReservationGuard,
         write::{FirstRows, Write},
     },
     outbox,
@@ -26,30 +27,31 @@ use crate::{
     },
 };
 
-pub(super) struct Open {
+pub(super) struct HandlerTx {
     pub(super) write: Write,
     store: SqliteStore,
-    /// Stays current, since the transaction has the write lock.
+    /// The operation's record. It stays current, since the transaction has the write lock.
     records: Records,
     messages: MessageCounter,
     has_job: bool,
-    /// Keeps the lease, so that a duplicate is told "in progress" and does not wait for the lock.
+    /// The task that keeps the lease, so that a duplicate is told "in progress" and does not wait for the
+    /// lock.
     _lease: JoinSet<()>,
-    _holding: Holding,
+    _reservation: ReservationGuard,
 }
 
-impl Open {
+impl HandlerTx {
     pub(super) async fn begin(
         store: &SqliteStore,
         claim: &Claim,
         step: &str,
-        patience: Patience,
+        retry_policy: Patience,
     ) -> Result<Self, StoreError> {
         let database = &store.database;
         let beginning = async {
             let id = claim.id();
             let (mut write, rows) =
-                store.queue.leases.keep_during(claim, lock(database, id, patience)).await?;
+                store.queue.leases.keep_during(claim, lock(database, id, retry_policy)).await?;
             let records = Records::read_after(Some(id).zip(rows), vec![id], &mut write).await?;
             let record = records.get(claim.id())?.map(|stored| &stored.record);
             if !record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress) {
@@ -65,10 +67,10 @@ impl Open {
                 messages: MessageCounter::new(claim, step),
                 has_job: false,
                 _lease: lease,
-                _holding: database.pools.hold(),
+                _reservation: database.pools.reserve_guarded(),
             })
         };
-        told("begin", Box::pin(beginning)).await
+        named("begin", Box::pin(beginning)).await
     }
 
     pub(super) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
@@ -92,7 +94,7 @@ impl Open {
             let ended = StoreError::new(StoreErrorKind::Unavailable, "commit");
             return Err(ended.because("the transaction was rolled back before its end"));
         }
-        told("commit", records.apply(&call, write.time(), &store.queue.leases, &mut write)).await??;
+        named("commit", records.apply(&call, write.time(), &store.queue.leases, &mut write)).await??;
         let committed = records.commit(write, &store.database).await;
         committed.map_err(|failure| failure.at_commit_of_handler().of("commit"))?;
         if has_job {
@@ -102,18 +104,19 @@ impl Open {
     }
 }
 
-/// Waits for the write lock, for as long as the run is willing to.
+/// Waits for the write lock, and tries again after a timeout for as long as the run's `retry_policy` allows.
 async fn lock(
     database: &Database,
     id: &KeyId,
-    mut patience: Patience,
+    mut retry_policy: Patience,
 ) -> Result<(Write, FirstRows), Failure> {
     loop {
         let before = database.commits();
-        match patience.during(database.write_after(first_read(id), true)).await {
+        match retry_policy.during(database.write_after(first_read(id), true)).await {
             Err(failure)
-                if patience.tries_again(&failure.clone().of("begin"), database.commits() != before).await => {
-            }
+                if retry_policy
+                    .tries_again(&failure.clone().of("begin"), database.commits() != before)
+                    .await => {}
             locked => return locked,
         }
     }

@@ -1,4 +1,5 @@
-//! Claims a batch of messages. They are searched for without the write lock, and only checked again under it.
+//! Claims a batch of messages for a relay. The search runs without the write lock, and only the messages that
+//! it finds are checked again under the lock.
 
 use std::time::Duration;
 
@@ -15,15 +16,16 @@ use crate::{
     connection::{
         Bound,
         clock::{self, micros, span},
-        error::{Failure, told},
+        error::{Failure, named},
     },
 };
 
-/// Defines `picked`: at most `$2` of the messages in `source` that are due at `$1`, without the topics `$4`, unless a topic is
-/// in `$5` and the message has not failed yet. Unless `$6` is null, it has only those topics.
+/// Defines `picked`: at most `$2` of the messages in `source` that are due at `$1`. It leaves out the paused
+/// topics `$4`, unless a topic is also in `$5` and the message has not failed yet. If `$6` is not null, it
+/// picks only the topics in `$6`.
 ///
-/// A message with an order key is picked only if the first one of its key is picked before it, and meets `of_first`. A dead letter stops its key,
-/// unless `$3`.
+/// A message with an order key is picked only if the first message of that key is picked before it, and meets
+/// the condition `of_first`. A dead letter stops its order key, unless `$3` is true.
 macro_rules! picked {
     ($source:literal, $of_first:literal) => {
         concat!(
@@ -51,14 +53,15 @@ picked AS MATERIALIZED (
     };
 }
 
-/// Picks from the messages that became due at `$7` or later. So has the first one of an order key, or none of its
-/// messages could be claimed.
+/// Picks from the messages that became due at `$7` or later. The first message of an order key has to be
+/// among them too, or no message of that key could be claimed.
 const SEARCH: &str = concat!(
     picked!("idempotency_key_outbox m WHERE due_at >= $7", "h.due_at >= $7"),
     " SELECT seq, due_at FROM picked"
 );
 
-/// Picks from the rows `$7`. A message is read only if no earlier one of its key was left out (`gap`).
+/// Picks from the rows `$7`. A message is read only if no earlier message of its order key was left out
+/// (`gap`).
 const READ: &str = concat!(
     picked!("idempotency_key_outbox m NOT INDEXED WHERE seq IN (SELECT value FROM json_each($7))", "true"),
     ",
@@ -86,15 +89,16 @@ const COUNT_BEFORE: &str = "
 SELECT count(*) FROM (
   SELECT 1 FROM idempotency_key_outbox WHERE published_at IS NULL AND dead_at IS NULL AND due_at < $1 LIMIT $2)";
 
-/// Where the last claim began. Claims of jobs are small, and each would read the new messages of other topics again.
+/// The due time at which the relay's last claim began, and at which its next search for jobs begins. Claims
+/// of jobs are small, and each would otherwise read the new messages of other topics again.
 #[derive(Default)]
-struct Place {
+struct SearchPosition {
     from: Option<i64>,
     claims: u32,
 }
 
-impl Place {
-    /// After so many claims, one looks for older messages whose order key has become free.
+impl SearchPosition {
+    /// One in so many claims ignores this position, to find older messages whose order key has become free.
     const CLAIMS: u32 = 20;
 
     fn start(&mut self) -> Option<i64> {
@@ -109,19 +113,19 @@ pub(super) async fn claim(
     cursor: &mut Cursor,
 ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
     let watermarks = cursor.watermarks();
-    let place = cursor.state::<Place>();
+    let position = cursor.state::<SearchPosition>();
     let mut found = Vec::new();
-    if let Some(from) = place.start().filter(|_| request.only_topics.is_some()) {
-        found = told("relay", search(store, request, from)).await?;
+    if let Some(from) = position.start().filter(|_| request.only_topics.is_some()) {
+        found = named("relay", search(store, request, from)).await?;
     }
     if found.is_empty() {
         let watermark = watermarks.watermark(request, &Times(store)).await?;
-        found = told("relay", search(store, request, watermark.unwrap_or(i64::MIN))).await?;
+        found = named("relay", search(store, request, watermark.unwrap_or(i64::MIN))).await?;
         watermarks.note_search(request, watermark, first_due(&found), &Times(store)).await;
     }
-    place.from = first_due(&found);
+    position.from = first_due(&found);
     // An idle relay takes no lock.
-    if found.is_empty() { Ok(None) } else { told("relay", take(store, request, &found)).await.map(Some) }
+    if found.is_empty() { Ok(None) } else { named("relay", take(store, request, &found)).await.map(Some) }
 }
 
 /// Returns the row and the due time of each message.
@@ -135,7 +139,8 @@ fn first_due(found: &[(i64, i64)]) -> Option<i64> {
     found.iter().map(|(_, due_at)| *due_at).min()
 }
 
-/// Another relay may have taken them since the search. The list is then empty, which asks for another call.
+/// Claims the found messages under the write lock. Another relay may have taken them since the search. The
+/// list is then empty, which tells the relay to call again.
 async fn take(
     store: &SqliteStore,
     request: &BatchRequest,
@@ -185,7 +190,7 @@ impl DueTimes for Times<'_> {
         skip_dead_letters: bool,
     ) -> Result<Option<i64>, StoreError> {
         let query = sqlx::query_scalar(FIRST_OF_KEYS).bind(list(keys)).bind(skip_dead_letters);
-        told("relay", async { Ok(query.fetch_one(&mut *self.0.database.read().await?).await?) }).await
+        named("relay", async { Ok(query.fetch_one(&mut *self.0.database.read().await?).await?) }).await
     }
 
     async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError> {
@@ -194,6 +199,7 @@ impl DueTimes for Times<'_> {
             return Ok((time, 0));
         }
         let query = sqlx::query_scalar(COUNT_BEFORE).bind(time).bind(most);
-        told("relay", async { Ok((time, query.fetch_one(&mut *self.0.database.read().await?).await?)) }).await
+        named("relay", async { Ok((time, query.fetch_one(&mut *self.0.database.read().await?).await?)) })
+            .await
     }
 }

@@ -1,4 +1,4 @@
-//! The queued jobs as operators see them.
+//! Lists queued jobs for operators.
 
 use idem_core::admin::{JobFilter, JobListing, copy::StoredMessage};
 use uuid::Uuid;
@@ -13,8 +13,9 @@ use crate::{
     copy,
 };
 
-/// Two statements about the messages of one state that come after the time `$1` and the position `$2`. The first
-/// reads only the index, and finds the end of a window of `$3`. The second lists the jobs up to the end `$3`, `$4`.
+/// Two statements about the messages of one state that come after the time `$1` and the position `$2`. The
+/// first reads only the index, and finds the end of a window of `$3`. The second lists the jobs up to the end
+/// `$3`, `$4`.
 macro_rules! statements {
     ($state:literal, $time:literal) => {
         [

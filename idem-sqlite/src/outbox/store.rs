@@ -1,4 +1,4 @@
-//! The outbox as relays and operators see it.
+//! Implements `OutboxStore`: the calls of relays and operators.
 
 use std::time::Duration;
 
@@ -18,12 +18,12 @@ use crate::{
     MessageId,
     connection::{
         clock::{self, micros, span},
-        error::{Failure, told},
+        error::{Failure, named},
     },
     store::Unencrypted,
 };
 
-/// A delayed job waits only from its time on.
+/// Counts the waiting messages and the dead letters. A delayed job counts as waiting only once it is due.
 const DEPTH: &str = "
 SELECT count(*), coalesce($1 - min(created_at), 0),
   (SELECT count(*) FROM (SELECT 1 FROM idempotency_key_outbox WHERE dead_at IS NOT NULL LIMIT 100000))
@@ -64,14 +64,14 @@ impl OutboxStore for Unencrypted {
         let sql = if keep.is_zero() { about!(delete where "token = $3") } else { mark };
         let query =
             |now| sqlx::query(sql).bind(list(ids)).bind(now).bind(token.to_string()).bind(micros(keep));
-        told("relay", self.database.execute(query)).await
+        named("relay", self.database.execute(query)).await
     }
 
     async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
         const FAIL: &str = "
 UPDATE idempotency_key_outbox
 SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2, NULL) WHERE id = $1 AND token = $3";
-        told("relay", async {
+        named("relay", async {
             let mut write = self.database.write().await?;
             let (now, mut marked) = (write.time(), Vec::new());
             for it in failed {
@@ -89,7 +89,7 @@ SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2
     async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
         let sql = about!(set "due_at = $2, token = NULL, tries = tries - 1" where "token = $3");
         let query = |now| sqlx::query(sql).bind(list(ids)).bind(now).bind(token.to_string());
-        told("relay", self.database.execute(query)).await
+        named("relay", self.database.execute(query)).await
     }
 
     async fn wait_for_jobs(&self, cursor: &mut Cursor) {
@@ -101,7 +101,7 @@ SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        told("outbox_depth", async {
+        named("outbox_depth", async {
             let query = sqlx::query_as(DEPTH).bind(clock::now());
             let (waiting, oldest, dead) = query.fetch_one(&mut *self.database.read().await?).await?;
             Ok(Depth { waiting, dead, oldest: span(oldest) })
@@ -113,7 +113,7 @@ SET token = NULL, error = $4, tries = $5, due_at = $2 + $6, dead_at = iif($7, $2
         const DEAD: &str = "
 SELECT id, topic, operation, tries, error, dead_at FROM idempotency_key_outbox
 WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1";
-        told("dead_letters", async {
+        named("dead_letters", async {
             let rows = sqlx::query(DEAD).bind(limit).fetch_all(&mut *self.database.read().await?).await?;
             rows.iter().map(dead_letter).collect()
         })
@@ -124,24 +124,24 @@ WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1";
         // A claimed message is counted, and keeps its lease.
         let sql = about!(set "published_at = NULL, expires_at = NULL, dead_at = NULL, error = NULL,
             tries = iif(token IS NULL, 0, tries), due_at = iif(token IS NULL, $2, due_at)" where "true");
-        told("emit_again", self.database.execute(|now| sqlx::query(sql).bind(list(ids)).bind(now))).await
+        named("emit_again", self.database.execute(|now| sqlx::query(sql).bind(list(ids)).bind(now))).await
     }
 
     async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let sql =
             about!(set "dead_at = NULL, tries = 0, error = NULL, due_at = $2" where "dead_at IS NOT NULL");
-        told("retry_dead_letters", self.database.execute(|now| sqlx::query(sql).bind(list(ids)).bind(now)))
+        named("retry_dead_letters", self.database.execute(|now| sqlx::query(sql).bind(list(ids)).bind(now)))
             .await
     }
 
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let sql = about!(delete where "dead_at IS NOT NULL");
-        told("discard_dead_letters", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
+        named("discard_dead_letters", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
     }
 
     async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
         let sql = about!(delete where "published_at IS NULL");
-        told("discard_messages", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
+        named("discard_messages", self.database.execute(|_| sqlx::query(sql).bind(list(ids)))).await
     }
 }
 

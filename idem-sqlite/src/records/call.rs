@@ -1,4 +1,4 @@
-//! A call with its own arguments, so that it can wait in a queue.
+//! A write call of the store that owns its arguments, so that it can wait in a queue.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,8 +21,8 @@ pub(crate) enum Call {
     Resolve(Box<Record>, Decision, Decided, Duration),
 }
 
-/// Only a claim has an outcome.
-pub(crate) type Answer = Result<Option<ClaimOutcome>, StoreError>;
+/// The result of a call. Only a claim has an outcome.
+pub(crate) type CallResult = Result<Option<ClaimOutcome>, StoreError>;
 
 pub(crate) fn owned(claim: &Claim) -> Claim {
     Claim::new(claim.id().clone(), claim.fence(), claim.fingerprint(), claim.origin())
@@ -55,7 +55,7 @@ impl Call {
         !matches!(self, Self::Checkpoint(_, point, _) if !point.needs_sync())
     }
 
-    /// Whether the answer can depend on the data of the recovery point, which may be long.
+    /// Returns whether the result can depend on the data of the recovery point, which may be long.
     pub(crate) fn reads_point(&self, record: &Record, now: SystemTime) -> bool {
         match self {
             Self::Claim(request) => match record.state {
@@ -69,7 +69,7 @@ impl Call {
         }
     }
 
-    pub(crate) fn decide(&self, record: Option<&Record>, now: SystemTime) -> (Option<Record>, Answer) {
+    pub(crate) fn decide(&self, record: Option<&Record>, now: SystemTime) -> (Option<Record>, CallResult) {
         let command = match self {
             Self::Claim(request) => {
                 let Transition { write, answer } = state::claim(record, request, now, OperationId::random());

@@ -1,10 +1,11 @@
-//! Extensions of leases, for owners that cannot write because another transaction has the lock.
+//! Extends the leases of owners that cannot renew them, because another transaction has the write lock.
 //!
-//! They are in a second database, `<file>-leases`, which is created when it is first needed. An extension
-//! names the fence and the end of the lease that it extends, so each renewal, release or takeover voids it.
+//! The extensions are in a second database, `<file>-leases`, which is created when it is first needed. An
+//! extension names the operation, the fencing token and the end of the lease that it extends. So it stops
+//! applying after any renewal, release or takeover.
 //!
-//! No lock spans both files. An owner writes its extension and then sees that its lease is not over. A
-//! takeover sees that the lease is over and then reads the extension. So at most one of them succeeds.
+//! No lock spans both files. An owner writes its extension, and then checks that its lease is not over. A
+//! takeover checks that the lease is over, and then reads the extension. So at most one of them succeeds.
 
 use std::{
     convert::Infallible,
@@ -47,7 +48,8 @@ CREATE TABLE IF NOT EXISTS extension (
   PRIMARY KEY (operation, token, lease_until)) STRICT, WITHOUT ROWID;
 CREATE INDEX IF NOT EXISTS extension_end ON extension (until)";
 
-/// An extension stays for a day after its end, since look-ups wait for some time after a lease.
+/// An extension stays for a day after its end, since reconciliation waits for some time after the end of a
+/// lease.
 const EXTEND: &str = "
 INSERT INTO extension VALUES ($1, $2, $3, $4) ON CONFLICT DO UPDATE SET until = max(until, $4);
 DELETE FROM extension WHERE until < $5 - 86400000000";
@@ -72,7 +74,7 @@ impl Leases {
         let _ = self.shortest.fetch_update(Relaxed, Relaxed, |old| is_shorter(old).then_some(lease));
     }
 
-    /// Gives a record the lease that it has with its extension.
+    /// Moves the end of the record's lease to that of its extension, if it has one.
     pub(crate) async fn apply(&self, record: &mut Record) -> Result<(), Failure> {
         if record.state == State::InProgress {
             let (operation, token) = (record.operation.to_bytes(), record.token.cast_signed());
@@ -81,7 +83,7 @@ impl Leases {
         Ok(())
     }
 
-    /// The end of a lease with its extension.
+    /// Returns the end of a lease, including its extension.
     pub(crate) async fn end(
         &self,
         operation: [u8; 16],
@@ -96,14 +98,15 @@ impl Leases {
         Ok(query.fetch_optional(self.pool().await?).await?.unwrap_or(lease_until))
     }
 
-    /// Reads a record with its extension, and without the parts of its point.
+    /// Reads a record with its extension. Of a long recovery point, only the end that is in the row is read.
     pub(crate) async fn current(&self, id: &KeyId) -> Result<Option<Record>, Failure> {
         let Some(mut record) = self.row(id).await? else { return Ok(None) };
         self.apply(&mut record).await?;
         Ok(Some(record))
     }
 
-    /// Runs beside a renewal, and returns only if that had to wait and an extension has replaced it.
+    /// Runs concurrently with a renewal. It returns only if the renewal has had to wait, and an extension has
+    /// replaced it.
     pub(crate) async fn renew(&self, claim: &Claim, lease: Duration) {
         let wait = (lease / 12).clamp(Duration::from_millis(50), MARGIN);
         pause(wait.min(self.database.settings.lock_timeout / 2)).await;
@@ -112,10 +115,11 @@ impl Leases {
         }
     }
 
-    /// Keeps the lease while a write of its owner waits. The engine sends no renewal beside a write.
+    /// Keeps the lease while a write of its owner waits, because the engine sends no renewal during a write.
     pub(crate) async fn keep_during<T>(&self, claim: &Claim, write: impl Future<Output = T> + Send) -> T {
         let keeping = async {
-            // The engine renews long before the end, and under load a look for each write would slow all of them.
+            // The first check can wait, because the engine renews long before a lease ends. Under load, a
+            // read of the lease for each write would slow all writes.
             pause((span(self.shortest.load(Relaxed)) / 12).clamp(MARGIN / 8, MARGIN / 2)).await;
             while let Some(rest) = Box::pin(self.extend(claim, MARGIN, 2 * MARGIN)).await {
                 pause(rest.saturating_sub(MARGIN)).await;
@@ -129,7 +133,8 @@ impl Leases {
         }
     }
 
-    /// Extends the lease to `lease` if less than `margin` is left. Returns the rest, or `None` if it is over.
+    /// Extends the lease to `lease` if less than `margin` is left. Returns the time that is left, or `None`
+    /// if the lease is over.
     async fn extend(&self, claim: &Claim, margin: Duration, lease: Duration) -> Option<Duration> {
         let (operation, token) = (claim.fence().operation.to_bytes(), claim.fence().token.cast_signed());
         let extending = async {
@@ -148,7 +153,7 @@ impl Leases {
         })
     }
 
-    /// The end of the lease in the record, if the claim owns it.
+    /// Returns the end of the lease in the record, if the claim still owns the record.
     async fn held(&self, claim: &Claim) -> Result<Option<i64>, Failure> {
         let owns = |it: &Record| it.fence() == claim.fence() && it.state == State::InProgress;
         Ok(self.row(claim.id()).await?.filter(owns).map(|record| stored(record.lease_until)))

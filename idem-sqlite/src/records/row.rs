@@ -1,4 +1,5 @@
-//! A record as a row, and a long recovery point as parts.
+//! Converts between records and rows. The start of a long recovery point is stored as *parts*, in a table of
+//! their own, so that a checkpoint need not write it again.
 
 use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
@@ -23,7 +24,7 @@ pub(crate) const VALUES: usize = 24;
 
 const NEVER: i64 = -1;
 
-/// A record whose recovery point lacks its first `offset` bytes.
+/// A record as its row has it. The first `offset` bytes of its recovery point are in the table of parts.
 pub(crate) struct Stored {
     pub(crate) record: Record,
     pub(crate) offset: usize,
@@ -156,7 +157,8 @@ impl Stored {
             .bind(response.map(|it| &it.body()[..]))
     }
 
-    /// Returns the record with all data of its point. The inner error is a damaged record.
+    /// Returns the record with all data of its recovery point. The inner error means that the record is
+    /// damaged.
     pub(crate) async fn whole(&self, tx: &mut SqliteConnection) -> sqlx::Result<Result<Record, Failure>> {
         let record = self.record.clone();
         let Some(tail) = self.record.point.as_ref().filter(|_| self.offset > 0) else {
@@ -185,8 +187,8 @@ impl Stored {
             stable.start = 0;
         }
         if let Some(old) = old {
-            let place = |it: &Record| (it.operation, it.checkpoint, it.point.is_some());
-            if place(&old.record) == place(&record) {
+            let point_identity = |it: &Record| (it.operation, it.checkpoint, it.point.is_some());
+            if point_identity(&old.record) == point_identity(&record) {
                 record.point.clone_from(&old.record.point);
                 return Ok(Self { record, offset: old.offset });
             }
