@@ -35,9 +35,9 @@ pub(super) fn failed(message: &Outgoing, error: &str, is_news: bool) {
     let tries = message.tries() + 1;
     let what = if is_job(message) { "a queued job failed" } else { "publishing a message failed" };
     if is_news {
-        warn!(message = %id, tries, error, "{what}");
+        warn!(message_id = %id, tries, error, "{what}");
     } else {
-        debug!(message = %id, tries, error, "{what}");
+        debug!(message_id = %id, tries, error, "{what}");
     }
 }
 
