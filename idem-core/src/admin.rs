@@ -6,8 +6,8 @@ mod erased;
 mod jobs;
 mod list;
 mod notes;
-mod orders;
 mod search;
+mod stop_retry;
 
 use std::{
     cmp::Reverse,
@@ -31,8 +31,8 @@ pub use erased::Erased;
 pub use jobs::{JobFilter, JobListing};
 pub use list::{Counts, Filter, Listing};
 pub use notes::Notes;
-pub use orders::{retry, stop};
 pub use search::{Search, Wanted};
+pub use stop_retry::{retry, stop};
 
 /// The methods of a store for operators and maintenance.
 ///

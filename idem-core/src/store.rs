@@ -3,11 +3,18 @@
 mod claim;
 #[cfg(not(all(test, idem_schedules)))]
 #[doc(hidden)]
-pub mod home;
+pub mod home {
+    //! The path by which the store crates import [`Home`]. Not a stable interface.
+
+    pub use super::runtime::Home;
+}
 #[cfg(feature = "__probe")]
 #[doc(hidden)]
 pub mod probe;
 pub(crate) mod request;
+#[cfg(not(all(test, idem_schedules)))]
+#[doc(hidden)]
+mod runtime;
 pub mod state;
 
 pub mod transaction {

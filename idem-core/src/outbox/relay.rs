@@ -1,14 +1,14 @@
 //! The relay: publishes the messages of an outbox, and runs its jobs.
 
 mod attempt;
+mod backoff;
 mod batch;
 pub(crate) mod event;
 mod health;
 mod job;
-mod jobs;
 mod outcomes;
-mod pause;
-mod wakes;
+mod scheduler;
+mod wakeups;
 
 use std::{
     collections::HashMap,
@@ -32,8 +32,8 @@ use crate::{
 };
 use batch::{Batch, Stops};
 use health::Health;
-use jobs::Scheduler;
-use wakes::Wakes;
+use scheduler::Scheduler;
+use wakeups::Wakes;
 
 /// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
 const FAILED_BATCHES: u32 = 10;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::Instant;
 
-use super::{Relay, RelayReport, attempt::Attempt, event, outcomes::Outcomes, wakes::Wakes};
+use super::{Relay, RelayReport, attempt::Attempt, event, outcomes::Outcomes, wakeups::Wakes};
 use crate::{
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, Cursor, MessageId, Outgoing},

@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use tokio::time::timeout;
 use tracing::{Instrument as _, Span, info_span};
 
-use super::{Relay, pause};
+use super::{Relay, backoff};
 use crate::{
     KeyStatus,
     error::ErrorKind,
@@ -116,16 +116,16 @@ pub(super) fn failure(relay: &Relay, message: &Outgoing, miss: &Miss, error: Str
     let id = message.id();
     let tries = message.tries().saturating_add(1);
     if let Miss::Early(delay) = miss {
-        let retry_after = pause::of_early_job(*delay);
+        let retry_after = backoff::of_early_job(*delay);
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
     if matches!(miss, Miss::Open(_)) {
         // Reading the status is no try.
         let tries = message.tries().max(relay.max_tries);
-        let retry_after = pause::of_job(message.payload(), u32::MAX);
+        let retry_after = backoff::of_job(message.payload(), u32::MAX);
         return FailedMessage { id, error, tries, retry_after, is_dead: false };
     }
-    let retry_after = pause::of_job(message.payload(), message.tries());
+    let retry_after = backoff::of_job(message.payload(), message.tries());
     FailedMessage { id, error, tries, retry_after, is_dead: tries >= relay.max_tries || miss.is_final() }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use uuid::Uuid;
 
-use super::{Relay, RelayReport, event, job, pause, wakes::Wakes};
+use super::{Relay, RelayReport, backoff, event, job, wakeups::Wakes};
 use crate::{
     error::StoreError,
     outbox::{
@@ -127,7 +127,7 @@ impl Outcomes {
                 id: message.id(),
                 error: bounded(miss.cause()),
                 tries,
-                retry_after: pause::of_event(message.tries()),
+                retry_after: backoff::of_event(message.tries()),
                 is_dead: miss.is_final() || counts && tries >= relay.max_tries,
             }
         };

@@ -16,7 +16,7 @@ use super::{
     batch::lanes,
     event,
     outcomes::Outcomes,
-    wakes::{Wakes, next_search},
+    wakeups::{Wakes, next_search},
 };
 use crate::{
     error::StoreError,
