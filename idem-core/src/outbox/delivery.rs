@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use crate::error::Invalid;
 
-/// How long an inbox remembers an event by default: 35 days. Stripe and Adyen can deliver a webhook for 30.
+/// How long an inbox remembers an event by default: 35 days. Stripe and Adyen can deliver a webhook for 30
+/// days.
 pub const INBOX_RETENTION: Duration = Duration::from_hours(35 * 24);
 
 /// Checks the name of a consumer and the ids of its events. For stores.
@@ -16,7 +17,7 @@ pub fn check_delivery(consumer: &str, events: &[&str]) -> Result<(), Invalid> {
     events.iter().try_for_each(|event| check("event", event))
 }
 
-/// Postgres' type `text` holds every character except U+0000.
+/// Checks one name. NUL is refused, because Postgres' type `text` holds every character except U+0000.
 fn check(field: &'static str, name: &str) -> Result<(), Invalid> {
     if (1..=255).contains(&name.len()) && !name.contains('\0') {
         return Ok(());

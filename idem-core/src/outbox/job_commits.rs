@@ -9,20 +9,23 @@ use tokio::{sync::watch, task};
 
 use super::{Cursor, Message};
 
-/// A task that commits without the store is never taken off the list.
-const REMEMBERED_TASKS: usize = 1024;
+/// The maximum length of the list of tasks. The list needs a limit, because a task that commits its
+/// transaction without the store is never removed.
+const MAX_TASKS: usize = 1024;
 
-/// What a store and its clones share for [`wait_for_jobs`](super::OutboxStore::wait_for_jobs). Not a stable interface.
+/// What a store and its clones share for [`wait_for_jobs`](super::OutboxStore::wait_for_jobs). Not a stable
+/// interface.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct JobCommits {
     sender: watch::Sender<()>,
-    /// The tasks that have added a job to a transaction of the application. Such a transaction has no name.
+    /// The tasks that have added a job to a transaction of the application. Such a transaction has no id, so
+    /// its task stands for it.
     tasks: Mutex<VecDeque<Option<task::Id>>>,
 }
 
 impl JobCommits {
-    /// Call it after the commit of a transaction that has a job.
+    /// Wakes the relays. A store calls this after it has committed a transaction that contains a job.
     pub fn wake(&self) {
         self.sender.send_replace(());
     }
@@ -32,15 +35,16 @@ impl JobCommits {
         if message.is_job() {
             let mut tasks = self.tasks();
             tasks.push_front(task::try_id());
-            tasks.truncate(REMEMBERED_TASKS);
+            tasks.truncate(MAX_TASKS);
         }
     }
 
-    /// Call it after this task has committed a transaction of the application.
+    /// Wakes the relays if the current task has added a job. A store calls this after the task has committed
+    /// a transaction of the application.
     pub fn wake_if_added(&self) {
-        let own = task::try_id();
+        let current = task::try_id();
         let mut tasks = self.tasks();
-        if let Some(at) = tasks.iter().position(|it| *it == own) {
+        if let Some(at) = tasks.iter().position(|it| *it == current) {
             tasks.remove(at);
             self.wake();
         }

@@ -17,18 +17,20 @@ use crate::{
 /// The largest size of a message in bytes: its payload, header names and header values together.
 pub const MAX_MESSAGE: usize = 1 << 20;
 
-/// The name of the sealed content of a message.
+/// The field name under which the content of a message is sealed.
 pub(crate) const FIELD: &str = "message";
 
-/// The longest topic, content type, header name and order key, in bytes.
-const LONGEST: usize = 255;
+/// The maximum length of a topic, a content type, a header name and an order key.
+const MAX_NAME_BYTES: usize = 255;
 
 /// A message to other systems: a topic, headers, and a payload that is published byte for byte.
 ///
 /// ```
 /// use idem_core::outbox::Message;
 ///
-/// let message = Message::json("order.charged", &serde_json::json!({ "order": 42 }))?.header("tenant", "7")?.ordered_by("order 42")?;
+/// let message = Message::json("order.charged", &serde_json::json!({ "order": 42 }))?
+///     .header("tenant", "7")?
+///     .ordered_by("order 42")?;
 /// assert_eq!(message.payload(), br#"{"order":42}"#.as_slice());
 /// assert_eq!(Message::new("", "text/plain", "").unwrap_err().field(), "topic");
 /// # Ok::<_, Box<dyn std::error::Error>>(())
@@ -42,6 +44,7 @@ pub struct Message {
     /// The header lines and the payload. The status is not used.
     content: StoredResponse,
     has_stable_id: bool,
+    /// The trace context was taken already, so encoding the headers adds none.
     is_trace_fixed: bool,
 }
 
@@ -49,19 +52,19 @@ impl Message {
     /// Creates a message with this payload.
     ///
     /// # Errors
-    /// [`Invalid`] unless topic and content type are 1 to 255 bytes without control characters, the topic has no spaces, and the payload
-    /// is at most [`MAX_MESSAGE`] bytes.
+    /// [`Invalid`] unless topic and content type are 1 to 255 bytes without control characters, the topic has
+    /// no spaces, and the payload is at most [`MAX_MESSAGE`] bytes.
     pub fn new(
         topic: impl Into<String>,
         content_type: impl Into<String>,
         payload: impl Into<Bytes>,
     ) -> Result<Self, Invalid> {
-        let topic = named("topic", topic.into())?;
+        let topic = check_name("topic", topic.into())?;
         if topic.contains(char::is_whitespace) {
             return Err(Invalid::new("topic", "a name without spaces").seen(topic.len()));
         }
-        let content_type = named("content type", content_type.into())?;
-        let content = bounded(StoredResponse::new(200, payload)?)?;
+        let content_type = check_name("content type", content_type.into())?;
+        let content = check_size(StoredResponse::new(200, payload)?)?;
         Ok(Self {
             topic,
             content_type,
@@ -86,16 +89,18 @@ impl Message {
     /// Adds a header line. Lines keep their order, and names are changed to lower case.
     ///
     /// # Errors
-    /// [`Invalid`] unless the name is 1 to 255 bytes without control characters and the message stays within [`MAX_MESSAGE`].
+    /// [`Invalid`] unless the name is 1 to 255 bytes without control characters and the message stays within
+    /// [`MAX_MESSAGE`].
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Result<Self, Invalid> {
-        self.content = bounded(self.content.header(named("header name", name.into())?, value))?;
+        self.content = check_size(self.content.header(check_name("header name", name.into())?, value))?;
         Ok(self)
     }
 
-    /// Publishes this message after all earlier messages with the same order key, for example the id of a customer or an order.
+    /// Publishes this message after all earlier messages with the same order key, for example the id of a
+    /// customer or an order.
     ///
-    /// *Earlier* means that the message was added earlier. Messages of two transactions that run at the same time have no order,
-    /// unless both transactions lock the same row first.
+    /// *Earlier* means that the message was added earlier. Messages of two transactions that run at the same
+    /// time have no order, unless both transactions lock the same row first.
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 to 255 bytes without control characters, and for a
@@ -106,15 +111,15 @@ impl Message {
             let allowed = "left out for a delayed job, which would hold up all later messages of that key";
             return Err(Invalid::new("order key", allowed));
         }
-        self.order_key = Some(named("order key", key.into())?);
+        self.order_key = Some(check_name("order key", key.into())?);
         Ok(self)
     }
 
     /// Derives the id from scope, key and fingerprint, like a provider key, and not from the operation.
     ///
-    /// The id then survives a lost record, as after a failover or a restore, so an inbox recognises the second
-    /// message. Use it only if clients never use a key again: the same request with the same key after its
-    /// retention gets the same id, and its message is dropped as a duplicate. It needs an operation.
+    /// The id then survives a lost record, as after a failover or a restore, so an inbox recognises the
+    /// second message. Use it only if clients never use a key again: the same request with the same key after
+    /// its retention gets the same id, and its message is dropped as a duplicate. It needs an operation.
     #[must_use]
     pub fn stable_id(mut self) -> Self {
         self.has_stable_id = true;
@@ -132,16 +137,18 @@ impl Message {
         Ok(MessageId(Uuid::new_v4()))
     }
 
-    /// Returns a [new id](Self::random_id), and the message as it is stored: sealed, if the store has a keyring
-    /// that seals. For stores, in the task that emits.
+    /// Returns a [new id](Self::random_id), and the message as it is stored: sealed, if the store has a
+    /// keyring that seals. For stores, in the task that emits.
     ///
     /// # Errors
     /// As for [`random_id`](Self::random_id).
     pub fn for_outbox(self, keyring: Option<&Keyring>) -> Result<(MessageId, Self), Invalid> {
-        self.random_id().map(|id| (id, self.stored(id, keyring)))
+        self.random_id().map(|id| (id, self.into_stored(id, keyring)))
     }
 
-    fn stored(self, id: MessageId, keyring: Option<&Keyring>) -> Self {
+    /// Returns the message as it is stored: sealed with its trace context if the keyring seals, and otherwise
+    /// unchanged.
+    fn into_stored(self, id: MessageId, keyring: Option<&Keyring>) -> Self {
         let Some(keyring) = keyring.filter(|keyring| keyring.seals()) else { return self };
         let plain = self.in_current_trace();
         let context = context(&id, &plain.topic, &plain.content_type, plain.order_key());
@@ -150,20 +157,24 @@ impl Message {
 
     /// Returns the headers as [`ClaimedMessage::new`](super::ClaimedMessage::new) reads them. For stores.
     ///
-    /// If trace context is turned on, this adds that of the current span. So call it in the task that emits.
+    /// If trace context is turned on, this adds the context of the current span. So call it in the task that
+    /// emits.
     pub fn encode_headers(&self) -> Bytes {
-        self.traced().as_ref().unwrap_or(&self.content).encode_headers()
+        self.content_with_trace().as_ref().unwrap_or(&self.content).encode_headers()
     }
 
-    /// Takes the trace context now, for a store that encodes the message in another task. Not a stable interface.
+    /// Takes the trace context now, for a store that encodes the message in another task. Not a stable
+    /// interface.
     #[doc(hidden)]
     #[must_use]
     pub fn in_current_trace(self) -> Self {
-        Self { content: self.traced().unwrap_or(self.content), is_trace_fixed: true, ..self }
+        Self { content: self.content_with_trace().unwrap_or(self.content), is_trace_fixed: true, ..self }
     }
 
-    /// A message's own context stays, and none is added to a message that has no room for it.
-    fn traced(&self) -> Option<StoredResponse> {
+    /// Returns the content with the headers of the current trace context, or `None` if nothing is added. A
+    /// message keeps a trace context that it already has, and gets none if the headers would make it too
+    /// large.
+    fn content_with_trace(&self) -> Option<StoredResponse> {
         let context = TraceContext::current()?;
         if self.is_trace_fixed
             || self.headers().any(|(name, _)| name == "traceparent" || name == "tracestate")
@@ -171,7 +182,7 @@ impl Message {
             return None;
         }
         let add = |content: StoredResponse, (name, value): (_, &str)| content.header(name, value.to_owned());
-        bounded(context.headers().fold(self.content.clone(), add)).ok()
+        check_size(context.headers().fold(self.content.clone(), add)).ok()
     }
 
     /// The topic under which the message is published.
@@ -191,8 +202,8 @@ impl Message {
 
     /// The time of a [delayed job](crate::Job::message_at), in whole microseconds and not before 1970.
     ///
-    /// A store may ignore it. Otherwise it keeps the message back until then, counts its age from then, and reports
-    /// [the rest of the delay](super::ClaimedMessage::remaining_delay) with each claim.
+    /// A store may ignore it. Otherwise it keeps the message back until then, counts its age from then, and
+    /// reports [the rest of the delay](super::ClaimedMessage::remaining_delay) with each claim.
     pub fn not_before(&self) -> Option<SystemTime> {
         self.not_before
     }
@@ -208,7 +219,8 @@ impl Message {
     }
 }
 
-/// What the sealed content of a message is bound to. No order key is empty.
+/// Returns the associated data that the sealed content of a message is bound to. An empty text can stand for
+/// a missing order key, because no order key is empty.
 pub(super) fn context<'a>(
     id: &'a MessageId,
     topic: &'a str,
@@ -224,14 +236,14 @@ pub(super) fn context<'a>(
     ]
 }
 
-fn named(field: &'static str, name: String) -> Result<String, Invalid> {
-    if (1..=LONGEST).contains(&name.len()) && !name.contains(char::is_control) {
+fn check_name(field: &'static str, name: String) -> Result<String, Invalid> {
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains(char::is_control) {
         return Ok(name);
     }
     Err(Invalid::new(field, "1 to 255 bytes without control characters").seen(name.len()))
 }
 
-fn bounded(content: StoredResponse) -> Result<StoredResponse, Invalid> {
+fn check_size(content: StoredResponse) -> Result<StoredResponse, Invalid> {
     if content.size() <= MAX_MESSAGE {
         return Ok(content);
     }
@@ -248,12 +260,14 @@ impl fmt::Debug for Message {
     }
 }
 
-/// The id of a message. It stays the same each time the message is published, so a consumer's inbox can recognise the message.
+/// The id of a message. It stays the same each time the message is published, so a consumer's inbox can
+/// recognise the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct MessageId(Uuid);
 
 impl MessageId {
-    /// The id of message number `ordinal` (from 0) of a topic. The transaction that ends an operation has an empty `step`.
+    /// The id of message number `ordinal` (from 0) of a topic. The transaction that ends an operation has an
+    /// empty `step`.
     ///
     /// The id is derived and not random, so a repeated transaction gives its messages the same ids.
     pub(crate) fn of(operation: OperationId, step: &str, topic: &str, ordinal: u64) -> Self {
@@ -309,11 +323,11 @@ impl MessageCounter {
         self.operation
     }
 
-    /// Counts a message, and returns its id and the message as it is stored: sealed, if the store of the claim
-    /// [encrypts](crate::encryption). Call it in the task that emits.
+    /// Counts a message, and returns its id and the message as it is stored: sealed, if the store of the
+    /// claim [encrypts](crate::encryption). Call it in the task that emits.
     pub fn for_outbox(&mut self, message: Message) -> (MessageId, Message) {
         let id = self.id(&message);
-        (id, message.stored(id, self.keyring.as_ref()))
+        (id, message.into_stored(id, self.keyring.as_ref()))
     }
 
     /// Counts a message and returns its id. [`for_outbox`](Self::for_outbox) also seals it.

@@ -15,12 +15,14 @@ pub use memory::MemoryPublisher;
 /// Sends messages to a broker.
 #[async_trait]
 pub trait Publisher: Debug + Send + Sync + 'static {
-    /// Publishes one message. Return `Ok` only after the broker has acknowledged that it stores the message. After an error the
-    /// relay publishes the message again with the same id, even if the broker has it already.
+    /// Publishes one message. Return `Ok` only after the broker has acknowledged that it stores the message.
+    /// After an error the relay publishes the message again with the same id, even if the broker has it
+    /// already.
     ///
     /// # Errors
-    /// [`Invalid`](crate::error::Invalid) if the broker can never take this message: it becomes a dead letter at once. Any other
-    /// error if the broker did not acknowledge the message. The text may be logged, so it must not contain the payload.
+    /// [`Invalid`](crate::error::Invalid) if the broker can never take this message: it becomes a dead letter
+    /// at once. Any other error if the broker did not acknowledge the message. The text may be logged, so it
+    /// must not contain the payload.
     ///
     /// # Cancel safety
     /// A dropped call may have published the message.

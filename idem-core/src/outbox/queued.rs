@@ -14,42 +14,45 @@ use tokio::sync::{Mutex, OwnedSemaphorePermit};
 use super::{ClaimedMessage, Message, Outgoing};
 use crate::{Error, KeyId, KeyStatus, admission::Permit, error::Invalid, store::MAX_SPAN};
 
-/// How the content type of every version begins. It is never sealed, so each relay knows a job from an event.
-const ANY_VERSION: &str = "application/vnd.idem.job.";
+/// The start of a job's content type in every version. The content type is never sealed, so every relay can
+/// tell a job from an event.
+const CONTENT_TYPE_PREFIX: &str = "application/vnd.idem.job.";
 const VERSION_1: &str = "application/vnd.idem.job.v1+json";
-/// Only for delayed jobs, which a relay that knows only version 1 would run early.
+/// The content type of delayed jobs only. A relay that knows only version 1 would run such a job early.
 const VERSION_2: &str = "application/vnd.idem.job.v2+json";
 
-/// Precedes the job's name in its topic. The two have at most 255 bytes.
-const TOPIC: &str = "idem.job.";
+/// Precedes the job's name in its topic. Prefix and name together have at most 255 bytes.
+const TOPIC_PREFIX: &str = "idem.job.";
 
-/// The payload. Version 2 adds `not_before`.
+/// The payload of a job's message. Version 2 adds `not_before`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct QueuedJob {
     pub(crate) name: String,
-    /// As the job's record has it.
+    /// The key in the form in which the job's record stores it.
     pub(crate) key: String,
     /// The bytes that the run stores and compares, so that the input stays the same in every release.
     pub(crate) input: Box<RawValue>,
-    /// In microseconds since 1970.
+    /// The earliest start of a delayed job, in microseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) not_before: Option<u64>,
 }
 
-/// Why a message is not done.
+/// Why an event was not published, or a job is not done.
 pub(crate) enum Miss {
-    /// It is tried again after a pause.
+    /// The attempt failed, and the message is tried again after a backoff.
     Failed(String),
-    /// Its job has had the last try and is still open, so it is no dead letter.
+    /// The job has had its last try, but its operation is still open, so the message does not become a dead
+    /// letter.
     Open(String),
-    /// No try can succeed, so it becomes a dead letter.
+    /// No retry can succeed, so the message becomes a dead letter.
     Dead(String),
-    /// The time of its job is so far away. That is no try.
+    /// The job was claimed this long before its time. The claim does not count as a try.
     Early(Duration),
 }
 
 impl Miss {
-    /// For a message that has had all its tries, and whose last claim ended without a result.
+    /// Returns the failure of a message that has had all its tries, and whose last claim ended without a
+    /// result.
     pub(super) fn abandoned(message: &Outgoing) -> Self {
         let count = message.tries();
         Self::Dead(format!("claimed {count} times, and the last relay stopped without recording a result"))
@@ -67,18 +70,20 @@ impl Miss {
     }
 }
 
-/// What a relay takes before it starts a job, so that a full engine costs no try. The run holds both to its end.
+/// The permits that a relay acquires before it starts a job, so that a full engine costs the job no try. The
+/// run holds both permits until it ends.
 #[derive(Default)]
 pub(crate) struct Permits {
     pub(crate) of_engine: Option<Permit>,
     pub(crate) of_job: Option<OwnedSemaphorePermit>,
 }
 
-/// A job of any input and result.
+/// A registered job as the relay sees it, without the types of its input and result.
 #[async_trait]
 pub(crate) trait JobRunner: Debug + Send + Sync {
-    /// Returns `Ok` only if the job has ended or is cancelled. The text of a miss is stored without encryption.
-    /// A run whose last one never returned holds the lock `suspects`.
+    /// Runs the job, and returns `Ok` only if the job has ended or is cancelled. The text of a [`Miss`] is
+    /// stored without encryption. If the job's previous run never returned, this run holds the lock
+    /// `suspects`, so that only one job that may crash the process runs at a time.
     async fn run_queued(
         &self,
         queued: &QueuedJob,
@@ -90,10 +95,10 @@ pub(crate) trait JobRunner: Debug + Send + Sync {
 
     async fn status(&self, queued: &QueuedJob) -> Result<KeyStatus, Error>;
 
-    /// Puts the name of the job's operation before a cause, since operators find its record by that.
+    /// Puts the name of the job's operation before a cause, because operators find the record by that name.
     fn named(&self, queued: &QueuedJob, cause: &str) -> String;
 
-    /// Returns `None` if the engine is full or drains.
+    /// Acquires a permit of the job's engine. Returns `None` if the engine is full or draining.
     fn permit(&self) -> Option<Permit>;
 
     fn free_permits(&self) -> usize;
@@ -102,19 +107,20 @@ pub(crate) trait JobRunner: Debug + Send + Sync {
 }
 
 pub(super) fn is_job(message: &Outgoing) -> bool {
-    message.content_type().starts_with(ANY_VERSION)
+    message.content_type().starts_with(CONTENT_TYPE_PREFIX)
 }
 
-/// The topic only groups messages, for claims, for pauses and for operators. The payload has the exact name.
+/// Returns the topic of the jobs with this name. The topic only groups messages, for claims, for pauses and
+/// for operators. The payload has the exact name.
 pub(super) fn topic_of(name: &str) -> String {
-    format!("{TOPIC}{}", name.replace(|it: char| it.is_whitespace() || it.is_control(), "_"))
+    format!("{TOPIC_PREFIX}{}", name.replace(|it: char| it.is_whitespace() || it.is_control(), "_"))
 }
 
 impl Message {
     /// Returns whether this message queues a job. Not a stable interface.
     #[doc(hidden)]
     pub fn is_job(&self) -> bool {
-        self.content_type().starts_with(ANY_VERSION)
+        self.content_type().starts_with(CONTENT_TYPE_PREFIX)
     }
 }
 

@@ -30,29 +30,31 @@ use crate::{
     error::StoreError,
     worker::{Stop, Task, job_names::JobNames},
 };
-use batch::{Batch, Stops};
+use batch::{Batch, IsStopping};
 use health::Health;
 use scheduler::Scheduler;
-use wakeups::Wakes;
+use wakeups::Wakeups;
 
-/// A pass ends after so many batches in a row that only failed, since there may be any number of topics.
-const FAILED_BATCHES: u32 = 10;
-/// The most batches of one pass, so that its caller gets a report.
-const BATCHES: usize = 1000;
-/// How long the new messages of paused topics are tried before the other topics come first again.
-const TURN: Duration = Duration::from_millis(500);
-/// The pause between two measurements of the outbox.
-const GAUGES_EVERY: Duration = Duration::from_secs(10);
+/// A pass ends after this many batches in a row have only failed, because there may be any number of failing
+/// topics.
+const MAX_FAILED_BATCHES: u32 = 10;
+/// The maximum number of batches in one pass, so that the caller of a pass always gets a report.
+const MAX_BATCHES: usize = 1000;
+/// How long the relay tries the new messages of paused topics before the other topics have priority again.
+const FIRST_TRIES_PERIOD: Duration = Duration::from_millis(500);
+/// The interval between two measurements of the outbox.
+const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Publishes the messages of an outbox, each at least once and always with the same id.
 ///
-/// A relay claims a batch for the length of a lease. It publishes the batch without a connection, a lock or a transaction, and
-/// then marks the messages that the broker acknowledged. If the relay dies in between, another one claims the batch after the
-/// lease. So a message may be published twice, and consumers need an inbox. Any number of relays may share an
-/// outbox. Start one in each process, as a part of its [`Worker`](crate::worker::Worker).
+/// A relay claims a batch for the length of a lease. It publishes the batch without a connection, a lock or a
+/// transaction, and then marks the messages that the broker acknowledged. If the relay dies in between,
+/// another one claims the batch after the lease. So a message may be published twice, and consumers need an
+/// inbox. Any number of relays may share an outbox. Start one in each process, as a part of its
+/// [`Worker`](crate::worker::Worker).
 ///
-/// Each relay takes every topic, so **all relays of one outbox that have a publisher need the same one**, which may
-/// choose by [the topic](super::Outgoing::topic).
+/// Each relay takes every topic, so **all relays of one outbox that have a publisher need the same one**,
+/// which may choose by [the topic](super::Outgoing::topic).
 ///
 /// ```no_run
 /// use idem_core::worker::Worker;
@@ -69,24 +71,27 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 ///
 /// # Order
 ///
-/// Only messages with the same order key have an order. Such a message is published after all earlier messages of its key were
-/// acknowledged. A failed message stops the later messages of its key, and no others. A dead letter stops them until
-/// [`OutboxStore::retry_dead_letters`], unless the relay may [skip](Self::skip_dead_letters) it. A message that is published again,
-/// also after a crash, can arrive out of order.
+/// Only messages with the same order key have an order. Such a message is published after all earlier
+/// messages of its key were acknowledged. A failed message stops the later messages of its key, and no
+/// others. A dead letter stops them until [`OutboxStore::retry_dead_letters`], unless the relay may
+/// [skip](Self::skip_dead_letters) it. A message that is published again, also after a crash, can arrive out
+/// of order.
 ///
-/// Beside a backlog of 2,000 or more due messages that it cannot take, a running relay reads that backlog only once in
-/// 1 to 60 s, depending on its size. A message that anything but this relay frees, or whose transaction commits more than 5 s after
-/// adding it, can then wait so long. What the relay frees itself, it finds at once, and so does a new [pass](Self::pass).
+/// Beside a backlog of 2,000 or more due messages that it cannot take, a running relay reads that backlog
+/// only once in 1 to 60 s, depending on its size. A message that anything but this relay frees, or whose
+/// transaction commits more than 5 s after adding it, can then wait so long. What the relay frees itself, it
+/// finds at once, and so does a new [pass](Self::pass).
 ///
 /// # Failures
 ///
-/// If publishing fails, panics or takes too long, it is tried again after 1 s, 2 s, 4 s and so on, up to 15 minutes, by the
-/// database's clock. After 20 tries, or about two and a half hours, the message becomes a dead letter: it is stored with its
-/// error until an operator acts. This also happens to a message if 20 relays claimed it and died before they recorded a result, and
-/// at once if the publisher says that the message can never be published.
+/// If publishing fails, panics or takes too long, it is tried again after 1 s, 2 s, 4 s and so on, up to 15
+/// minutes, by the database's clock. After 20 tries, or about two and a half hours, the message becomes a
+/// dead letter: it is stored with its error until an operator acts. This also happens to a message if 20
+/// relays claimed it and died before they recorded a result, and at once if the publisher says that the
+/// message can never be published.
 ///
-/// A failure counts as a try only if the broker has taken another message since this message last failed. So a broker that is down
-/// makes no dead letters.
+/// A failure counts as a try only if the broker has taken another message since this message last failed. So
+/// a broker that is down makes no dead letters.
 ///
 /// If all messages of a topic in a batch fail, as with a full stream, the relay pauses this topic and
 /// continues with the others. It tries a few of its messages every five seconds, and all of them after a
@@ -94,25 +99,28 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 ///
 /// # Jobs
 ///
-/// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a publisher.
-/// The message counts as published when the job has ended or is cancelled.
+/// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a
+/// publisher. The message counts as published when the job has ended or is cancelled.
 ///
-/// * Jobs have [places](Self::concurrency) of their own, so they hold up no event. When a job ends, the next one takes
-///   its place. The name with the fewest running jobs comes first, and among its jobs the one that is due longest.
-/// * A job that this process commits through its store starts at once. Others wait for [the next poll](Self::every).
-/// * A [delayed job](crate::Job::message_at) starts at the first poll after its time. If it is claimed earlier, as
-///   after [`OutboxStore::emit_again`], the relay defers it without a try.
-/// * Every failure of a job counts as a try, with the pauses above and some jitter. So does a job that is in doubt or
-///   stopped, whose input does not decode, or that takes longer than [`within`](Self::within). The last one goes on,
-///   and a later try finds that it has ended. A job for which its engine has no permit waits without a try.
-/// * After the last try, the message is no dead letter while its operation is open or in doubt. The relay then reads
-///   its status at the longest pause, and only the [worker](crate::worker::Worker::job) runs it. A relay that
-///   [skips dead letters](Self::skip_dead_letters) makes one all the same.
+/// * Jobs have [slots](Self::concurrency) of their own, so they hold up no event. When a job ends, the next
+///   job takes its slot. The name with the fewest running jobs comes first, and among its jobs the one that
+///   is due longest.
+/// * A job that this process commits through its store starts at once. Others wait for
+///   [the next poll](Self::every).
+/// * A [delayed job](crate::Job::message_at) starts at the first poll after its time. If it is claimed
+///   earlier, as after [`OutboxStore::emit_again`], the relay defers it without a try.
+/// * Every failure of a job counts as a try, with the pauses above and some jitter. So does a job that is in
+///   doubt or stopped, whose input does not decode, or that takes longer than [`within`](Self::within). The
+///   last one goes on, and a later try finds that it has ended. A job for which its engine has no permit
+///   waits without a try.
+/// * After the last try, the message is no dead letter while its operation is open or in doubt. The relay
+///   then reads its status at the longest pause, and only the [worker](crate::worker::Worker::job) runs it. A
+///   relay that [skips dead letters](Self::skip_dead_letters) makes one all the same.
 /// * The message becomes a dead letter at once if its key was used with another input.
-/// * The relay obeys a [stop](crate::admin::stop). It resumes one job at a time whose last run never returned, and
-///   leaves it to an operator after three such runs.
-/// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to other
-///   relays for five seconds.
+/// * The relay obeys a [stop](crate::admin::stop). It resumes one job at a time whose last run never
+///   returned, and leaves it to an operator after three such runs.
+/// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to
+///   other relays for five seconds.
 ///
 /// # Metrics
 ///
@@ -128,12 +136,14 @@ const GAUGES_EVERY: Duration = Duration::from_secs(10);
 pub struct Relay {
     store: Arc<dyn OutboxStore>,
     publisher: Option<Arc<dyn Publisher>>,
-    /// By name. `None` if the name stands for two jobs.
+    /// The registered jobs, by name. The value is `None` if two different jobs were registered under one
+    /// name.
     pub(crate) jobs: HashMap<String, Option<Arc<dyn JobRunner>>>,
     pub(crate) job_names: JobNames,
-    /// The permits of the jobs that have a limit of their own, by name.
+    /// The permits of each job that has its own concurrency limit, by the job's name.
     pub(crate) job_limits: HashMap<String, Arc<Semaphore>>,
-    /// Held by the run of a job whose last run never returned.
+    /// The lock that a job holds if its previous run never returned. Such a job may have crashed its process,
+    /// so only one of them runs at a time.
     suspects: Arc<tokio::sync::Mutex<()>>,
     batch: u32,
     concurrency: usize,
@@ -159,8 +169,8 @@ pub struct RelayReport {
     pub failed: u64,
     /// The failed messages that became dead letters.
     pub dead: u64,
-    /// Messages that were released untried: an earlier one of their order key had failed, the lease was almost over,
-    /// the time of their job had not come, or the relay lacks their job or a publisher.
+    /// Messages that were released untried: an earlier one of their order key had failed, the lease was
+    /// almost over, the time of their job had not come, or the relay lacks their job or a publisher.
     pub given_back: u64,
     /// Messages that were tried, and that another relay took over before the result was recorded.
     pub lost: u64,
@@ -172,8 +182,8 @@ impl Relay {
         Self { publisher: Some(Arc::new(publisher)), ..Self::without_publisher(store) }
     }
 
-    /// Creates a relay that only runs [jobs](Self::job), with the same defaults. It leaves events to other relays,
-    /// and counts no try for them.
+    /// Creates a relay that only runs [jobs](Self::job), with the same defaults. It leaves events to other
+    /// relays, and counts no try for them.
     pub fn without_publisher(store: impl OutboxStore) -> Self {
         Self {
             store: Arc::new(store),
@@ -211,7 +221,8 @@ impl Relay {
         self
     }
 
-    /// Sets the lease of a batch. Default: one minute; 1 s to 1 hour. After a crash the messages of a batch wait until it ends.
+    /// Sets the lease of a batch. Default: one minute; 1 s to 1 hour. After a crash the messages of a batch
+    /// wait until it ends.
     #[must_use]
     pub fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease.clamp(Duration::from_secs(1), Duration::from_hours(1));
@@ -239,14 +250,16 @@ impl Relay {
         self
     }
 
-    /// Sets how long a published message is kept, to emit it again. Default: one day; at most ten years. Zero deletes it at once.
+    /// Sets how long a published message is kept, to emit it again. Default: one day; at most ten years. Zero
+    /// deletes it at once.
     #[must_use]
     pub fn keep(mut self, keep: Duration) -> Self {
         self.keep = keep.min(crate::store::MAX_SPAN);
         self
     }
 
-    /// Publishes messages although an earlier one of their order key is a dead letter. By default they wait for it.
+    /// Publishes messages although an earlier one of their order key is a dead letter. By default they wait
+    /// for it.
     #[must_use]
     pub fn skip_dead_letters(mut self) -> Self {
         self.skip_dead_letters = true;
@@ -256,129 +269,143 @@ impl Relay {
     /// Also starts a pass when the store reports new messages. SQLite never does. Postgres does after each
     /// `NOTIFY {table}_outbox`, for example from your own trigger. The payload is ignored.
     ///
-    /// The relay still looks after each pause, since a notification is lost while no relay listens. Listening takes one
-    /// connection beside the pool, and does not start in a pool of one or two. It does not work through a pooler in
-    /// transaction mode. Adding a message sends no NOTIFY, since all commits with a NOTIFY on a server wait for each other.
+    /// The relay still looks after each pause, since a notification is lost while no relay listens. Listening
+    /// takes one connection beside the pool, and does not start in a pool of one or two. It does not work
+    /// through a pooler in transaction mode. Adding a message sends no NOTIFY, since all commits with a
+    /// NOTIFY on a server wait for each other.
     #[must_use]
     pub fn listening(mut self) -> Self {
         self.listening = true;
         self
     }
 
-    /// Publishes events and runs jobs until no message is due, or until it has claimed a thousand batches. It
-    /// may miss a message that others free or commit late while it runs. It
-    /// tries the paused topics, and leaves the jobs for which no permit is free. It returns when all results are recorded.
+    /// Publishes events and runs jobs until no message is due, or until the pass has claimed a thousand
+    /// batches. The pass may miss a message that others free or commit late while it runs. It tries the
+    /// paused topics, and leaves the jobs for which no permit is free. It returns when all results are
+    /// recorded.
     ///
     /// # Errors
-    /// The errors of the store. Messages that were published but could not be marked are published again after the lease.
+    /// The errors of the store. Messages that were published but could not be marked are published again
+    /// after the lease.
     ///
     /// # Cancel safety
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
-        self.health().resume();
-        let wakes = Wakes::new();
-        if self.own_jobs().next().is_none() {
-            return self.publish_events(&|| false, &wakes).await;
+        self.health().end_pauses();
+        let wakeups = Wakeups::new();
+        if self.runnable_jobs().next().is_none() {
+            return self.publish_events(&|| false, &wakeups).await;
         }
-        let mut jobs = Scheduler::new(self, &wakes);
+        let mut jobs = Scheduler::new(self, &wakeups);
         let mut report = RelayReport::default();
-        for _ in 0..BATCHES {
-            let events = self.publish_events(&|| false, &wakes);
-            let (of_events, of_jobs) = if self.publisher.is_some() {
+        for _ in 0..MAX_BATCHES {
+            let events = self.publish_events(&|| false, &wakeups);
+            let (event_report, job_report) = if self.publisher.is_some() {
                 tokio::join!(biased; events, jobs.pass())
             } else {
-                // It only gives messages back, and another relay may wait for them.
+                // Without a publisher, the claim of events only releases messages, and another relay may be
+                // waiting for those messages.
                 (events.await, jobs.pass().await)
             };
-            let (of_events, of_jobs) = (of_events?, of_jobs?);
-            report.add(of_events);
-            report.add(of_jobs);
-            // A job may have emitted an event, and each may have waited for the other in an order key.
-            let has_moved =
-                of_jobs.claimed > of_jobs.failed - of_jobs.dead || of_events.published + of_events.dead > 0;
-            if !has_moved || report.claimed >= BATCHES as u64 * u64::from(self.batch) {
+            let (event_report, job_report) = (event_report?, job_report?);
+            report.add(event_report);
+            report.add(job_report);
+            // Another round may find more: a job may have emitted an event, and a job and an event with the
+            // same order key may have waited for each other.
+            let has_progressed = job_report.claimed > job_report.failed - job_report.dead
+                || event_report.published + event_report.dead > 0;
+            if !has_progressed || report.claimed >= MAX_BATCHES as u64 * u64::from(self.batch) {
                 break;
             }
         }
         Ok(report)
     }
 
-    async fn publish_events(&self, stops: &Stops<'_>, wakes: &Wakes) -> Result<RelayReport, StoreError> {
-        let (mut report, mut cursor, mut failed) = (RelayReport::default(), Cursor::default(), 0);
-        // While nothing else is due, paused topics get turns for their new messages.
-        let mut turn_until: Option<Instant> = None;
-        for _ in 0..BATCHES {
-            if stops() {
+    /// Claims and publishes batches of events until none is due, the relay stops, or a limit on batches is
+    /// reached.
+    async fn publish_events(
+        &self,
+        is_stopping: &IsStopping<'_>,
+        wakeups: &Wakeups,
+    ) -> Result<RelayReport, StoreError> {
+        let (mut report, mut cursor, mut failed_batches) = (RelayReport::default(), Cursor::default(), 0);
+        // While nothing else is due, claims include the new messages of paused topics, until this deadline.
+        let mut first_tries_until: Option<Instant> = None;
+        for _ in 0..MAX_BATCHES {
+            if is_stopping() {
                 break;
             }
             let began = Instant::now();
-            let published = batch::publish(self, wakes, &mut cursor, turn_until.is_some(), stops).await?;
-            let Some(Batch { report: batch, has_left_some, has_order_keys }) = published else {
-                wakes.note_empty_search(began);
-                if turn_until.is_some() || self.health().first_tries().is_empty() {
+            let published =
+                batch::publish(self, wakeups, &mut cursor, first_tries_until.is_some(), is_stopping).await?;
+            let Some(Batch { report: batch, has_unhandled, has_order_keys }) = published else {
+                wakeups.note_empty_search(began);
+                if first_tries_until.is_some() || self.health().first_try_topics().is_empty() {
                     break;
                 }
-                (turn_until, cursor) = (Some(Instant::now() + TURN), Cursor::default());
+                (first_tries_until, cursor) = (Some(Instant::now() + FIRST_TRIES_PERIOD), Cursor::default());
                 continue;
             };
             report.add(batch);
             if has_order_keys {
-                wakes.jobs.notify_one();
+                wakeups.jobs.notify_one();
             }
-            let has_misses = batch.failed > batch.dead || has_left_some;
-            let has_failed = has_misses && turn_until.is_none() && self.health().has_pauses();
-            failed = if batch.published > 0 { 0 } else { failed + u32::from(has_failed) };
-            if failed == FAILED_BATCHES {
+            let has_misses = batch.failed > batch.dead || has_unhandled;
+            let has_failed = has_misses && first_tries_until.is_none() && self.health().has_pauses();
+            failed_batches = if batch.published > 0 { 0 } else { failed_batches + u32::from(has_failed) };
+            if failed_batches == MAX_FAILED_BATCHES {
                 break;
             }
-            if turn_until.take_if(|until| *until <= Instant::now()).is_some() {
+            if first_tries_until.take_if(|until| *until <= Instant::now()).is_some() {
                 cursor = Cursor::default();
             }
         }
         Ok(report)
     }
 
-    async fn run_events(&self, mut stop: Stop, wakes: &Wakes) {
+    /// Publishes events and updates the gauges at each poll or wake-up, until the relay has to stop.
+    async fn run_events(&self, mut stop: Stop, wakeups: &Wakeups) {
         let mut listener = Cursor::default();
-        let mut looked_at: Option<Instant> = None;
+        let mut measured_at: Option<Instant> = None;
         while !stop.is_asked() {
-            if let Err(error) = self.publish_events(&|| stop.is_asked(), wakes).await {
+            if let Err(error) = self.publish_events(&|| stop.is_asked(), wakeups).await {
                 event::pass_failed(&error);
             }
-            if looked_at.is_none_or(|at| at.elapsed() >= GAUGES_EVERY) {
-                looked_at = Some(Instant::now());
+            if measured_at.is_none_or(|at| at.elapsed() >= GAUGE_INTERVAL) {
+                measured_at = Some(Instant::now());
                 event::measure(&*self.store).await;
             }
             tokio::select! {
-                () = self.store.wait_for_messages(&mut listener), if self.listening => wakes.jobs.notify_one(),
-                () = wakes.wait_for_events(), if !self.jobs.is_empty() => {}
+                () = self.store.wait_for_messages(&mut listener), if self.listening => wakeups.jobs.notify_one(),
+                () = wakeups.wait_for_events(), if !self.jobs.is_empty() => {}
                 _ = timeout(self.every, stop.asked()) => {}
             }
         }
     }
 
-    async fn run_jobs(&self, stop: Stop, wakes: &Wakes) {
-        let pass_on_commits = async {
+    /// Runs the scheduler of queued jobs, and wakes it whenever this process commits a job.
+    async fn run_jobs(&self, stop: Stop, wakeups: &Wakeups) {
+        let forward_commits = async {
             let mut cursor = Cursor::default();
             loop {
                 self.store.wait_for_jobs(&mut cursor).await;
-                wakes.jobs.notify_one();
+                wakeups.jobs.notify_one();
             }
         };
         tokio::select! {
             biased;
-            () = Scheduler::new(self, wakes).run(stop) => {}
-            () = pass_on_commits => {}
+            () = Scheduler::new(self, wakeups).run(stop) => {}
+            () = forward_commits => {}
         }
     }
 
-    /// The jobs that this relay can run, each with its topic and its name.
-    fn own_jobs(&self) -> impl Iterator<Item = (String, &str, &Arc<dyn JobRunner>)> {
+    /// Returns the jobs that this relay can run, each with its topic and its name.
+    fn runnable_jobs(&self) -> impl Iterator<Item = (String, &str, &Arc<dyn JobRunner>)> {
         self.jobs.iter().filter_map(|(name, job)| Some((topic_of(name), name.as_str(), job.as_ref()?)))
     }
 
-    /// How long the relay waits for one message.
-    fn wait(&self) -> Duration {
+    /// Returns how long the relay waits for one publish or one job.
+    fn attempt_timeout(&self) -> Duration {
         self.within.min(self.lease / 2)
     }
 
@@ -389,15 +416,15 @@ impl Relay {
 
 #[async_trait]
 impl Task for Relay {
-    /// Publishes messages until it has to stop, and then finishes the batch that has begun, but begins no further job.
-    /// A failed pass is logged, and the next one starts after the pause.
+    /// Publishes messages until it has to stop, and then finishes the batch that has begun, but begins no
+    /// further job. A failed pass is logged, and the next one starts after the pause.
     async fn run(self: Box<Self>, stop: Stop) {
-        let wakes = Wakes::new();
-        let events = self.run_events(stop.clone(), &wakes);
-        if self.own_jobs().next().is_none() {
+        let wakeups = Wakeups::new();
+        let events = self.run_events(stop.clone(), &wakeups);
+        if self.runnable_jobs().next().is_none() {
             return events.await;
         }
-        tokio::join!(events, self.run_jobs(stop, &wakes));
+        tokio::join!(events, self.run_jobs(stop, &wakeups));
     }
 }
 

@@ -1,4 +1,4 @@
-//! What a relay asks a store for.
+//! The request with which a relay claims a batch of messages from a store.
 
 use std::time::Duration;
 
@@ -12,17 +12,18 @@ pub struct BatchRequest {
     pub token: Uuid,
     /// How long no other relay gets the messages.
     pub lease: Duration,
-    /// The most messages.
+    /// The maximum number of messages.
     pub limit: u32,
     /// Whether a message may follow a dead letter of its order key.
     pub skip_dead_letters: bool,
     /// Topics to leave out. Their messages still hold up later ones of their order keys.
     pub paused_topics: Vec<String>,
-    /// Those of the paused topics whose messages may be claimed as long as they have no recorded error. A store
-    /// that ignores this makes new messages wait behind those for a dead receiver.
+    /// The paused topics whose messages may still be claimed as long as they have no recorded error. A store
+    /// that ignores this field makes new messages wait behind the messages for an unreachable receiver.
     pub first_tries: Vec<String>,
-    /// If it is set, all other topics are left out, like paused ones. A relay claims its jobs with it. From a store
-    /// that ignores this, the relay gives the other messages back, and then pauses their topics.
+    /// If this field is set, all other topics are left out, like paused ones. A relay claims its jobs in this
+    /// way. If a store ignores the field, the relay releases the other messages, and then pauses their
+    /// topics.
     pub only_topics: Option<Vec<String>>,
 }
 

@@ -21,8 +21,8 @@ use crate::{
 ///
 /// Adding messages is not part of the trait, since it needs the transaction of the store's driver.
 ///
-/// Payload and headers have up to [1 MiB](super::MAX_MESSAGE) together, and more once encoded or sealed. Topic,
-/// content type and order key have up to 255 bytes each. All are kept and compared byte for byte.
+/// Payload and headers have up to [1 MiB](super::MAX_MESSAGE) together, and more once encoded or sealed.
+/// Topic, content type and order key have up to 255 bytes each. All are kept and compared byte for byte.
 ///
 /// # Errors
 /// Each call is atomic and committed before it returns. It fails with `Unavailable` if nothing was done, and
@@ -61,14 +61,16 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
         pending::<()>().await;
     }
 
-    /// Returns when this process may have committed a [job](crate::Job::message); by default never. A relay that has
-    /// jobs calls it again and again with one `cursor`, and then looks for them before its next poll.
+    /// Returns when this process may have committed a [job](crate::Job::message); by default never. A relay
+    /// that has jobs calls it again and again with one `cursor`, and then looks for them before its next
+    /// poll.
     async fn wait_for_jobs(&self, _cursor: &mut Cursor) {
         pending::<()>().await;
     }
 
-    /// Returns whether the key has a record in progress; by default `false`. A relay asks this after the last try of
-    /// a job whose status is `NeedsRetry`. If that job is stopped and has not failed, its message is no dead letter.
+    /// Returns whether the key has a record in progress; by default `false`. A relay asks this after the last
+    /// try of a job whose status is `NeedsRetry`. If that job is stopped and has not failed, its message is
+    /// no dead letter.
     async fn is_in_progress(&self, _id: &KeyId) -> Result<bool, StoreError> {
         Ok(false)
     }
@@ -79,9 +81,9 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Lists at most `limit` dead letters, the oldest first.
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError>;
 
-    /// Makes stored messages due now, unless a relay holds them. They keep their ids, count their tries from 0
-    /// again, and no longer expire. Returns how many of them exist. A broker that still remembers an id drops the
-    /// message as a duplicate.
+    /// Makes stored messages due now, unless a relay holds them. They keep their ids, count their tries from
+    /// 0 again, and no longer expire. Returns how many of them exist. A broker that still remembers an id
+    /// drops the message as a duplicate.
     async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 
     /// Like [`emit_again`](Self::emit_again), but only for dead letters. Returns their number.
@@ -91,8 +93,8 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// number.
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 
-    /// Deletes unpublished messages, even if a relay holds them, and returns their number. An operator needs it to end
-    /// a queued job. The default returns `Invalid`.
+    /// Deletes unpublished messages, even if a relay holds them, and returns their number. An operator needs
+    /// it to end a queued job. The default returns `Invalid`.
     async fn discard_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
         Err(StoreError::unsupported("discard_messages"))
     }
@@ -102,7 +104,7 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
 #[derive(Debug, Default)]
 pub struct Cursor {
     state: Option<Box<dyn Any + Send>>,
-    /// They outlast a pass.
+    /// Where the relay's searches may begin. Unlike `state`, the watermarks outlast a pass.
     pub(super) watermarks: Watermarks,
 }
 
@@ -125,11 +127,15 @@ impl Cursor {
 #[derive(Debug)]
 pub struct ClaimedMessage {
     pub(super) message: Outgoing,
+    /// The previous claim of the message ended without a result.
     pub(super) was_abandoned: bool,
+    /// The stored headers do not decode.
     pub(super) is_damaged: bool,
     pub(super) remaining_delay: Option<Duration>,
-    /// Why the content must not be published.
+    /// Why the content must not be published: it cannot be decrypted, or a strict keyring refuses it as
+    /// plain.
     pub(super) unopened: Option<Unopened>,
+    /// The encrypted content, until [`open`](Self::open) takes it.
     sealed: Option<StoredResponse>,
 }
 
@@ -151,8 +157,9 @@ impl ClaimedMessage {
         }
     }
 
-    /// Reports how far [the message's time](super::Message::not_before) lies ahead of the store's clock; zero if it
-    /// has come, or if there is none. Without this report, the relay judges a delayed job by its own clock.
+    /// Reports how far [the message's time](super::Message::not_before) lies ahead of the store's clock; zero
+    /// if it has come, or if there is none. Without this report, the relay judges a delayed job by its own
+    /// clock.
     #[must_use]
     pub fn remaining_delay(self, delay: Duration) -> Self {
         Self { remaining_delay: Some(delay), ..self }
@@ -212,8 +219,9 @@ pub struct FailedMessage {
 /// The number of messages in an outbox and their age, by the database's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Depth {
-    /// Messages that are not published yet, including those that a relay is publishing. Counted up to 100 000.
-    /// Postgres and SQLite count a [delayed job](crate::Job::message_at) only from its time on, also for its age.
+    /// Messages that are not published yet, including those that a relay is publishing. Counted up to
+    /// 100 000. Postgres and SQLite count a [delayed job](crate::Job::message_at) only from its time on, also
+    /// for its age.
     pub waiting: u64,
     /// Dead letters. Counted up to 100 000.
     pub dead: u64,

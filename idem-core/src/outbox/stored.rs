@@ -15,15 +15,15 @@ impl StoredMessage {
     /// Returns the id of the job's record, and its input as JSON. Not a stable interface.
     ///
     /// # Errors
-    /// Why it cannot be read.
+    /// The reason why the message cannot be read.
     #[doc(hidden)]
     pub fn job(&self) -> Result<(KeyId, String), String> {
-        let claimed = self.claimed();
+        let claimed = self.as_claimed();
         if let Some(why) = claimed.unopened {
             return Err(why.to_string());
         }
         let decoded = QueuedJob::decode(&claimed.message).ok_or("a newer version of idem has queued it")?;
-        // An error of serde may quote the payload.
+        // serde's error is dropped, because it may quote the payload.
         let queued = decoded.ok().filter(|_| !claimed.is_damaged).ok_or("its content is damaged")?;
         let scope = Scope::new(format!("{JOB}{}", queued.name)).map_err(|invalid| invalid.to_string())?;
         let key = Key::new(&queued.key).map_err(|invalid| invalid.to_string())?;
@@ -36,9 +36,9 @@ impl StoredMessage {
         topic_of(name)
     }
 
-    /// Content that the keyring cannot open stays as it is.
+    /// Returns the message with its content decrypted. Content that the keyring cannot open stays as it is.
     pub(crate) fn opened(self, keyring: &Keyring) -> Self {
-        let claimed = self.claimed().open(keyring);
+        let claimed = self.as_claimed().open(keyring);
         let is_readable = claimed.unopened.is_none() && !claimed.is_damaged;
         let Some(empty) = StoredResponse::new(200, "").ok().filter(|_| is_readable) else { return self };
         let lines = claimed.message.headers().iter().cloned();
@@ -46,7 +46,7 @@ impl StoredMessage {
         Self { headers, payload: claimed.message.payload().clone(), ..self }
     }
 
-    fn claimed(&self) -> ClaimedMessage {
+    fn as_claimed(&self) -> ClaimedMessage {
         let message = Outgoing::new(self.id.into(), &self.topic, &self.content_type, self.payload.clone());
         let message = self.order_key.iter().fold(message, Outgoing::ordered_by);
         ClaimedMessage::new(message, self.headers.clone(), false)

@@ -9,6 +9,7 @@ use crate::{
     outbox::{OutboxStore, Outgoing, queued::is_job},
 };
 
+/// Reports the results that the relay has written to the store.
 pub(super) fn recorded(report: RelayReport) {
     counter!("idem_outbox_published_total").increment(report.published);
     counter!("idem_outbox_failed_total").increment(report.failed);
@@ -30,18 +31,19 @@ pub(super) fn pass_failed(error: &StoreError) {
     warn!(%error, "relaying failed; trying again after the pause");
 }
 
-pub(super) fn failed(message: &Outgoing, error: &str, is_news: bool) {
+/// Logs a failed publish or job, as a warning if `should_warn`, and otherwise at debug level.
+pub(super) fn failed(message: &Outgoing, error: &str, should_warn: bool) {
     let id = message.id();
     let tries = message.tries() + 1;
     let what = if is_job(message) { "a queued job failed" } else { "publishing a message failed" };
-    if is_news {
+    if should_warn {
         warn!(message_id = %id, tries, error, "{what}");
     } else {
         debug!(message_id = %id, tries, error, "{what}");
     }
 }
 
-pub(super) fn waits(topic: &str, why: &str) {
+pub(super) fn left_to_other_relays(topic: &str, why: &str) {
     warn!(topic, "messages wait for another relay: {why}");
 }
 

@@ -1,4 +1,5 @@
-//! Tells a broker that is down from a message that it refuses.
+//! The relay's circuit breaker for each topic, and the test that tells a broker that is down from a message
+//! that the broker refuses.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -9,24 +10,27 @@ use tokio::time::Instant;
 
 use crate::outbox::{MessageId, Outgoing, queued::is_job};
 
-/// How long a topic whose messages fail is left out.
-pub(super) const PAUSE: Duration = Duration::from_secs(5);
+/// How long claims leave out a topic whose messages fail.
+pub(super) const TOPIC_PAUSE: Duration = Duration::from_secs(5);
 
-/// The failures that are remembered. After more failures, each message has one more try.
-const REMEMBERED: usize = 100_000;
+/// The size above which a collection of [`Health`] is cleared. A message whose failure is forgotten gets one
+/// more try.
+const MAX_REMEMBERED: usize = 100_000;
 
-/// What a relay knows about its broker. The failure of a message counts as a try if the broker has taken another message since this
-/// message last failed.
+/// What a relay knows about its broker. The failure of a message counts as a try only if the broker has taken
+/// another message since this message last failed.
 #[derive(Debug, Default)]
 pub(super) struct Health {
-    /// The number of messages that this relay has published.
+    /// The number of messages that this relay has published. It serves as a logical clock.
     published: u64,
-    /// This number at the last failure of each message.
+    /// The value of `published` at the last failure of each message.
     failed: HashMap<MessageId, u64>,
-    /// This number at the last success of each topic.
+    /// The value of `published` at the last success of each topic.
     topics: HashMap<String, u64>,
+    /// The topics that claims leave out.
     paused: HashMap<String, Pause>,
-    /// The topics of the jobs that this relay has left to others. `None` stands for all events.
+    /// The topics of the jobs that this relay has left to other relays, so that it warns only once for each.
+    /// `None` stands for all events.
     left: HashSet<Option<String>>,
 }
 
@@ -34,20 +38,21 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct Pause {
     until: Instant,
-    /// Its failures take time, so not even its new messages are tried.
+    /// The failures of the topic take long, so not even its new messages are tried.
     is_slow: bool,
 }
 
 impl Health {
-    /// Returns the paused topics, and whether a pause has just ended.
-    pub(super) fn paused(&mut self) -> (Vec<String>, bool) {
+    /// Returns the paused topics, and whether a pause has just ended. The next batch is then a small probe.
+    pub(super) fn paused_topics(&mut self) -> (Vec<String>, bool) {
         let (now, before) = (Instant::now(), self.paused.len());
         self.paused.retain(|_, pause| now < pause.until);
         (self.paused.keys().cloned().collect(), self.paused.len() < before)
     }
 
-    /// Returns the paused topics whose new messages are worth a try, since they may have another receiver.
-    pub(super) fn first_tries(&self) -> Vec<String> {
+    /// Returns the paused topics whose new messages are worth a try, because a new message may have another
+    /// receiver than the failed ones.
+    pub(super) fn first_try_topics(&self) -> Vec<String> {
         self.paused.iter().filter(|(_, pause)| !pause.is_slow).map(|(topic, _)| topic.clone()).collect()
     }
 
@@ -55,62 +60,64 @@ impl Health {
         !self.paused.is_empty()
     }
 
-    /// A quick failure does not make a pause longer, or new messages could keep the old ones waiting.
+    /// Pauses a topic. A quick failure does not extend a running pause, because new messages could otherwise
+    /// keep the old messages waiting.
     pub(super) fn pause(&mut self, topic: &str, is_slow: bool) {
-        let pause = Pause { until: Instant::now() + PAUSE, is_slow };
+        let pause = Pause { until: Instant::now() + TOPIC_PAUSE, is_slow };
         if is_slow || !self.paused.contains_key(topic) {
             self.paused.insert(topic.to_owned(), pause);
         }
     }
 
-    /// Pauses the topic of a message that this relay cannot handle, so that another relay gets it. Returns whether
-    /// that is news.
+    /// Pauses the topic of a message that this relay cannot handle, so that another relay gets the message.
+    /// Returns whether the relay should warn.
     pub(super) fn leave_to_others(&mut self, message: &Outgoing) -> bool {
-        // Like a slow topic, it gets no turns for new messages.
+        // The topic is paused as a slow one, so that its new messages are not tried either.
         self.pause(message.topic(), true);
-        self.is_first_left(message)
+        self.note_unhandled(message)
     }
 
-    /// Notes a message that this relay cannot handle, and returns whether that is news.
-    pub(super) fn is_first_left(&mut self, message: &Outgoing) -> bool {
-        if self.left.len() > REMEMBERED {
+    /// Notes a message that this relay cannot handle. Returns whether the relay should warn: for the first
+    /// job of each topic, and for the first event.
+    pub(super) fn note_unhandled(&mut self, message: &Outgoing) -> bool {
+        if self.left.len() > MAX_REMEMBERED {
             self.left.clear();
         }
         self.left.insert(is_job(message).then(|| message.topic().to_owned()))
     }
 
     /// Ends all pauses.
-    pub(super) fn resume(&mut self) {
+    pub(super) fn end_pauses(&mut self) {
         self.paused.values_mut().for_each(|pause| pause.until = Instant::now());
     }
 
-    /// Returns whether the topic has had a success since this message last failed. Then its receiver fails, and
-    /// not the topic.
+    /// Returns whether the topic has had a success since this message last failed. In that case only the
+    /// message's receiver is failing, and not the whole topic.
     pub(super) fn fails_alone(&self, id: MessageId, topic: &str) -> bool {
         self.failed.get(&id).zip(self.topics.get(topic)).is_some_and(|(failed, succeeded)| failed < succeeded)
     }
 
-    pub(super) fn succeeded(&mut self, topic: &str) {
-        if self.topics.len() > REMEMBERED {
+    pub(super) fn note_success(&mut self, topic: &str) {
+        if self.topics.len() > MAX_REMEMBERED {
             self.topics.clear();
         }
         self.topics.insert(topic.to_owned(), self.published);
     }
 
-    /// Learns from a batch. Returns for each failed message whether the failure counts as a try.
-    pub(super) fn learn(&mut self, published: &[MessageId], failed: &[MessageId]) -> Vec<bool> {
+    /// Notes the results of a batch. Returns, for each failed message, whether the failure counts as a try.
+    pub(super) fn note_batch(&mut self, published: &[MessageId], failed: &[MessageId]) -> Vec<bool> {
         self.published += published.len() as u64;
         for id in published {
             self.failed.remove(id);
         }
-        if self.failed.len() > REMEMBERED {
+        if self.failed.len() > MAX_REMEMBERED {
             self.failed.clear();
         }
-        let count = |id| {
+        let counts_as_try = |id| {
             let before = self.failed.insert(id, self.published);
             !published.is_empty() || before.is_some_and(|before| before < self.published)
         };
-        failed.iter().copied().map(count).collect()
+        failed.iter().copied().map(counts_as_try).collect()
     }
 }
 
@@ -125,20 +132,20 @@ mod tests {
         let [bad, good] = [1, 2].map(|id| MessageId::from(Uuid::from_u128(id)));
         let mut health = Health::default();
         for _ in 0..3 {
-            assert_eq!(health.learn(&[], &[bad, good]), [false, false]);
+            assert_eq!(health.note_batch(&[], &[bad, good]), [false, false]);
         }
-        assert_eq!(health.learn(&[good], &[bad]), [true]);
-        assert_eq!(health.learn(&[], &[bad]), [false], "nothing was published since");
-        assert_eq!(health.learn(&[good], &[]), [false; 0]);
-        assert_eq!(health.learn(&[], &[bad]), [true]);
+        assert_eq!(health.note_batch(&[good], &[bad]), [true]);
+        assert_eq!(health.note_batch(&[], &[bad]), [false], "nothing was published since");
+        assert_eq!(health.note_batch(&[good], &[]), [false; 0]);
+        assert_eq!(health.note_batch(&[], &[bad]), [true]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_pause_ends_with_one_small_batch() {
         let mut health = Health::default();
         health.pause("full", false);
-        assert_eq!(health.paused(), (vec!["full".to_owned()], false));
-        tokio::time::advance(PAUSE).await;
-        assert_eq!([health.paused(), health.paused()], [(vec![], true), (vec![], false)]);
+        assert_eq!(health.paused_topics(), (vec!["full".to_owned()], false));
+        tokio::time::advance(TOPIC_PAUSE).await;
+        assert_eq!([health.paused_topics(), health.paused_topics()], [(vec![], true), (vec![], false)]);
     }
 }

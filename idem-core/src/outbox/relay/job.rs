@@ -1,4 +1,4 @@
-//! One try of a queued job, and what becomes of its message after the last one.
+//! One attempt to run a queued job, and what becomes of the job's message after the last try.
 
 use std::{mem, panic::AssertUnwindSafe, sync::Arc};
 
@@ -21,16 +21,17 @@ const STILL_OPEN: &str = "the job has had all its tries and is still open, so th
     finish it; `idem show` has its last error";
 
 /// What has become of the operation of a job.
-enum Operation {
-    /// It is in progress or in doubt, so the worker or an operator finishes it.
+enum OperationState {
+    /// The operation is in progress or in doubt, so the worker or an operator finishes it.
     Open,
-    /// It has a result, or is cancelled.
+    /// The operation has a result, or is cancelled.
     Ended,
-    /// It has failed, or there is none. Only its message can run the job again.
-    Closed,
+    /// The operation has failed or does not exist. Only the message can run the job again.
+    FailedOrMissing,
 }
 
-pub(super) struct JobTry {
+/// A claimed job, with the permits that it has acquired for its run.
+pub(super) struct JobAttempt {
     pub(super) job: Arc<dyn JobRunner>,
     queued: QueuedJob,
     /// The last claim of the message ended without a result.
@@ -38,13 +39,14 @@ pub(super) struct JobTry {
     permits: Permits,
 }
 
-impl JobTry {
+impl JobAttempt {
     pub(super) fn new(job: Arc<dyn JobRunner>, queued: QueuedJob, was_abandoned: bool) -> Self {
         Self { job, queued, was_abandoned, permits: Permits::default() }
     }
 
-    /// Takes the permits of the engine and of the job's own limit. Returns `false` if one of them is not free.
-    pub(super) fn admit(&mut self, relay: &Relay) -> bool {
+    /// Acquires a permit of the engine, and a permit of the job's own concurrency limit if there is such a
+    /// limit. Returns `false` if a permit is not free.
+    pub(super) fn try_acquire_permits(&mut self, relay: &Relay) -> bool {
         let limit = relay.job_limits.get(&self.queued.name);
         let Ok(of_job) = limit.map(|it| Arc::clone(it).try_acquire_owned()).transpose() else { return false };
         let Some(of_engine) = self.job.permit() else { return false };
@@ -52,40 +54,44 @@ impl JobTry {
         true
     }
 
-    pub(super) async fn make(mut self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
+    /// Runs the job. Once the tries are used up, the message stays in the outbox for as long as the operation
+    /// is open, unless the relay skips dead letters.
+    pub(super) async fn execute(mut self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
         let is_spent = message.tries() >= relay.max_tries;
         let may_wait = !relay.skip_dead_letters;
         if is_spent {
-            let operation = if may_wait { self.operation(relay).await } else { Operation::Closed };
-            match operation {
-                Operation::Open => return Err(Miss::Open(self.job.named(&self.queued, STILL_OPEN))),
-                Operation::Closed if self.was_abandoned => {
+            let state =
+                if may_wait { self.operation_state(relay).await } else { OperationState::FailedOrMissing };
+            match state {
+                OperationState::Open => return Err(Miss::Open(self.job.named(&self.queued, STILL_OPEN))),
+                OperationState::FailedOrMissing if self.was_abandoned => {
                     return Err(Miss::Dead(self.job.named(&self.queued, Miss::abandoned(message).cause())));
                 }
-                // The claim of an ended job runs nothing, and compares the input.
-                Operation::Closed | Operation::Ended => {}
+                // For an ended job, the run below only compares the input, and executes nothing.
+                OperationState::FailedOrMissing | OperationState::Ended => {}
             }
         }
         let permits = mem::take(&mut self.permits);
         match run(relay, &*self.job, &self.queued, permits).instrument(span_of(message)).await {
             Err(Miss::Failed(cause)) if may_wait && message.tries().saturating_add(1) >= relay.max_tries => {
-                Err(match self.operation(relay).await {
-                    Operation::Open => Miss::Open(cause),
-                    // It may have ended just after the try.
-                    Operation::Ended if !is_spent => Miss::Open(cause),
-                    Operation::Ended | Operation::Closed => Miss::Failed(cause),
+                Err(match self.operation_state(relay).await {
+                    OperationState::Open => Miss::Open(cause),
+                    // The operation may have ended just after this try failed.
+                    OperationState::Ended if !is_spent => Miss::Open(cause),
+                    OperationState::Ended | OperationState::FailedOrMissing => Miss::Failed(cause),
                 })
             }
-            tried => tried,
+            result => result,
         }
     }
 
-    /// Only reads. While the store is away, the operation counts as open.
-    async fn operation(&self, relay: &Relay) -> Operation {
+    /// Reads the state of the job's operation, and writes nothing. While the store is unavailable, the
+    /// operation counts as open.
+    async fn operation_state(&self, relay: &Relay) -> OperationState {
         let is_open = match self.job.status(&self.queued).await {
-            Ok(KeyStatus::Done(_) | KeyStatus::Cancelled) => return Operation::Ended,
+            Ok(KeyStatus::Done(_) | KeyStatus::Cancelled) => return OperationState::Ended,
             Ok(KeyStatus::Running | KeyStatus::InDoubt) => true,
-            // A stopped operation has this status, and so has one that has failed.
+            // Both a stopped and a failed operation have this status, and only the stopped one is open.
             Ok(KeyStatus::NeedsRetry) => match self.job.id_of(&self.queued) {
                 Ok(id) => relay.store.is_in_progress(&id).await.unwrap_or(true),
                 Err(_) => false,
@@ -93,16 +99,16 @@ impl JobTry {
             Ok(KeyStatus::Unknown | KeyStatus::Expired) => false,
             Err(error) => error.kind() == ErrorKind::Unavailable,
         };
-        if is_open { Operation::Open } else { Operation::Closed }
+        if is_open { OperationState::Open } else { OperationState::FailedOrMissing }
     }
 }
 
 async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Permits) -> Result<(), Miss> {
-    let within = relay.wait();
+    let within = relay.attempt_timeout();
     let running = job.run_queued(queued, permits, Arc::clone(&relay.suspects));
     match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
         Ok(Ok(ended)) => ended,
-        // The engine catches a panic of the work.
+        // The engine catches a panic of the work, so this panic comes from reading the input.
         Ok(Err(_)) => Err(Miss::Failed(job.named(queued, "reading the job's input panicked"))),
         Err(_) => {
             let cause = format!("the job did not end within {within:?}, and may still be running");
@@ -111,21 +117,22 @@ async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Pe
     }
 }
 
-/// Each failure of a job counts, so that its pauses grow until a reconciliation gets its turn.
+/// Returns what the store records for a job that is not done. Every failure of a job counts as a try, so that
+/// the backoff grows until it leaves time for a reconciliation.
 pub(super) fn failure(relay: &Relay, message: &Outgoing, miss: &Miss, error: String) -> FailedMessage {
     let id = message.id();
     let tries = message.tries().saturating_add(1);
     if let Miss::Early(delay) = miss {
-        let retry_after = backoff::of_early_job(*delay);
+        let retry_after = backoff::for_early_job(*delay);
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
     if matches!(miss, Miss::Open(_)) {
-        // Reading the status is no try.
+        // Reading the status does not count as a try.
         let tries = message.tries().max(relay.max_tries);
-        let retry_after = backoff::of_job(message.payload(), u32::MAX);
+        let retry_after = backoff::for_job(message.payload(), u32::MAX);
         return FailedMessage { id, error, tries, retry_after, is_dead: false };
     }
-    let retry_after = backoff::of_job(message.payload(), message.tries());
+    let retry_after = backoff::for_job(message.payload(), message.tries());
     FailedMessage { id, error, tries, retry_after, is_dead: tries >= relay.max_tries || miss.is_final() }
 }
 

@@ -1,10 +1,11 @@
-//! The results of tries: what they mean for their messages, and how they are recorded.
+//! Collects the results of attempts, decides what each failure means for its message, and writes the results
+//! to the store.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use uuid::Uuid;
 
-use super::{Relay, RelayReport, backoff, event, job, wakeups::Wakes};
+use super::{Relay, RelayReport, backoff, event, job, wakeups::Wakeups};
 use crate::{
     error::StoreError,
     outbox::{
@@ -13,13 +14,13 @@ use crate::{
     },
 };
 
-/// The longest error that is stored, in bytes.
-const LONGEST_ERROR: usize = 1000;
+/// The maximum length of a stored error.
+const MAX_ERROR_BYTES: usize = 1000;
 
-/// A failure that takes so long holds up the other topics.
-const SLOW: Duration = Duration::from_millis(500);
+/// A failure that takes at least this long holds up the other topics.
+const SLOW_FAILURE: Duration = Duration::from_millis(500);
 
-/// The results of messages that one claim has returned.
+/// The results for the messages of one claim.
 #[derive(Default)]
 pub(super) struct Outcomes {
     pub(super) published: Vec<Outgoing>,
@@ -27,7 +28,7 @@ pub(super) struct Outcomes {
     pub(super) untried: Vec<MessageId>,
 }
 
-/// A message that was not published.
+/// An event that was not published, or a job that is not done.
 pub(super) struct Failure {
     message: Outgoing,
     miss: Miss,
@@ -41,11 +42,15 @@ impl Failure {
 }
 
 impl Outcomes {
-    /// Adds the result of a try that has taken this long.
-    pub(super) fn add(&mut self, relay: &Relay, message: Outgoing, tried: Result<(), Miss>, took: Duration) {
-        match tried {
+    /// Adds the result of an attempt, which lasted for `took`.
+    pub(super) fn add(&mut self, relay: &Relay, message: Outgoing, result: Result<(), Miss>, took: Duration) {
+        match result {
             Ok(()) => self.published.push(message),
-            Err(miss) => self.failed.push(Failure { message, miss, is_slow: took >= SLOW.min(relay.wait()) }),
+            Err(miss) => self.failed.push(Failure {
+                message,
+                miss,
+                is_slow: took >= SLOW_FAILURE.min(relay.attempt_timeout()),
+            }),
         }
     }
 
@@ -53,7 +58,8 @@ impl Outcomes {
         self.published.len() + self.failed.len() + self.untried.len()
     }
 
-    /// Whether later messages of an order key may wait for one of these.
+    /// Returns whether a published or failed message has an order key, so that later messages may be waiting
+    /// for its result.
     pub(super) fn has_order_keys(&self) -> bool {
         self.order_keys().next().is_some()
     }
@@ -63,11 +69,12 @@ impl Outcomes {
         self.published.iter().chain(failed).filter_map(Outgoing::order_key)
     }
 
-    /// Warns only of the first failure of each topic that is not in `warned`, since a dead receiver would fill the log.
+    /// Logs the failures. An unreachable receiver would fill the log, so a failure is a warning only if its
+    /// topic is not yet in `warned`, or if no retry can help.
     pub(super) fn log(&self, warned: &mut BTreeSet<String>) {
         for Failure { message, miss, .. } in self.failed.iter().filter(|it| !it.is_early()) {
-            let is_news = warned.insert(message.topic().to_owned()) || miss.is_final();
-            event::failed(message, &bounded(miss.cause()), is_news);
+            let should_warn = warned.insert(message.topic().to_owned()) || miss.is_final();
+            event::failed(message, &truncate_error(miss.cause()), should_warn);
         }
     }
 
@@ -75,21 +82,21 @@ impl Outcomes {
     pub(super) async fn record(
         self,
         relay: &Relay,
-        wakes: &Wakes,
+        wakeups: &Wakeups,
         token: Uuid,
     ) -> Result<RelayReport, StoreError> {
         let store = &relay.store;
         let ids: Vec<_> = self.published.iter().map(Outgoing::id).collect();
-        let failures = self.judge(relay);
+        let failures = self.classify_failures(relay);
         let untried = &self.untried;
-        // All three are sent, even if one of them fails.
+        // All three writes are sent, even if one of them fails.
         let marked = if ids.is_empty() { Ok(0) } else { store.mark_published(token, &ids, relay.keep).await };
         let recorded =
             if failures.is_empty() { Ok(Vec::new()) } else { store.mark_failed(token, &failures).await };
         let given_back =
             if untried.is_empty() { Ok(0) } else { store.release_messages(token, untried).await };
-        // Also after an error, since the write may have happened.
-        wakes.note_ended(&self.order_keys().map(ToOwned::to_owned).collect::<Vec<_>>());
+        // The watermarks are told even after an error, because the write may have happened.
+        wakeups.note_ended(&self.order_keys().map(ToOwned::to_owned).collect::<Vec<_>>());
         let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
         let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
         let (early, tried): (Vec<_>, Vec<_>) = self.failed.iter().partition(|it| it.is_early());
@@ -102,8 +109,9 @@ impl Outcomes {
         Ok(report)
     }
 
-    /// Decides what each failure means for its message and its topic. Only events say something about the broker.
-    fn judge(&self, relay: &Relay) -> Vec<FailedMessage> {
+    /// Decides what each failure means for its message, and pauses the topics that fail. Only events count
+    /// for the health of the broker, because jobs never reach it.
+    fn classify_failures(&self, relay: &Relay) -> Vec<FailedMessage> {
         let mut health = relay.health();
         let (jobs, events): (Vec<_>, Vec<_>) = self.failed.iter().partition(|it| is_job(&it.message));
         let published_events = self.published.iter().filter(|message| !is_job(message));
@@ -112,33 +120,39 @@ impl Outcomes {
         let healthy: BTreeSet<_> = published_events.map(Outgoing::topic).collect();
         for Failure { message, miss, is_slow } in &events {
             let topic = message.topic();
-            let is_of_topic = *is_slow || !health.fails_alone(message.id(), topic);
-            if !miss.is_final() && !healthy.contains(topic) && is_of_topic {
+            let is_topic_failing = *is_slow || !health.fails_alone(message.id(), topic);
+            if !miss.is_final() && !healthy.contains(topic) && is_topic_failing {
                 health.pause(topic, *is_slow);
             }
         }
-        let counts = health.learn(&published, &failed);
+        let counts_as_try = health.note_batch(&published, &failed);
         for topic in healthy {
-            health.succeeded(topic);
+            health.note_success(topic);
         }
-        let of_event = |(Failure { message, miss, .. }, counts): (&Failure, bool)| {
-            let tries = message.tries() + u32::from(counts || miss.is_final());
+        let event_failure = |(Failure { message, miss, .. }, counts_as_try): (&Failure, bool)| {
+            let tries = message.tries() + u32::from(counts_as_try || miss.is_final());
             FailedMessage {
                 id: message.id(),
-                error: bounded(miss.cause()),
+                error: truncate_error(miss.cause()),
                 tries,
-                retry_after: backoff::of_event(message.tries()),
-                is_dead: miss.is_final() || counts && tries >= relay.max_tries,
+                retry_after: backoff::for_event(message.tries()),
+                is_dead: miss.is_final() || counts_as_try && tries >= relay.max_tries,
             }
         };
-        let of_job = |it: &Failure| job::failure(relay, &it.message, &it.miss, bounded(it.miss.cause()));
-        events.into_iter().zip(counts).map(of_event).chain(jobs.into_iter().map(of_job)).collect()
+        let job_failure =
+            |it: &Failure| job::failure(relay, &it.message, &it.miss, truncate_error(it.miss.cause()));
+        events
+            .into_iter()
+            .zip(counts_as_try)
+            .map(event_failure)
+            .chain(jobs.into_iter().map(job_failure))
+            .collect()
     }
 }
 
-/// Makes an error fit into its column.
-fn bounded(error: &str) -> String {
-    let mut kept = error.replace('\0', "");
-    kept.truncate(kept.floor_char_boundary(LONGEST_ERROR));
-    kept
+/// Makes an error text fit into its column, by removing NUL and cutting off the end.
+fn truncate_error(error: &str) -> String {
+    let mut stored = error.replace('\0', "");
+    stored.truncate(stored.floor_char_boundary(MAX_ERROR_BYTES));
+    stored
 }

@@ -1,7 +1,7 @@
-//! The scheduler of queued jobs. When a job ends, its result is recorded and the next job takes its place.
+//! The scheduler of queued jobs. When a job ends, its result is recorded and the next job takes its slot.
 //!
-//! At any time, one claim and one write of results may be under way beside the running jobs. [`Queues`] decides
-//! what to claim, and which job starts next.
+//! At any time, one claim and one write of results may be under way beside the running jobs. [`Queues`]
+//! decides what to claim, and which job starts next.
 
 mod queues;
 
@@ -12,68 +12,73 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    BATCHES, Relay, RelayReport,
-    batch::lanes,
+    MAX_BATCHES, Relay, RelayReport,
+    batch::split_by_order_key,
     event,
     outcomes::Outcomes,
-    wakeups::{Wakes, next_search},
+    wakeups::{Wakeups, next_search},
 };
 use crate::{
     error::StoreError,
     outbox::{ClaimedMessage, Outgoing, queued::Miss},
     worker::Stop,
 };
-use queues::{Claim, Lane, Queues};
+use queues::{PlannedClaim, Queues, Sequence};
 
-/// While more jobs wait, the results of so long a time share a statement.
+/// While more jobs are waiting, the results that arrive within this time are written in one statement.
 const LINGER: Duration = Duration::from_millis(50);
 
+/// Claims jobs, runs them in the relay's slots, and records their results. There is one slot for each job
+/// that may run at the same time.
 pub(super) struct Scheduler<'r> {
     relay: &'r Relay,
-    wakes: &'r Wakes,
+    wakeups: &'r Wakeups,
     queues: Queues<'r>,
-    running: FuturesUnordered<BoxFuture<'r, Ended>>,
-    claiming: Option<BoxFuture<'r, Claimed>>,
-    recording: Option<BoxFuture<'r, Recorded>>,
-    /// By the fencing token of their claim.
+    running: FuturesUnordered<BoxFuture<'r, JobResult>>,
+    /// The claim that is in flight.
+    claiming: Option<BoxFuture<'r, ClaimResult>>,
+    /// The write of results that is in flight.
+    recording: Option<BoxFuture<'r, WriteResult>>,
+    /// The results that are not written yet, by the fencing token of their claim.
     unrecorded: Vec<(Uuid, Outcomes)>,
     recorded_at: Instant,
     /// Jobs may have become due. The search for them begins at `may_search_at`.
     is_woken: bool,
     may_search_at: Instant,
-    claims: usize,
+    /// The number of claimed messages, where an empty list counts as one. It limits the length of a pass.
+    claim_count: usize,
     /// The topics whose failure was logged as a warning since the last poll.
     warned: BTreeSet<String>,
     report: RelayReport,
     error: Option<StoreError>,
 }
 
-struct Claimed {
-    claim: Claim,
+struct ClaimResult {
+    claim: PlannedClaim,
     began: Instant,
     messages: Result<Option<Vec<ClaimedMessage>>, StoreError>,
 }
 
-struct Ended {
+struct JobResult {
     message: Outgoing,
-    tried: Result<(), Miss>,
+    result: Result<(), Miss>,
     took: Duration,
-    /// The later messages of its order key.
-    rest: Lane,
+    /// The later messages with the same order key.
+    rest: Sequence,
 }
 
 #[derive(Default)]
-struct Recorded {
+struct WriteResult {
     report: RelayReport,
     error: Option<StoreError>,
     has_order_keys: bool,
 }
 
 impl<'r> Scheduler<'r> {
-    pub(super) fn new(relay: &'r Relay, wakes: &'r Wakes) -> Self {
+    pub(super) fn new(relay: &'r Relay, wakeups: &'r Wakeups) -> Self {
         Self {
             relay,
-            wakes,
+            wakeups,
             queues: Queues::new(relay),
             running: FuturesUnordered::new(),
             claiming: None,
@@ -82,14 +87,14 @@ impl<'r> Scheduler<'r> {
             recorded_at: Instant::now(),
             is_woken: false,
             may_search_at: Instant::now(),
-            claims: 0,
+            claim_count: 0,
             warned: BTreeSet::new(),
             report: RelayReport::default(),
             error: None,
         }
     }
 
-    /// Runs jobs until none is due that has a permit, and returns when all results are recorded.
+    /// Runs jobs until no due job can get a permit, and returns when all results are recorded.
     pub(super) async fn pass(&mut self) -> Result<RelayReport, StoreError> {
         let batch = self.relay.batch as usize;
         self.is_woken = true;
@@ -98,7 +103,7 @@ impl<'r> Scheduler<'r> {
                 self.queues.search_all();
             }
             self.start_jobs(false);
-            if self.error.is_none() && self.claims < BATCHES * batch {
+            if self.error.is_none() && self.claim_count < MAX_BATCHES * batch {
                 self.begin_claim();
             }
             self.begin_record();
@@ -110,9 +115,10 @@ impl<'r> Scheduler<'r> {
         }
     }
 
-    /// Runs jobs until it has to stop. Then it begins no further one, and records those that have begun.
+    /// Runs jobs until the relay has to stop. After that, starts no further job, and records the results of
+    /// the running jobs.
     pub(super) async fn run(mut self, mut stop: Stop) {
-        let wakes = self.wakes;
+        let wakeups = self.wakeups;
         let mut poll_at = Instant::now();
         while !stop.is_asked() {
             let now = Instant::now();
@@ -132,7 +138,7 @@ impl<'r> Scheduler<'r> {
             tokio::select! {
                 biased;
                 () = stop.asked() => {}
-                () = wakes.jobs.notified(), if !self.is_woken => self.is_woken = true,
+                () = wakeups.jobs.notified(), if !self.is_woken => self.is_woken = true,
                 () = self.advance() => self.log_error(),
                 () = sleep_until(until) => {}
             }
@@ -161,7 +167,8 @@ impl<'r> Scheduler<'r> {
             && self.unrecorded.is_empty()
     }
 
-    /// Waits until a job, the claim or the write has ended, or until results have lingered long enough.
+    /// Waits until a job, the claim or the write has ended, or until unwritten results have waited for
+    /// [`LINGER`].
     ///
     /// # Cancel safety
     /// Dropping the future loses nothing.
@@ -169,82 +176,84 @@ impl<'r> Scheduler<'r> {
         let is_lingering = self.recording.is_none() && !self.unrecorded.is_empty();
         tokio::select! {
             biased;
-            claimed = finished(&mut self.claiming) => self.take_claimed(claimed),
-            recorded = finished(&mut self.recording) => self.take_recorded(recorded),
+            claimed = await_pending(&mut self.claiming) => self.on_claimed(claimed),
+            recorded = await_pending(&mut self.recording) => self.on_recorded(recorded),
             Some(ended) = self.running.next() => {
-                self.take_ended(ended);
-                // The places that are free together share a claim.
+                self.on_job_ended(ended);
+                // All ended jobs are collected here, so that one claim fills all their slots.
                 while let Some(Some(ended)) = self.running.next().now_or_never() {
-                    self.take_ended(ended);
+                    self.on_job_ended(ended);
                 }
             }
             () = sleep_until(self.recorded_at + LINGER), if is_lingering => {}
         }
     }
 
-    fn start_jobs(&mut self, stops: bool) {
+    fn start_jobs(&mut self, is_stopping: bool) {
         let relay = self.relay;
-        while !stops && self.running.len() < relay.concurrency {
+        while !is_stopping && self.running.len() < relay.concurrency {
             let Some((message, attempt, rest)) = self.queues.start_next() else { break };
             self.running.push(Box::pin(async move {
                 let began = Instant::now();
-                let tried = attempt.make(relay, &message).await;
-                Ended { message, tried, took: began.elapsed(), rest }
+                let result = attempt.execute(relay, &message).await;
+                JobResult { message, result, took: began.elapsed(), rest }
             }));
         }
-        // Without a running job, nothing would wake the scheduler for those that have got no permit.
-        for lane in self.queues.take_stranded(stops || self.running.is_empty()) {
-            self.give_back(&lane);
+        // If no job is running, nothing would wake the scheduler for the jobs that got no permit, so those
+        // jobs are released.
+        for sequence in self.queues.take_stranded(is_stopping || self.running.is_empty()) {
+            self.release(&sequence);
         }
     }
 
-    fn take_ended(&mut self, Ended { message, tried, took, rest }: Ended) {
+    fn on_job_ended(&mut self, JobResult { message, result, took, rest }: JobResult) {
         let relay = self.relay;
-        let has_failed = tried.is_err();
-        self.queues.note_end(message.topic(), tried.is_ok().then_some(took));
-        self.outcomes_of(rest.token).add(relay, message, tried, took);
+        let has_failed = result.is_err();
+        self.queues.note_end(message.topic(), result.is_ok().then_some(took));
+        self.outcomes_of(rest.token).add(relay, message, result, took);
         if has_failed {
-            self.give_back(&rest);
+            self.release(&rest);
         } else {
-            self.queues.continue_lane(rest);
+            self.queues.continue_sequence(rest);
         }
     }
 
-    fn give_back(&mut self, lane: &Lane) {
-        if !lane.messages.is_empty() {
-            self.outcomes_of(lane.token).untried.extend(lane.messages.iter().map(|(it, _)| it.id()));
+    /// Notes the messages of a sequence as untried, so that the next write releases them in the store.
+    fn release(&mut self, sequence: &Sequence) {
+        if !sequence.messages.is_empty() {
+            self.outcomes_of(sequence.token).untried.extend(sequence.messages.iter().map(|(it, _)| it.id()));
         }
     }
 
     fn outcomes_of(&mut self, token: Uuid) -> &mut Outcomes {
-        if self.unrecorded.iter().all(|(its, _)| *its != token) {
+        if self.unrecorded.iter().all(|(other, _)| *other != token) {
             self.unrecorded.push((token, Outcomes::default()));
         }
-        let found = self.unrecorded.iter_mut().find(|(its, _)| *its == token);
+        let found = self.unrecorded.iter_mut().find(|(other, _)| *other == token);
         found.map_or_else(|| unreachable!("it was added"), |(_, outcomes)| outcomes)
     }
 
-    /// Whether as many results wait as a batch has.
+    /// Returns whether at least a full batch of results is waiting to be written.
     fn has_many_unrecorded(&self) -> bool {
         self.unrecorded.iter().map(|(_, it)| it.len()).sum::<usize>() >= self.relay.batch as usize
     }
 
     fn begin_claim(&mut self) {
-        // A store that takes no results must not get more of them.
+        // This is backpressure: while the store is slow to take results, no more jobs are claimed.
         if self.claiming.is_some() || self.recording.is_some() && self.has_many_unrecorded() {
             return;
         }
         let Some(mut claim) = self.queues.next_claim(self.running.len()) else { return };
-        claim.cursor.watermarks = self.wakes.watermarks_of_jobs.clone();
+        claim.cursor.watermarks = self.wakeups.job_watermarks.clone();
         let store = &self.relay.store;
         self.claiming = Some(Box::pin(async move {
             let began = Instant::now();
             let messages = store.claim_messages(&claim.request, &mut claim.cursor).await;
-            Claimed { claim, began, messages }
+            ClaimResult { claim, began, messages }
         }));
     }
 
-    fn take_claimed(&mut self, Claimed { claim, began, messages }: Claimed) {
+    fn on_claimed(&mut self, ClaimResult { claim, began, messages }: ClaimResult) {
         if claim.is_search {
             self.may_search_at = next_search(began);
         }
@@ -257,25 +266,26 @@ impl<'r> Scheduler<'r> {
                 return;
             }
         };
-        self.claims = self.claims.saturating_add(messages.len().max(1));
+        self.claim_count = self.claim_count.saturating_add(messages.len().max(1));
         self.report.claimed += messages.len() as u64;
         let token = claim.request.token;
         // The lease counts from before the claim was sent.
-        let start_by = began + self.relay.lease.saturating_sub(self.relay.wait());
-        let added = self.queues.add(claim, lanes(messages), start_by);
+        let start_by = began + self.relay.lease.saturating_sub(self.relay.attempt_timeout());
+        let added = self.queues.add(claim, split_by_order_key(messages), start_by);
         self.is_woken |= added.may_have_more;
-        if !added.left.is_empty() {
-            self.outcomes_of(token).untried.extend(added.left);
+        if !added.unhandled.is_empty() {
+            self.outcomes_of(token).untried.extend(added.unhandled);
         }
     }
 
+    /// Starts to write the collected results, unless a write is in flight or the results may wait for more.
     fn begin_record(&mut self) {
         if self.recording.is_some() || self.unrecorded.is_empty() {
             return;
         }
-        let is_awaited = |(_, it): &(Uuid, Outcomes)| it.has_order_keys() || !it.untried.is_empty();
+        let is_urgent = |(_, it): &(Uuid, Outcomes)| it.has_order_keys() || !it.untried.is_empty();
         let is_busy = self.claiming.is_some() || self.queues.has_ready();
-        let may_linger = is_busy && !self.has_many_unrecorded() && !self.unrecorded.iter().any(is_awaited);
+        let may_linger = is_busy && !self.has_many_unrecorded() && !self.unrecorded.iter().any(is_urgent);
         if may_linger && Instant::now() < self.recorded_at + LINGER {
             return;
         }
@@ -284,38 +294,39 @@ impl<'r> Scheduler<'r> {
         for (_, outcomes) in &unrecorded {
             outcomes.log(&mut self.warned);
         }
-        self.recording = Some(Box::pin(record(relay, self.wakes, unrecorded)));
+        self.recording = Some(Box::pin(record(relay, self.wakeups, unrecorded)));
     }
 
-    fn take_recorded(&mut self, Recorded { report, error, has_order_keys }: Recorded) {
+    fn on_recorded(&mut self, WriteResult { report, error, has_order_keys }: WriteResult) {
         self.recorded_at = Instant::now();
         self.report.add(report);
         self.error = self.error.take().or(error);
         self.is_woken |= has_order_keys;
-        // A job may have emitted an event, and a store that ignores the topics of a claim has given us some.
+        // The event loop may have work: a job may have emitted an event, and a store that ignores the topics
+        // of a claim may have returned events, which were released.
         if self.relay.publisher.is_some() && (has_order_keys || report.published + report.given_back > 0) {
-            self.wakes.events.notify_one();
+            self.wakeups.events.notify_one();
         }
     }
 }
 
 /// Writes the results of all claims, even if one of the writes fails.
-async fn record(relay: &Relay, wakes: &Wakes, unrecorded: Vec<(Uuid, Outcomes)>) -> Recorded {
-    let mut recorded = Recorded::default();
+async fn record(relay: &Relay, wakeups: &Wakeups, unrecorded: Vec<(Uuid, Outcomes)>) -> WriteResult {
+    let mut recorded = WriteResult::default();
     let has_order_keys = unrecorded.iter().any(|(_, it)| it.has_order_keys());
     let mut writes: FuturesUnordered<_> =
-        unrecorded.into_iter().map(|(token, it)| it.record(relay, wakes, token)).collect();
+        unrecorded.into_iter().map(|(token, it)| it.record(relay, wakeups, token)).collect();
     while let Some(written) = writes.next().await {
         match written {
             Ok(report) => recorded.report.add(report),
             Err(error) => recorded.error = Some(error),
         }
     }
-    Recorded { has_order_keys, ..recorded }
+    WriteResult { has_order_keys, ..recorded }
 }
 
-/// Waits for the call, or for ever if there is none.
-async fn finished<T>(call: &mut Option<BoxFuture<'_, T>>) -> T {
+/// Waits for the call and then clears it. Never returns if there is no call.
+async fn await_pending<T>(call: &mut Option<BoxFuture<'_, T>>) -> T {
     let Some(future) = call else { return pending().await };
     let result = future.await;
     *call = None;

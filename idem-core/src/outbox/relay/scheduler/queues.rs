@@ -1,8 +1,9 @@
-//! The claimed jobs that wait for a place, by topic. It decides what to claim, and which job starts next.
+//! The claimed jobs that wait for a slot, in one queue for each topic. The queues decide what to claim, and
+//! which job starts next. A relay has one slot for each job that it may run at the same time.
 //!
-//! A relay claims only the jobs that can start at once, so that the others stay in their order, and free for other
-//! relays. Only for a topic whose jobs end quickly does it claim ahead. The topic with the fewest running jobs gets
-//! the next free place.
+//! A relay claims only the jobs that can start at once, so that the other jobs keep their order and stay free
+//! for other relays. It prefetches only for a topic whose jobs end quickly. The topic with the fewest running
+//! jobs gets the next free slot.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
@@ -17,35 +18,39 @@ use uuid::Uuid;
 use crate::outbox::{
     BatchRequest, ClaimedMessage, Cursor, MessageId, Outgoing,
     queued::JobRunner,
-    relay::{Relay, attempt::Attempt, event, health::PAUSE},
+    relay::{Relay, attempt::Attempt, event, health::TOPIC_PAUSE},
 };
 
-/// A topic claims as many jobs ahead as have begun and ended within so long a time.
-const READ_AHEAD: Duration = Duration::from_millis(200);
+/// A topic prefetches as many jobs as it has started and finished successfully within this sliding window.
+const PREFETCH_WINDOW: Duration = Duration::from_millis(200);
 
-/// The most topics of events that a claim leaves out.
-const FOREIGN_TOPICS: usize = 1000;
+/// The maximum number of foreign topics, such as those of events, that a claim leaves out.
+const MAX_FOREIGN_TOPICS: usize = 1000;
 
 pub(super) struct Queues<'r> {
     relay: &'r Relay,
     topics: BTreeMap<String, Queue>,
-    /// Other topics that a store has returned, because it ignores [`BatchRequest::only_topics`].
-    foreign: BTreeSet<String>,
-    /// The cursor of a search that has to be repeated.
-    search: Cursor,
+    /// Topics without a job of this relay, which a store has returned because it ignores
+    /// [`BatchRequest::only_topics`].
+    foreign_topics: BTreeSet<String>,
+    /// The cursor of a search that returned an empty list, and so has to be continued.
+    search_cursor: Cursor,
 }
 
+/// The state of one topic.
 #[derive(Default)]
 struct Queue {
-    /// Names that differ only in white space have one topic.
+    /// The jobs of the topic. There can be several, because names that differ only in white space share a
+    /// topic.
     jobs: Vec<LimitedJob>,
     due: Due,
-    ready: VecDeque<Lane>,
+    /// The claimed jobs that wait for a slot.
+    ready: VecDeque<Sequence>,
     running: usize,
-    /// When the jobs began that have succeeded quickly.
+    /// The start times of the recent jobs that succeeded within [`PREFETCH_WINDOW`].
     quick_runs: VecDeque<Instant>,
-    /// The messages that only another relay can handle, since the last pause.
-    left: HashSet<MessageId>,
+    /// The messages that only another relay can handle, collected since the topic's last pause.
+    unhandled: HashSet<MessageId>,
     paused_until: Option<Instant>,
 }
 
@@ -58,54 +63,59 @@ struct LimitedJob {
 /// What is known about the due messages of a topic.
 #[derive(Default)]
 enum Due {
-    /// There were none at the last claim.
+    /// No message was due at the last claim.
     #[default]
     Nothing,
-    /// One search covers all such topics.
-    Perhaps,
-    /// The topic has filled a claim. It gets claims of its own, so that it does not hide the other topics.
+    /// Messages may be due. One claim, called a search, covers all topics in this state.
+    Unknown,
+    /// The topic has filled a claim. It gets claims of its own, so that its backlog does not hide the other
+    /// topics.
     Backlog(Cursor),
 }
 
 /// Messages of one claim and one order key, which run one after the other.
-pub(super) struct Lane {
+pub(super) struct Sequence {
     pub(super) token: Uuid,
     pub(super) messages: VecDeque<(Outgoing, Attempt)>,
-    /// A try that began later could outlast the lease.
+    /// The deadline for starting a job. An attempt that began later could outlast the lease.
     start_by: Instant,
 }
 
-pub(super) struct Claim {
+/// A claim that the scheduler is to send to the store.
+pub(super) struct PlannedClaim {
     pub(super) request: BatchRequest,
     pub(super) cursor: Cursor,
-    /// It covers all topics that may have due jobs, and not one backlog.
+    /// The claim covers all topics that may have due jobs, and not the backlog of one topic.
     pub(super) is_search: bool,
 }
 
 /// What became of the messages of a claim.
 pub(super) struct Added {
-    /// Those that have to be given back.
-    pub(super) left: Vec<MessageId>,
-    /// The claim was not full, but only `None` says that nothing is due.
+    /// The messages that this relay cannot run, and has to release.
+    pub(super) unhandled: Vec<MessageId>,
+    /// The claim returned messages, and no further claim is planned. Another search is needed, because only
+    /// `None` from the store proves that nothing is due.
     pub(super) may_have_more: bool,
 }
 
 impl<'r> Queues<'r> {
     pub(super) fn new(relay: &'r Relay) -> Self {
         let mut topics = BTreeMap::<_, Queue>::new();
-        for (topic, name, runner) in relay.own_jobs() {
+        for (topic, name, runner) in relay.runnable_jobs() {
             let job = LimitedJob { runner: Arc::clone(runner), limit: relay.job_limits.get(name).cloned() };
             topics.entry(topic).or_default().jobs.push(job);
         }
-        Self { relay, topics, foreign: BTreeSet::new(), search: Cursor::default() }
+        Self { relay, topics, foreign_topics: BTreeSet::new(), search_cursor: Cursor::default() }
     }
 
+    /// Includes every topic that had nothing due in the next search.
     pub(super) fn search_all(&mut self) {
         for queue in self.topics.values_mut().filter(|it| matches!(it.due, Due::Nothing)) {
-            queue.due = Due::Perhaps;
+            queue.due = Due::Unknown;
         }
     }
 
+    /// Plans no further claim until the next poll or wake-up.
     pub(super) fn wait_for_poll(&mut self) {
         for queue in self.topics.values_mut() {
             queue.due = Due::Nothing;
@@ -116,205 +126,228 @@ impl<'r> Queues<'r> {
         self.topics.values().any(|it| !it.ready.is_empty())
     }
 
-    /// Returns the next claim. Its topics count as empty until [`add`](Self::add) is called.
-    pub(super) fn next_claim(&mut self, running: usize) -> Option<Claim> {
-        let free = self.relay.concurrency.saturating_sub(running);
+    /// Plans the next claim. The claim's topics count as having nothing due until [`add`](Self::add) is
+    /// called.
+    pub(super) fn next_claim(&mut self, running: usize) -> Option<PlannedClaim> {
+        let free_slots = self.relay.concurrency.saturating_sub(running);
         let ready = self.topics.values().map(|it| it.ready.len()).sum();
         let relay = self.relay;
         let mut wanted = Vec::new();
         for (topic, queue) in self.topics.iter_mut().filter(|(_, it)| !matches!(it.due, Due::Nothing)) {
-            let limit = queue.claim_limit(relay, free, ready);
+            let limit = queue.claim_limit(relay, free_slots, ready);
             if limit > 0 {
                 wanted.push((topic, queue, limit));
             }
         }
-        let is_search = wanted.iter().any(|(_, queue, _)| matches!(queue.due, Due::Perhaps));
+        let is_search = wanted.iter().any(|(_, queue, _)| matches!(queue.due, Due::Unknown));
         if is_search {
-            wanted.retain(|(_, queue, _)| matches!(queue.due, Due::Perhaps));
+            wanted.retain(|(_, queue, _)| matches!(queue.due, Due::Unknown));
         } else {
             wanted.sort_by_key(|(_, queue, _)| queue.running + queue.ready.len());
             wanted.truncate(1);
         }
         let limit = wanted.iter().map(|(.., limit)| *limit).min()?;
-        let mut cursor = mem::take(&mut self.search);
+        let mut cursor = mem::take(&mut self.search_cursor);
         let mut topics = Vec::new();
         for (topic, queue, _) in wanted {
-            if let Due::Backlog(own) = mem::take(&mut queue.due) {
-                cursor = own;
+            if let Due::Backlog(backlog_cursor) = mem::take(&mut queue.due) {
+                cursor = backlog_cursor;
             }
             topics.push(topic.clone());
         }
         let other_jobs = self.topics.keys().filter(|topic| !topics.contains(topic));
         let request = BatchRequest {
             skip_dead_letters: relay.skip_dead_letters,
-            paused_topics: other_jobs.chain(&self.foreign).cloned().collect(),
+            paused_topics: other_jobs.chain(&self.foreign_topics).cloned().collect(),
             only_topics: Some(topics),
             ..BatchRequest::new(u32::try_from(limit).unwrap_or(u32::MAX).min(relay.batch), relay.lease)
         };
-        Some(Claim { request, cursor, is_search })
+        Some(PlannedClaim { request, cursor, is_search })
     }
 
-    pub(super) fn add(&mut self, claim: Claim, lanes: Vec<Vec<ClaimedMessage>>, start_by: Instant) -> Added {
-        let Claim { request, mut cursor, is_search } = claim;
-        let messages = || lanes.iter().flatten().map(ClaimedMessage::message);
+    /// Queues the sequences that a claim has returned, and notes which topics may have more due messages.
+    pub(super) fn add(
+        &mut self,
+        claim: PlannedClaim,
+        sequences: Vec<Vec<ClaimedMessage>>,
+        start_by: Instant,
+    ) -> Added {
+        let PlannedClaim { request, mut cursor, is_search } = claim;
+        let messages = || sequences.iter().flatten().map(ClaimedMessage::message);
         let seen: BTreeSet<_> = messages().map(|it| it.topic().to_owned()).collect();
         let is_full = messages().count() >= request.limit as usize;
-        // An empty list asks for another call. A claim that has only events must not be repeated without a pause.
-        let goes_on = lanes.is_empty() || is_full && seen.iter().any(|it| self.topics.contains_key(it));
-        for topic in request.only_topics.iter().flatten().filter(|_| goes_on) {
+        // With an empty list, the store asks for another call. A claim that returned only events must not be
+        // repeated without a pause.
+        let claims_again =
+            sequences.is_empty() || is_full && seen.iter().any(|it| self.topics.contains_key(it));
+        for topic in request.only_topics.iter().flatten().filter(|_| claims_again) {
             let Some(queue) = self.topics.get_mut(topic) else { continue };
             queue.due = match (is_search, seen.contains(topic)) {
                 (false, _) => Due::Backlog(mem::take(&mut cursor)),
                 (true, true) => Due::Backlog(Cursor::default()),
-                (true, false) => Due::Perhaps,
+                (true, false) => Due::Unknown,
             };
         }
-        if is_search && lanes.is_empty() {
-            self.search = cursor;
+        if is_search && sequences.is_empty() {
+            self.search_cursor = cursor;
         }
-        let mut left = Vec::new();
-        for lane in lanes {
+        let mut unhandled = Vec::new();
+        for sequence in sequences {
             let mut messages = VecDeque::new();
-            let mut rest = lane.into_iter();
+            let mut rest = sequence.into_iter();
             for claimed in rest.by_ref() {
-                let Some(attempt) = self.attempt_of(&claimed, is_full) else {
-                    left.push(claimed.message.id());
+                let Some(attempt) = self.plan_attempt(&claimed, is_full) else {
+                    unhandled.push(claimed.message.id());
                     break;
                 };
                 messages.push_back((claimed.message, attempt));
             }
-            left.extend(rest.map(|claimed| claimed.message.id()));
-            let lane = Lane { token: request.token, messages, start_by };
-            if let Some(queue) = self.queue_of(&lane) {
-                queue.ready.push_back(lane);
+            unhandled.extend(rest.map(|claimed| claimed.message.id()));
+            let sequence = Sequence { token: request.token, messages, start_by };
+            if let Some(queue) = self.queue_of(&sequence) {
+                queue.ready.push_back(sequence);
             }
         }
-        Added { left, may_have_more: !goes_on }
+        Added { unhandled, may_have_more: !claims_again }
     }
 
-    /// Returns `None` for a message that is left to the relay's events, or to another relay.
-    fn attempt_of(&mut self, claimed: &ClaimedMessage, has_more: bool) -> Option<Attempt> {
+    /// Plans the attempt for a claimed message. Returns `None` if the message is left to this relay's event
+    /// loop, or to another relay.
+    fn plan_attempt(&mut self, claimed: &ClaimedMessage, has_more: bool) -> Option<Attempt> {
         let message = &claimed.message;
         let Some(queue) = self.topics.get_mut(message.topic()) else {
-            if self.foreign.len() >= FOREIGN_TOPICS {
-                self.foreign.clear();
+            if self.foreign_topics.len() >= MAX_FOREIGN_TOPICS {
+                self.foreign_topics.clear();
             }
-            self.foreign.insert(message.topic().to_owned());
+            self.foreign_topics.insert(message.topic().to_owned());
             return None;
         };
-        let lack = match Attempt::of(self.relay, claimed) {
+        let reason = match Attempt::plan(self.relay, claimed) {
             Ok(attempt) => return Some(attempt),
-            Err(lack) => lack,
+            Err(reason) => reason,
         };
-        if self.relay.health().is_first_left(message) {
-            event::waits(message.topic(), lack);
+        if self.relay.health().note_unhandled(message) {
+            event::left_to_other_relays(message.topic(), reason);
         }
-        // It goes to the end of its queue. Before the pause, up to a batch of the messages behind it get their turn.
-        let has_come_round = !queue.left.insert(message.id());
-        if has_come_round || !has_more || queue.left.len() >= self.relay.batch as usize {
-            queue.left.clear();
-            queue.paused_until = Some(Instant::now() + PAUSE);
+        // The released message goes to the end of its queue in the store. Before the topic is paused, up to a
+        // batch of the messages behind it are still claimed.
+        let was_seen_before = !queue.unhandled.insert(message.id());
+        if was_seen_before || !has_more || queue.unhandled.len() >= self.relay.batch as usize {
+            queue.unhandled.clear();
+            queue.paused_until = Some(Instant::now() + TOPIC_PAUSE);
         }
         None
     }
 
-    fn queue_of(&mut self, lane: &Lane) -> Option<&mut Queue> {
-        self.topics.get_mut(lane.messages.front()?.0.topic())
+    fn queue_of(&mut self, sequence: &Sequence) -> Option<&mut Queue> {
+        self.topics.get_mut(sequence.messages.front()?.0.topic())
     }
 
-    /// Puts a lane back, after its first message has ended.
-    pub(super) fn continue_lane(&mut self, lane: Lane) {
-        if let Some(queue) = self.queue_of(&lane) {
-            queue.ready.push_front(lane);
+    /// Puts the rest of a sequence at the front of its queue, after the sequence's first message has ended.
+    pub(super) fn continue_sequence(&mut self, sequence: Sequence) {
+        if let Some(queue) = self.queue_of(&sequence) {
+            queue.ready.push_front(sequence);
         }
     }
 
-    /// Returns the next message that has its permits, and the rest of its lane.
-    pub(super) fn start_next(&mut self) -> Option<(Outgoing, Attempt, Lane)> {
+    /// Returns the next message that could acquire its permits, and the rest of its sequence.
+    pub(super) fn start_next(&mut self) -> Option<(Outgoing, Attempt, Sequence)> {
         let relay = self.relay;
         let mut queues: Vec<_> = self.topics.values_mut().filter(|it| !it.ready.is_empty()).collect();
-        // Among equals, the oldest claim comes first.
-        queues.sort_by_key(|it| (it.running, it.ready.front().map(|lane| lane.start_by)));
+        // Among topics with equally many running jobs, the topic with the oldest claim comes first.
+        queues.sort_by_key(|it| (it.running, it.ready.front().map(|sequence| sequence.start_by)));
         queues.into_iter().find_map(|queue| queue.start_next(relay))
     }
 
-    /// Takes out the lanes that cannot start any more, or all of them.
-    pub(super) fn take_stranded(&mut self, takes_all: bool) -> Vec<Lane> {
+    /// Removes and returns the sequences that cannot start any more. With `takes_all`, returns every
+    /// sequence.
+    pub(super) fn take_stranded(&mut self, takes_all: bool) -> Vec<Sequence> {
         let mut stranded = Vec::new();
         for queue in self.topics.values_mut().filter(|it| !it.ready.is_empty()) {
-            // No job of this topic is about to free a permit.
+            // A topic without a free permit is stranded if it has no running job that could free a permit.
             if takes_all || queue.running == 0 && queue.free_permits() == 0 {
                 stranded.extend(queue.ready.drain(..));
             }
             let late;
-            (late, queue.ready) = queue.ready.drain(..).partition::<VecDeque<_>, _>(Lane::is_too_late);
+            (late, queue.ready) = queue.ready.drain(..).partition::<VecDeque<_>, _>(Sequence::is_too_late);
             stranded.extend(late);
         }
         stranded
     }
 
-    /// `took` is the time of a job that has succeeded.
+    /// Notes that a job has ended. `took` is the job's duration if it succeeded, and `None` if it failed.
     pub(super) fn note_end(&mut self, topic: &str, took: Option<Duration>) {
         let Some(queue) = self.topics.get_mut(topic) else { return };
         queue.running -= 1;
         queue.forget_old_runs();
-        queue.quick_runs.extend(took.filter(|took| *took < READ_AHEAD).map(|took| Instant::now() - took));
+        queue
+            .quick_runs
+            .extend(took.filter(|took| *took < PREFETCH_WINDOW).map(|took| Instant::now() - took));
     }
 }
 
 impl Queue {
-    fn start_next(&mut self, relay: &Relay) -> Option<(Outgoing, Attempt, Lane)> {
-        let may_start = |lane: &mut Lane| {
-            !lane.is_too_late() && lane.messages.front_mut().is_some_and(|(_, attempt)| attempt.admit(relay))
+    fn start_next(&mut self, relay: &Relay) -> Option<(Outgoing, Attempt, Sequence)> {
+        let may_start = |sequence: &mut Sequence| {
+            !sequence.is_too_late()
+                && sequence
+                    .messages
+                    .front_mut()
+                    .is_some_and(|(_, attempt)| attempt.try_acquire_permits(relay))
         };
-        let mut lane = self.ready.pop_front_if(may_start)?;
-        let (message, attempt) = lane.messages.pop_front()?;
+        let mut sequence = self.ready.pop_front_if(may_start)?;
+        let (message, attempt) = sequence.messages.pop_front()?;
         self.running += 1;
-        Some((message, attempt, lane))
+        Some((message, attempt, sequence))
     }
 
     fn free_permits(&self) -> usize {
-        let of_job = |LimitedJob { runner, limit }: &LimitedJob| {
+        let free_for_job = |LimitedJob { runner, limit }: &LimitedJob| {
             runner.free_permits().min(limit.as_ref().map_or(usize::MAX, |it| it.available_permits()))
         };
-        self.jobs.iter().map(of_job).min().unwrap_or_default()
+        self.jobs.iter().map(free_for_job).min().unwrap_or_default()
     }
 
     fn forget_old_runs(&mut self) {
-        while self.quick_runs.pop_front_if(|began| began.elapsed() > READ_AHEAD).is_some() {}
+        while self.quick_runs.pop_front_if(|began| began.elapsed() > PREFETCH_WINDOW).is_some() {}
     }
 
-    /// Returns how many jobs to claim, if `free` places are free and `ready` jobs of all topics wait for one.
-    fn claim_limit(&mut self, relay: &Relay, free: usize, ready: usize) -> usize {
+    /// Returns how many jobs of this topic to claim. `ready` is the number of jobs, over all topics, that
+    /// wait for a slot.
+    fn claim_limit(&mut self, relay: &Relay, free_slots: usize, ready: usize) -> usize {
         if self.paused_until.is_some_and(|until| Instant::now() < until) {
             return 0;
         }
         self.forget_old_runs();
         let permits = self.free_permits();
-        let most_ready = most_ready(relay);
-        // A permit may stay taken for any time, so only places are waited for.
+        let max_ready = max_ready(relay);
+        // A permit may stay taken for any length of time, so jobs are prefetched only if slots are the limit,
+        // and not permits.
         let has_own_limit = permits.saturating_add(self.running) < relay.concurrency;
-        let ahead = if has_own_limit { 0 } else { self.quick_runs.len().min(most_ready) };
-        if self.ready.len() > ahead / 2 {
+        let prefetch = if has_own_limit { 0 } else { self.quick_runs.len().min(max_ready) };
+        if self.ready.len() > prefetch / 2 {
             return 0;
         }
-        let waiting = (ahead - self.ready.len()).min(most_ready.saturating_sub(ready));
-        // Otherwise the ready jobs of another topic would take each place as soon as it is free.
-        let needs_turn = free == 0 && ready > 0 && self.ready.is_empty() && permits > 0 && most_ready > 0;
-        free.min(permits) + waiting.max(needs_turn.into())
+        let waiting = (prefetch - self.ready.len()).min(max_ready.saturating_sub(ready));
+        // A topic without a ready job claims one even if no slot is free. Otherwise the ready jobs of another
+        // topic would take each slot as soon as it is free.
+        let needs_fair_share =
+            free_slots == 0 && ready > 0 && self.ready.is_empty() && permits > 0 && max_ready > 0;
+        free_slots.min(permits) + waiting.max(needs_fair_share.into())
     }
 }
 
-impl Lane {
+impl Sequence {
     fn is_too_late(&self) -> bool {
         Instant::now() > self.start_by
             || self.messages.front().is_some_and(|(_, attempt)| attempt.is_too_late(false))
     }
 }
 
-/// Returns how many claimed jobs may wait for a place, so that each ends within the lease even if all of them hang.
-/// Of the rounds that fit into a lease, one is that of the running jobs, and one is spare.
-fn most_ready(relay: &Relay) -> usize {
-    let rounds = relay.lease.as_nanos() / relay.wait().as_nanos().max(1);
+/// Returns how many claimed jobs may wait for a slot, so that each job ends within the lease even if all jobs
+/// hang until their timeout. Of the rounds of timeouts that fit into a lease, one belongs to the running
+/// jobs, and one is spare.
+fn max_ready(relay: &Relay) -> usize {
+    let rounds = relay.lease.as_nanos() / relay.attempt_timeout().as_nanos().max(1);
     usize::try_from(rounds).unwrap_or(usize::MAX).saturating_sub(2).saturating_mul(relay.concurrency)
 }
