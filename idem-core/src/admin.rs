@@ -1,4 +1,4 @@
-//! What an operator's tools need: the stuck operations, and decisions about them.
+//! What an operator's tools need: listing the stuck operations, and storing decisions about them.
 
 pub mod copy;
 mod doubt;
@@ -52,8 +52,8 @@ pub trait Admin: KeyStore {
 
     /// Lists operations in progress whose lease is over, the longest overdue first, without their records.
     ///
-    /// At most `limit` operations of each kind are listed, so that many of one kind do not hide the others: see
-    /// [`Stuck::longest`].
+    /// At most `limit` operations of each kind are listed, so that many of one kind do not hide the others:
+    /// see [`Stuck::longest`].
     ///
     /// # Errors
     /// `Unavailable` or `Unknown`, which mean the same for a read; `Corrupt`, `Invalid`.
@@ -65,10 +65,11 @@ pub trait Admin: KeyStore {
     /// The errors of [`stuck`](Self::stuck).
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError>;
 
-    /// Settles an operation whose lease is over, in doubt or not, if its record has not changed since it was `seen`.
+    /// Settles an operation whose lease is over, in doubt or not, if its record has not changed since it was
+    /// `seen`.
     ///
-    /// The token grows, so that no late write of the old owner succeeds. The same atomic step adds an entry to the log of
-    /// [`decisions`](Self::decisions). A repeated decision returns `Ok` and adds no entry.
+    /// The token grows, so that no late write of the old owner succeeds. The same atomic step adds an entry
+    /// to the log of [`decisions`](Self::decisions). A repeated decision returns `Ok` and adds no entry.
     ///
     /// # Errors
     /// `ClaimLost`: the record has changed since it was seen, or its lease is not over. `Invalid`: the number
@@ -170,9 +171,9 @@ pub struct Stuck {
     pub in_doubt: bool,
     /// The time since the end of the lease.
     pub stuck_for: Duration,
-    /// The name of the recovery point: the first effect whose outcome is unknown, `handler` for work that runs at most once, or the
-    /// last effect or step. `idem:blocked ` precedes it once the operation was [blocked](Self::is_blocked), and
-    /// `idem:blocked idem:stopped ` once it was [stopped](Self::is_stopped).
+    /// The name of the recovery point: the first effect whose outcome is unknown, `handler` for work that
+    /// runs at most once, or the last effect or step. `idem:blocked ` precedes it once the operation was
+    /// [blocked](Self::is_blocked), and `idem:blocked idem:stopped ` once it was [stopped](Self::is_stopped).
     pub point: Option<String>,
     /// The route of the stored request.
     pub route: Option<String>,
@@ -201,13 +202,15 @@ impl Stuck {
     }
 
     /// Returns whether no worker runs the operation until [`retry`] is called: a worker has reached one of
-    /// [its limits](crate::worker::Worker#limits), or an operator has called [`stop`]. Its client can still finish it.
+    /// [its limits](crate::worker::Worker#limits), or an operator has called [`stop`]. Its client can still
+    /// finish it.
     pub fn is_stopped(&self) -> bool {
         let name = self.point.as_ref().and_then(|point| point.strip_prefix(BLOCKED));
         name.is_some_and(|name| name.starts_with(STOPPED))
     }
 
-    /// Sorts a list, and keeps at most `limit` operations of each kind. For stores: a kind is `in_doubt`, `point` and `route`.
+    /// Sorts a list, and keeps at most `limit` operations of each kind. For stores: a kind is `in_doubt`,
+    /// `point` and `route`.
     pub fn longest(mut stuck: Vec<Self>, limit: u32) -> Vec<Self> {
         stuck.sort_by_key(|stuck| Reverse(stuck.stuck_for));
         let mut kinds: HashMap<_, u32> = HashMap::new();

@@ -1,4 +1,4 @@
-//! The limit for runs in progress, and the drain of an engine.
+//! Admission control: the permits that limit an engine's concurrent runs, and the drain of the engine.
 
 pub(crate) mod share;
 
@@ -12,26 +12,31 @@ use tokio::{
 use crate::{Error, Policy, error::ErrorKind};
 use share::{Acquired, Share};
 
+/// How far the shutdown of an engine has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
+    /// New runs may start.
     Open,
     /// No new run starts.
     Draining,
-    /// Work is dropped, except work that must not be dropped.
+    /// The futures of running work are dropped, unless the run has pinned its permit.
     Stopping,
 }
 
+/// The state that a drain watches.
 #[derive(Debug)]
 struct Runs {
     stage: Stage,
     running: usize,
-    /// The number of runs whose work must not be dropped.
+    /// The number of runs that have pinned their permit, because their work must not be dropped.
     pinned: usize,
 }
 
+/// Hands out the permits of one engine. Clones share the permits.
 #[derive(Clone, Debug)]
 pub(crate) struct Admission {
     permits: Arc<Semaphore>,
+    /// The permits of the request's scope, if the engine limits each scope.
     share: Option<Arc<Share>>,
     runs: Arc<watch::Sender<Runs>>,
 }
@@ -55,7 +60,7 @@ impl Admission {
         }
     }
 
-    /// Returns the admission for a request that also needs a permit of this share.
+    /// Returns the admission for a request that also needs a permit from its scope's share.
     pub(crate) fn within(&self, share: Option<Arc<Share>>) -> Self {
         Self { share, ..self.clone() }
     }
@@ -69,11 +74,12 @@ impl Admission {
     }
 
     pub(crate) fn free_permits(&self) -> usize {
-        let of_scope = self.share.as_ref().map_or(usize::MAX, |share| share.free_permits());
-        self.permits.available_permits().min(of_scope)
+        let scope_permits = self.share.as_ref().map_or(usize::MAX, |share| share.free_permits());
+        self.permits.available_permits().min(scope_permits)
     }
 
-    /// Waits for a permit, first come, first served. Returns `None` if there is none until this time.
+    /// Waits for a permit, first come, first served. Returns `None` if no permit becomes free before the
+    /// deadline `until`.
     ///
     /// # Errors
     /// `Unavailable` if the engine is draining.
@@ -86,12 +92,15 @@ impl Admission {
         self.admit(acquired)
     }
 
+    /// Turns acquired permits into the permit of a run. The stage is checked and the run is counted in one
+    /// step, so that a drain misses no run.
     fn admit(&self, acquired: Option<Acquired>) -> Result<Option<Permit>, Error> {
         let mut has_entered = false;
         self.runs.send_if_modified(|runs| {
             has_entered = runs.stage == Stage::Open;
             runs.running += usize::from(has_entered && acquired.is_some());
-            false // a drain does not wait for more runs
+            // Nobody is notified, because a drain waits only for the count to fall.
+            false
         });
         if !has_entered {
             let message = "the engine is draining; retry elsewhere with the same key";
@@ -105,12 +114,12 @@ impl Admission {
         }))
     }
 
-    /// Waits until this time, or until the engine starts no more runs.
+    /// Waits until the deadline `until`, or until the engine starts to drain.
     pub(crate) async fn over(&self, until: Instant) {
         tokio::select! {
             biased;
             () = sleep_until(until) => {}
-            () = self.reached(Stage::Draining) => {}
+            () = self.wait_for_stage(Stage::Draining) => {}
         }
     }
 
@@ -118,23 +127,26 @@ impl Admission {
         self.runs.borrow().stage == Stage::Open
     }
 
-    /// Waits until the engine drops work.
+    /// Waits until a drain has timed out, and the engine drops running work.
     pub(crate) async fn stopping(&self) {
-        self.reached(Stage::Stopping).await;
+        self.wait_for_stage(Stage::Stopping).await;
     }
 
-    async fn reached(&self, stage: Stage) {
+    async fn wait_for_stage(&self, stage: Stage) {
         // `self` owns the sender, so the channel stays open.
         let _ = self.runs.subscribe().wait_for(|runs| runs.stage >= stage).await;
     }
 
+    /// Refuses new runs, and waits up to `within` for the running ones. After that, has all unpinned work
+    /// dropped. Returns the number of runs that are still in progress.
     pub(crate) async fn drain(&self, within: Duration) -> usize {
-        let reach = |stage: Stage| self.runs.send_modify(|runs| runs.stage = runs.stage.max(stage));
+        let advance_to = |stage: Stage| self.runs.send_modify(|runs| runs.stage = runs.stage.max(stage));
         let mut runs = self.runs.subscribe();
-        reach(Stage::Draining);
+        advance_to(Stage::Draining);
         if timeout(within, runs.wait_for(|runs| runs.running == 0)).await.is_err() {
-            reach(Stage::Stopping);
-            // The release of a lease is one statement, which is repeated for some time if the store does not answer.
+            advance_to(Stage::Stopping);
+            // Each dropped run releases its lease with one statement, which is retried for some time if the
+            // store does not reply.
             let _ = timeout(Policy::SETTLE_WITHIN, runs.wait_for(|runs| runs.running <= runs.pinned)).await;
         }
         self.runs.borrow().running
@@ -142,7 +154,7 @@ impl Admission {
 }
 
 impl Permit {
-    /// Declares that the work must not be dropped.
+    /// Declares that a drain must not drop the work of this run.
     ///
     /// Returns `false` and changes nothing if the engine already drops work.
     pub(crate) fn pin(&mut self) -> bool {
@@ -156,6 +168,7 @@ impl Permit {
         self.pinned
     }
 
+    /// Keeps a lock until this permit is dropped.
     pub(crate) fn hold(&mut self, lock: OwnedMutexGuard<()>) {
         self.lock = Some(lock);
     }
@@ -170,7 +183,8 @@ impl Drop for Permit {
         self.runs.send_if_modified(|runs| {
             runs.running -= 1;
             runs.pinned -= usize::from(self.pinned);
-            // Only a drain waits for the counts. A notification wakes every run and every waiting request.
+            // Only a drain waits for the counts, so nobody is notified before a drain: a notification wakes
+            // every run and every waiting request.
             runs.stage != Stage::Open
         });
     }

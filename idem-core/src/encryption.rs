@@ -1,7 +1,7 @@
-//! Encryption of what records and messages hold of your users' data.
+//! Encryption of your users' data in records and messages.
 //!
-//! Give a [`Keyring`] to the store, and use that store everywhere. The stores for Postgres and SQLite have the
-//! method `encrypted`, and [`Encrypted`] wraps any other. Only creating a keyring needs the feature
+//! Give a [`Keyring`] to the store, and use that store everywhere. The stores for Postgres and SQLite have
+//! the method `encrypted`, and [`Encrypted`] wraps any other. Only creating a keyring needs the feature
 //! `encryption`. `docs/guides/encryption.md` says what stays plain, and how to rotate keys.
 //!
 //! ```
@@ -60,7 +60,8 @@ impl<S> Encrypted<S> {
         &self.keyring
     }
 
-    /// Opens each value that can be opened. Fails only if a strict keyring meets a plain one.
+    /// Decrypts each value of a record that can be decrypted, and leaves the others sealed. Fails only if the
+    /// keyring is strict and a value is plain.
     fn open(&self, mut record: Record) -> Result<Record, Unopened> {
         fn set<T>(value: &mut T, opened: Result<T, Unopened>) -> Result<(), Unopened> {
             match opened {
@@ -72,7 +73,7 @@ impl<S> Encrypted<S> {
         }
         let (keyring, id) = (&self.keyring, &record.id);
         if let State::Completed { response, .. } = &mut record.state {
-            set(response, response.clone().open_answer(keyring, id))?;
+            set(response, response.clone().open_response(keyring, id))?;
         }
         if let Some(point) = &mut record.point {
             set(point, encrypted::open(keyring, id, point))?;

@@ -20,13 +20,14 @@ use crate::{
 pub(crate) use failure::{Failure, causes};
 
 /// A run that takes longer than this share of its lease is logged as slow.
-const SLOW: f64 = 0.5;
+const SLOW_LEASE_RATIO: f64 = 0.5;
 
-/// The span of one run, whose fields are set when the claim is answered.
+/// Creates the span of one run. Its other fields are set when the store replies to the claim.
 pub(crate) fn span(id: &KeyId) -> Span {
     info_span!("idem", key = ?id, operation = Empty, token = Empty, outcome = Empty)
 }
 
+/// Reports the outcome of a claim.
 pub(crate) fn claimed(id: &KeyId, outcome: Result<&ClaimOutcome, &StoreError>) {
     let name = match outcome {
         Ok(ClaimOutcome::Claimed(claim)) => match claim.origin() {
@@ -69,12 +70,12 @@ pub(crate) fn claimed(id: &KeyId, outcome: Result<&ClaimOutcome, &StoreError>) {
     }
 }
 
-/// Notes that "in progress" is the last that a request learns.
+/// Records "in progress" as the final outcome of a request that stops waiting.
 pub(crate) fn still_in_progress(span: &Span) {
     span.record("outcome", "in_progress");
 }
 
-/// Reports a call that failed.
+/// Reports a call of the store that failed.
 pub(crate) fn failure(id: &KeyId, failed: &StoreError) {
     match failed.kind() {
         StoreErrorKind::Corrupt => corrupt(id, failed.operation(), failed),
@@ -89,7 +90,8 @@ pub(crate) fn failure(id: &KeyId, failed: &StoreError) {
     }
 }
 
-/// `after` is the last effect, step or value of an operation that has done something.
+/// Reports a rolled-back transaction. `after` is the last effect, step or value of an operation that has done
+/// something.
 pub(crate) fn rolled_back(claim: &Claim, after: Option<&str>, failed: &StoreError) {
     if after.is_some() {
         warn!(key = ?claim.id(), after, error = %failed, "the transaction was rolled back after an effect or a step, which stays done");
@@ -98,6 +100,7 @@ pub(crate) fn rolled_back(claim: &Claim, after: Option<&str>, failed: &StoreErro
     }
 }
 
+/// Reports that a run keeps retrying a write after its caller has stopped waiting.
 pub(crate) fn stalled(claim: &Claim, failed: Option<&StoreError>) {
     counter!("idem_stalled_total").increment(1);
     let (operation, reason) = (failed.map(StoreError::operation), failed.and_then(StoreError::reason));
@@ -109,16 +112,19 @@ pub(crate) fn corrupt(id: &KeyId, operation: &'static str, why: &dyn Error) {
     error!(key = ?id, operation, error = %why, "the record is corrupt and nothing ran; an operator has to examine it");
 }
 
+/// Reports a retry whose record is missing, and may have been lost.
 pub(crate) fn unseen(id: &KeyId) {
     counter!("idem_unseen_total").increment(1);
     warn!(key = ?id, "a retry has no record; nothing ran, and the operation is in doubt");
 }
 
+/// Reports a retry that finds no start record for an effect, although the start record may have been lost.
 pub(crate) fn unmarked(id: &KeyId, effect: Option<&str>) {
     counter!("idem_unseen_total").increment(1);
     warn!(key = ?id, effect, "a retry finds no start record, which may be lost; nothing was called, and the effect is in doubt");
 }
 
+/// Reports that a call of the store has an unknown outcome, and is repeated.
 pub(crate) fn unknown(operation: &'static str) {
     counter!("idem_unknown_total", "operation" => operation).increment(1);
     debug!(operation, "the outcome of the call is unknown; repeating the call");
@@ -145,7 +151,7 @@ pub(crate) fn ended(claim: &Claim, end: &'static str, took: Duration, lease: Dur
     counter!("idem_ends_total", "end" => end).increment(1);
     histogram!("idem_run_seconds").record(took.as_secs_f64());
     histogram!("idem_run_lease_ratio").record(share);
-    if share > SLOW {
+    if share > SLOW_LEASE_RATIO {
         warn!(key = ?claim.id(), ?took, ?lease, "the run took more than half of its lease");
     }
     debug!(key = ?claim.id(), token = claim.fence().token, end, "ended");
@@ -162,12 +168,12 @@ pub(crate) fn effect_failed(claim: &Claim, effect: &str, why: &(dyn Error + Send
     warn!(key = ?claim.id(), effect, error, "the call of an effect failed");
 }
 
-/// The client may never retry, so the log has to report the doubt.
+/// Reports that a run leaves its operation in doubt. The client may never retry, so the log has to say so.
 pub(crate) fn left_in_doubt(claim: &Claim) {
     warn!(key = ?claim.id(), "the operation is in doubt, because its work may have been done; an operator or a reconciliation has to decide");
 }
 
-/// The one line that says why a request got no final answer.
+/// Logs the one line that says why a request got no final response.
 pub(crate) fn failed(id: Option<&KeyId>, failure: &Failure, is_unexpected: bool) {
     let (key, effect, error) =
         (id.map(tracing::field::debug), failure.effect.as_deref(), failure.cause.as_str());
@@ -178,7 +184,8 @@ pub(crate) fn failed(id: Option<&KeyId>, failure: &Failure, is_unexpected: bool)
     }
 }
 
-/// The same line in a run. With encryption it has no cause, which the record may keep: see [`cause_not_kept`].
+/// Like [`failed`], for a failure in a run. With encryption the line leaves out the cause, because the record
+/// may store the cause. Otherwise [`cause_not_kept`] logs it.
 pub(crate) fn failed_in(claim: &Claim, failure: &Failure, is_unexpected: bool) {
     if claim.sealer.is_none() {
         return failed(Some(claim.id()), failure, is_unexpected);
@@ -187,17 +194,20 @@ pub(crate) fn failed_in(claim: &Claim, failure: &Failure, is_unexpected: bool) {
     failed(Some(claim.id()), &Failure { cause, ..failure.clone() }, is_unexpected);
 }
 
+/// With encryption, logs the cause of a failure that no record stores.
 pub(crate) fn cause_not_kept(claim: &Claim, cause: &str) {
     if claim.sealer.is_some() {
         warn!(key = ?claim.id(), error = cause, "the cause of the failure, which no record keeps");
     }
 }
 
-/// Often a `?` on a violated constraint, and not a decision: the client is refused although it has paid.
+/// Reports a final refusal after an effect or a step. The cause is often a `?` on a violated constraint and
+/// not a deliberate choice, and the client is then refused although it has paid.
 pub(crate) fn refused_after_effect(claim: &Claim, status: u16) {
     warn!(key = ?claim.id(), status, "the work dropped its transaction, or asked to free its key, after an effect or a step, and its refusal is final");
 }
 
+/// Counts a recorded result that does not decode.
 pub(crate) fn undecodable() {
     counter!("idem_corrupt_total", "operation" => "result").increment(1);
 }
@@ -208,14 +218,14 @@ pub(crate) fn panicked(claim: &Claim) {
 }
 
 /// Reports what a worker did with an operation that no client waits for.
-pub(crate) fn tended(job: &'static str, id: &KeyId, settled: &Result<bool, BoxError>) {
-    let outcome = match settled {
+pub(crate) fn tended(job: &'static str, id: &KeyId, result: &Result<bool, BoxError>) {
+    let outcome = match result {
         Ok(true) => "settled",
         Ok(false) => "changed",
         Err(_) => "unsettled",
     };
     counter!("idem_worker_total", "job" => job, "outcome" => outcome).increment(1);
-    match settled {
+    match result {
         Ok(_) => debug!(key = ?id, job, outcome, "took up a stuck operation"),
         Err(why) => {
             warn!(key = ?id, job, error = why.to_string(), "a stuck operation could not be settled; trying again later, unless it is stopped");
@@ -224,12 +234,13 @@ pub(crate) fn tended(job: &'static str, id: &KeyId, settled: &Result<bool, BoxEr
 }
 
 pub(crate) fn left_to_person(claim: &Claim, cause: &str) {
-    // A sealed record keeps the text of its errors out of the log.
+    // The last error is cut off, because the errors of an encrypted record must stay out of the log.
     let cause = cause.split("; last error").next();
     error!(key = ?claim.id(), cause, "an operation waits for a person: see `idem doubts`");
 }
 
-/// `route` is that of the stored request, and `worker_routes` shows a mistyped or renamed one.
+/// Reports an abandoned operation for which the worker has no handler. `route` is the route of the stored
+/// request, and `worker_routes` lets the reader spot a mistyped or renamed route.
 pub(crate) fn unfinishable(id: &KeyId, route: Option<&str>, worker_routes: &[&str]) {
     let remedy = match route {
         Some(route) if route.starts_with(JOB) => {
@@ -270,6 +281,7 @@ pub(crate) fn swept(records: u64) {
     debug!(records, "deleted expired records");
 }
 
+/// Sets the gauges from the list of stuck operations that a worker's pass has read.
 #[expect(clippy::cast_precision_loss, reason = "a gauge of a bounded list")]
 pub(crate) fn stuck(stuck: &[Stuck]) {
     let in_doubt = stuck.iter().filter(|stuck| stuck.in_doubt).count();

@@ -1,11 +1,11 @@
-//! Writes the methods with which one store passes calls on to another.
+//! A macro that writes the methods with which one store forwards calls to another.
 
-/// In an implementation of a store's trait, `__forward!(self, self.store => sweep find)` writes these methods.
-/// Their types have to be in scope. Not a stable interface.
+/// In an implementation of a store's trait, `__forward!(self, self.store => sweep find)` writes these
+/// methods. Their types have to be in scope. Not a stable interface.
 ///
 /// `__forward!(for Store)` is for a store with the field `keyring`, whose code for the four traits is on
-/// `Unencrypted(Store)`. It sends every call through [`Encrypted`](crate::encryption::Encrypted) if there is a
-/// keyring, so that no method can forget it.
+/// `Unencrypted(Store)`. It sends every call through [`Encrypted`](crate::encryption::Encrypted) if there is
+/// a keyring, so that no method can forget it.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! __forward {
@@ -116,12 +116,12 @@ macro_rules! __forward {
         discard_dead_letters<'a>(ids: &'a [MessageId]) -> u64); };
     (@discard_messages $to:tt) => { $crate::__forward!($to discard_messages<'a>(ids: &'a [MessageId]) -> u64); };
 
-    (answer) => { () };
-    (answer $ok:ty) => { Result<$ok, StoreError> };
+    (output) => { () };
+    (output $ok:ty) => { Result<$ok, StoreError> };
     // A method as `async_trait` declares it: each reference has a lifetime of its own.
     (($this:ident, $to:expr) $name:ident<$($life:lifetime),*>($($value:ident: $type:ty),*) $(-> $ok:ty)?) => {
         fn $name<'this, $($life,)* 'call>(&'this $this, $($value: $type),*)
-            -> std::pin::Pin<Box<dyn Future<Output = $crate::__forward!(answer $($ok)?)> + Send + 'call>>
+            -> std::pin::Pin<Box<dyn Future<Output = $crate::__forward!(output $($ok)?)> + Send + 'call>>
         where 'this: 'call, $($life: 'call,)* Self: 'call {
             Box::pin(async move { $to.$name($($value),*).await })
         }

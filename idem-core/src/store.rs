@@ -56,7 +56,8 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 ///   outcome, or `ClaimLost` if the record has changed since.
 /// * `ClaimLost` means that the fence is not current or the record has ended, and that *nothing* was written.
 /// * The clock of the store decides about leases and expiry. No method takes a time.
-/// * Return `Unavailable` only if the write certainly did not happen, else `Unknown`. A panic counts as `Unknown`.
+/// * Return `Unavailable` only if the write certainly did not happen, else `Unknown`. A panic counts as
+///   `Unknown`.
 /// * The store creates a new operation id with each new or replaced record, and never uses an id again.
 ///
 /// A method has a default body only if a wrapper that forgets to forward it loses no guarantee.
@@ -71,7 +72,8 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     /// When it returns `Claimed`, the claim is committed and visible to every other claim.
     ///
     /// # Errors
-    /// `Unavailable`, also if the request has no fingerprint of the record's version; `Unknown`; `Corrupt`; `Invalid`.
+    /// `Unavailable`, also if the request has no fingerprint of the record's version; `Unknown`; `Corrupt`;
+    /// `Invalid`.
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError>;
 
     /// Returns the outcome that [`claim`](Self::claim) would give now, or `None` if it would take the key.
@@ -84,7 +86,8 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     /// The errors of [`claim`](Self::claim). `Unavailable` and `Unknown` mean the same here.
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError>;
 
-    /// Extends the lease to at least `lease` from now. Zero releases the lease at once and does not end the operation.
+    /// Extends the lease to at least `lease` from now. Zero releases the lease at once and does not end the
+    /// operation.
     ///
     /// Only zero shortens a lease. `lease` is zero, or 1 ms to 10 years.
     ///
@@ -94,11 +97,12 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
 
     /// Records how far the operation has come, and until when a new owner may repeat it.
     ///
-    /// Writes only if the number of `point` is above the record's. Returns `Ok` without a write for the same number and point.
+    /// Writes only if the number of `point` is above the record's. Returns `Ok` without a write for the same
+    /// number and point.
     ///
     /// # Errors
-    /// `ClaimLost`; `TooLate` for [`Repeat::Again`] if the time for a repeat is over; `Invalid` if the number is used;
-    /// `Unavailable`, `Unknown`, `Corrupt`.
+    /// `ClaimLost`; `TooLate` for [`Repeat::Again`] if the time for a repeat is over; `Invalid` if the number
+    /// is used; `Unavailable`, `Unknown`, `Corrupt`.
     async fn checkpoint(
         &self,
         claim: &Claim,
@@ -119,8 +123,9 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
         retention: Duration,
     ) -> Result<(), StoreError>;
 
-    /// Ends the operation as `failed`, so that a request may try again. The record is kept for `retention` from now. Zero frees
-    /// the key at once: the next claim begins a new operation, even for a different request.
+    /// Ends the operation as `failed`, so that a request may try again. The record is kept for `retention`
+    /// from now. Zero frees the key at once: the next claim begins a new operation, even for a different
+    /// request.
     ///
     /// A second call with the same fence returns `Ok` and writes nothing.
     ///
@@ -131,7 +136,8 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
     /// Reports that a transaction has ended the operation of this claim.
     ///
     /// The engine calls this method after the commit (see [`transaction`]) and does not wait. The notice may
-    /// get lost. A database store does nothing here, a cache deletes its entry, and a wrapper forwards the call.
+    /// get lost. A database store does nothing here, a cache deletes its entry, and a wrapper forwards the
+    /// call.
     async fn ended(&self, claim: &Claim);
 
     /// Returns what has become of a key, by [`state::status`]. Writes nothing.
@@ -171,8 +177,8 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns whether a claim may carry a mark. A wrapper that has to see each checkpoint keeps the default.
-    /// Not a stable interface.
+    /// Returns whether a claim may carry a start record. A wrapper that has to see each checkpoint keeps the
+    /// default. Not a stable interface.
     #[doc(hidden)]
     fn takes_marks(&self) -> bool {
         false

@@ -1,4 +1,4 @@
-//! Copies all that one store has into another. `docs/guides/backends.md` has the steps of a move.
+//! Copies all rows of one store into another. `docs/guides/backends.md` has the steps of a move.
 
 mod row;
 
@@ -19,24 +19,28 @@ pub struct Copied {
     pub table: Table,
     /// The rows of the source. The target has each of them.
     pub rows: u64,
-    /// Those that this call has added.
+    /// The rows that this call has added.
     pub added: u64,
     /// The rows that only the target has.
     pub only_in_target: u64,
 }
 
+/// The three passes of a copy over all tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pass {
+    /// Looks for conflicts in the target, before anything is written.
     Check,
+    /// Adds the rows that the target lacks.
     Add,
+    /// Verifies that the target has every row of the source.
     Compare,
 }
 
 /// Adds the records, decisions, inbox markers and messages of `from` to `to`, and then compares both.
 ///
-/// No process may use either store meanwhile. Nothing is overwritten, and `from` is only read. Memory does not
-/// grow with the number of rows. `progress` gets the name of the pass (`checking`, `copying` or `comparing`),
-/// the table, and the rows of the source that this pass has read.
+/// No process may use either store meanwhile. Nothing is overwritten, and `from` is only read. Memory does
+/// not grow with the number of rows. `progress` gets the name of the pass (`checking`, `copying` or
+/// `comparing`), the table, and the rows of the source that this pass has read.
 ///
 /// # Errors
 /// `Invalid` if both are the same store, if the target has other content for a key, or if only the target has
@@ -66,7 +70,7 @@ pub async fn run(
     Ok(vec![records, decisions, inbox, Copied { added: outbox.added + queues.added, ..outbox }])
 }
 
-/// Reads a table of both stores side by side.
+/// Makes one pass over one table, by reading the sorted rows of both stores side by side.
 async fn merge(
     from: &dyn Admin,
     to: &dyn Admin,
@@ -74,15 +78,15 @@ async fn merge(
     counts: &mut Copied,
     progress: &mut (dyn FnMut(u64) + Send),
 ) -> Result<(), StoreError> {
-    let (mut source, mut target) = (Reader::of(from, counts.table), Reader::of(to, counts.table));
+    let (mut source, mut target) = (TableReader::of(from, counts.table), TableReader::of(to, counts.table));
     (counts.rows, counts.only_in_target) = (0, 0);
-    // Behind the last row of the target there is nothing to check.
+    // After the last row of the target, the source can have no conflict, so the check ends there.
     while (pass != Pass::Check || target.peek().await?.is_some()) && source.peek().await?.is_some() {
         let mut missing = Vec::new();
         for row in source.page.drain(..) {
             counts.rows += 1;
             match (target.seek(&row).await?, pass) {
-                (Some(held), _) if held.has_content_of(&row) => {}
+                (Some(existing), _) if existing.has_content_of(&row) => {}
                 (Some(_), Pass::Check) => {
                     return Err(refused(format!(
                         "the target has other content for {row:?}; nothing was added. Empty the target if a rehearsal \
@@ -101,11 +105,12 @@ async fn merge(
         progress(counts.rows);
     }
     while pass != Pass::Add && target.peek().await?.is_some() {
-        target.pass();
+        target.skip();
     }
-    counts.only_in_target = target.passed;
+    counts.only_in_target = target.skipped;
     match target.unfinished {
-        // The source may have finished it since an earlier copy, so it would be done twice.
+        // The source may have finished this operation or message since an earlier copy, so the target would
+        // do the work a second time.
         Some(row) if pass == Pass::Check => Err(refused(format!(
             "only the target has {row:?}, which is unfinished and would go on there; nothing was added. Check \
              that source and target are not swapped. Then empty the target if a rehearsal has left this, or finish \
@@ -127,20 +132,21 @@ fn refused(reason: String) -> StoreError {
     StoreError::new(StoreErrorKind::Invalid, "copy").because(reason)
 }
 
-/// The rows of one table, page by page.
-struct Reader<'a> {
+/// Reads the rows of one table, page by page.
+struct TableReader<'a> {
     store: &'a dyn Admin,
     table: Table,
     page: VecDeque<Row>,
     last: Option<Row>,
     is_at_end: bool,
-    /// The rows that were not sought.
-    passed: u64,
-    /// The first of them that a worker or a relay would take up.
+    /// The number of rows that [`seek`](Self::seek) did not return, which are the rows that only this store
+    /// has.
+    skipped: u64,
+    /// The first skipped row that a worker or a relay would take up.
     unfinished: Option<Row>,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> TableReader<'a> {
     fn of(store: &'a dyn Admin, table: Table) -> Self {
         Self {
             store,
@@ -148,7 +154,7 @@ impl<'a> Reader<'a> {
             page: VecDeque::new(),
             last: None,
             is_at_end: false,
-            passed: 0,
+            skipped: 0,
             unfinished: None,
         }
     }
@@ -156,8 +162,9 @@ impl<'a> Reader<'a> {
     async fn peek(&mut self) -> Result<Option<&Row>, StoreError> {
         if self.page.is_empty() && !self.is_at_end {
             let page = self.store.export_rows(self.table, self.last.as_ref()).await?;
-            // In another order, the next page could leave rows out, and no comparison would notice.
-            if !self.last.iter().chain(&page).is_sorted_by_key(|row| row.place(self.table)) {
+            // If the store sorted differently, the next page could leave rows out, and no comparison would
+            // notice.
+            if !self.last.iter().chain(&page).is_sorted_by_key(|row| row.sort_key(self.table)) {
                 return Err(StoreError::new(StoreErrorKind::Corrupt, "copy")
                     .because(format!("a store does not sort its {} byte by byte", self.table.name())));
             }
@@ -167,22 +174,23 @@ impl<'a> Reader<'a> {
         Ok(self.page.front())
     }
 
-    /// Reads up to the row with the id of `wanted`, and returns it if there is one.
+    /// Skips ahead to the row with the id of `wanted`, and returns that row if it exists.
     async fn seek(&mut self, wanted: &Row) -> Result<Option<Row>, StoreError> {
         let table = self.table;
         while let Some(row) = self.peek().await? {
-            match row.place(table).cmp(&wanted.place(table)) {
+            match row.sort_key(table).cmp(&wanted.sort_key(table)) {
                 Ordering::Greater => break,
                 Ordering::Equal if row.has_id_of(wanted) => return Ok(self.page.pop_front()),
-                Ordering::Equal | Ordering::Less => self.pass(),
+                Ordering::Equal | Ordering::Less => self.skip(),
             }
         }
         Ok(None)
     }
 
-    fn pass(&mut self) {
-        self.passed += 1;
-        // The outbox has the messages of the queues too, and in an order that both stores share.
+    fn skip(&mut self) {
+        self.skipped += 1;
+        // Unfinished messages are noted only in `Table::Outbox`, which also has the messages of the queues,
+        // in an order that both stores share.
         let row = self.page.pop_front().filter(|row| self.table != Table::Queues && row.is_unfinished());
         self.unfinished = self.unfinished.take().or(row);
     }

@@ -1,4 +1,4 @@
-//! Settling the effects of an operation in doubt.
+//! Settles the open effects of an operation in doubt, by giving each effect its finding.
 
 use std::fmt;
 
@@ -16,17 +16,21 @@ use crate::{
 
 /// The effects of an operation in doubt. Each of them may have happened, and is settled separately.
 ///
-/// Use [`happened`](Self::happened) with the result that the next run gets, or [`did_not_happen`](Self::did_not_happen) to let
-/// the next run call the effect. Then pass the decision of [`resume`](Self::resume) to [`Admin::resolve`](crate::admin::Admin::resolve).
+/// Use [`happened`](Self::happened) with the result that the next run gets, or
+/// [`did_not_happen`](Self::did_not_happen) to let the next run call the effect. Then pass the decision of
+/// [`resume`](Self::resume) to [`Admin::resolve`](crate::admin::Admin::resolve).
 ///
-/// Ask the provider only after the lease has been over for the policy's `provider_max_delay`. A late call may still arrive before
-/// that.
+/// Ask the provider only after the lease has been over for the policy's `provider_max_delay`. A late call may
+/// still arrive before that.
 ///
 /// ```
 /// use std::time::Duration;
 /// use idem_core::{Policy, admin::{Admin, Decided, Doubt}};
 ///
-/// async fn reconcile(store: &dyn Admin, charge_of: impl Fn(&str) -> Option<String>) -> Result<(), idem_core::BoxError> {
+/// async fn reconcile(
+///     store: &dyn Admin,
+///     charge_of: impl Fn(&str) -> Option<String>,
+/// ) -> Result<(), idem_core::BoxError> {
 ///     let decided = Decided::new("anna", "compared with the gateway's list of charges")?;
 ///     for stuck in store.stuck(100).await? {
 ///         if !stuck.in_doubt || stuck.stuck_for < Policy::PROVIDER_MAX_DELAY {
@@ -40,7 +44,8 @@ use crate::{
 ///                 None => doubt.did_not_happen(&effect)?,
 ///             };
 ///         }
-///         store.resolve(&seen, &doubt.resume()?, &decided, Policy::RETENTION).await?; // refused if the record has changed
+///         // The store refuses the decision if the record has changed.
+///         store.resolve(&seen, &doubt.resume()?, &decided, Policy::RETENTION).await?;
 ///     }
 ///     Ok(())
 /// }
@@ -62,7 +67,8 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// Reads the effects and steps of a record, in the order of their start. In a long journal, finished ones come first.
+    /// Reads the effects and steps of a record, in the order of their start. In a long journal, finished ones
+    /// come first.
     ///
     /// # Errors
     /// [`Invalid`] if the recovery point does not decode.
@@ -87,8 +93,8 @@ impl<'a> Doubt<'a> {
     /// Reads the open effects of a record. An effect is open if it may have started and has no result.
     ///
     /// # Errors
-    /// [`Invalid`] if the recovery point does not decode, if no effect is open, or if the whole handler runs at most once. Settle
-    /// such a handler with [`Decision::Complete`] or [`Decision::NotDone`].
+    /// [`Invalid`] if the recovery point does not decode, if no effect is open, or if the whole handler runs
+    /// at most once. Settle such a handler with [`Decision::Complete`] or [`Decision::NotDone`].
     pub fn of(seen: &'a Record) -> Result<Self, Invalid> {
         let refused = || Invalid::new("record", "in doubt, with an open effect in its recovery point");
         let journal = seen.journal().map_err(|_| refused())?;
@@ -106,7 +112,8 @@ impl<'a> Doubt<'a> {
         self.journal.open_names().map(ToOwned::to_owned).collect()
     }
 
-    /// Returns the idempotency key that the call of an effect was given. The provider has it only if the call sent it.
+    /// Returns the idempotency key that the call of an effect was given. The provider has it only if the call
+    /// sent it.
     pub fn provider_key(&self, effect: &str) -> ProviderKey {
         ProviderKey::new(&self.seen.id, self.seen.fingerprint, effect, self.journal.renewals(effect))
     }
@@ -117,7 +124,7 @@ impl<'a> Doubt<'a> {
     /// [`Invalid`] if no such effect is open, or if the result does not serialise or has more than
     /// [`Policy::MAX_RESULT`] bytes.
     pub fn happened<T: Serialize + ?Sized>(mut self, effect: &str, result: &T) -> Result<Self, Invalid> {
-        self.check(effect)?;
+        self.check_is_open(effect)?;
         self.journal.settle(effect, Some(encode(result, Policy::MAX_RESULT)?));
         Ok(self)
     }
@@ -127,7 +134,7 @@ impl<'a> Doubt<'a> {
     /// # Errors
     /// [`Invalid`] if no such effect is open, or if its call is known to have succeeded.
     pub fn did_not_happen(mut self, effect: &str) -> Result<Self, Invalid> {
-        self.check(effect)?;
+        self.check_is_open(effect)?;
         if self.journal.entry(effect).is_some_and(Entry::was_done) {
             return Err(Invalid::new("finding", "a result, because the call of this effect succeeded"));
         }
@@ -138,8 +145,8 @@ impl<'a> Doubt<'a> {
     /// Like [`did_not_happen`](Self::did_not_happen), and the next call gets a new provider key. Use it for a
     /// provider that stores its own error under a key, and replays it.
     ///
-    /// The provider cannot recognise the next call as a repeat, so **a wrong finding does the effect twice**. The
-    /// earlier call must not be able to happen later either.
+    /// The provider cannot recognise the next call as a repeat, so **a wrong finding does the effect twice**.
+    /// The earlier call must not be able to happen later either.
     ///
     /// # Errors
     /// As for [`did_not_happen`](Self::did_not_happen).
@@ -149,7 +156,8 @@ impl<'a> Doubt<'a> {
         Ok(doubt)
     }
 
-    /// Counts a reconciliation's findings as a round of the worker if nothing has happened.
+    /// If the findings say that no effect happened, counts them towards the worker's limit on reconciliations
+    /// that find nothing done.
     pub(crate) fn counted(mut self) -> Self {
         if !self.journal.has_advanced() {
             self.journal
@@ -164,22 +172,23 @@ impl<'a> Doubt<'a> {
     /// [`Invalid`] if an effect is not settled yet, or if the results are too large together.
     pub fn resume(mut self) -> Result<Decision, Invalid> {
         if self.journal.open().is_some() {
-            let left = self.journal.open_names().count();
-            return Err(Invalid::new("effects in doubt", "all settled").seen(left));
+            let open_count = self.journal.open_names().count();
+            return Err(Invalid::new("effects in doubt", "all settled").seen(open_count));
         }
-        // The store may hold no long point. A run leaves room in it for small findings, but not for any size.
+        // The store may not accept a long recovery point. A run leaves room in the point for small findings,
+        // but not for findings of any size.
         let before = self.seen.point.as_ref().map_or(0, |point| point.data().len());
-        let most = match before {
+        let max_bytes = match before {
             ..=RecoveryPoint::MAX_DATA => RecoveryPoint::MAX_DATA.max(before + MAX_RESULT),
             _ => RecoveryPoint::MAX_LONG_DATA,
         };
-        let point = self.journal.point("settled").ok().filter(|point| point.data().len() <= most);
+        let point = self.journal.point("settled").ok().filter(|point| point.data().len() <= max_bytes);
         point
             .map(Decision::Resume)
-            .ok_or_else(|| Invalid::new("results", format!("at most {most} bytes in total")))
+            .ok_or_else(|| Invalid::new("results", format!("at most {max_bytes} bytes in total")))
     }
 
-    fn check(&self, effect: &str) -> Result<(), Invalid> {
+    fn check_is_open(&self, effect: &str) -> Result<(), Invalid> {
         if self.journal.open_names().any(|open| open == effect) {
             return Ok(());
         }

@@ -14,7 +14,7 @@ pub struct Erased {
     pub messages: u64,
     /// The open operations, which are left. Erase the scope again when they have ended.
     pub open: u64,
-    /// The [names](KeyId::name) of at most 100 of them.
+    /// The [names](KeyId::name) of at most 100 open operations.
     pub open_names: Vec<String>,
     /// The waiting messages and dead letters, which are left. Erase the scope again when they are published.
     pub unpublished: u64,

@@ -6,18 +6,20 @@ use uuid::Uuid;
 
 use super::copy::StoredMessage;
 
-/// Which messages of queued jobs [`Search::list_jobs`](super::Search::list_jobs) returns. Change the fields of the
-/// default, which asks for the first 100 that wait.
+/// Which messages of queued jobs [`Search::list_jobs`](super::Search::list_jobs) returns. Change the fields
+/// of the default, which asks for the first 100 that wait.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct JobFilter {
-    /// Whether it asks for dead letters, in place of the unpublished messages that are none.
+    /// Whether to list dead letters. Otherwise the list has the unpublished messages that are not dead
+    /// letters.
     pub is_dead: bool,
     /// Only messages of this topic.
     pub topic: Option<String>,
-    /// Only messages after this time, position and id. The time is `dead_at` for dead letters, and otherwise `due_at`.
+    /// Only messages after this time, position and id. The time is `dead_at` for dead letters, and otherwise
+    /// `due_at`.
     pub after: (SystemTime, i64, Uuid),
-    /// The most messages; at least 1.
+    /// The maximum number of messages; at least 1.
     pub limit: u32,
 }
 
@@ -43,12 +45,13 @@ impl Default for JobFilter {
 pub struct JobListing {
     /// The messages, without headers and payload.
     pub messages: Vec<StoredMessage>,
-    /// The [`after`](JobFilter::after) of the next page, unless there are no more messages. A page can be empty and have one.
+    /// The [`after`](JobFilter::after) of the next page, unless there are no more messages. Even an empty
+    /// page can have a next page.
     pub next: Option<(SystemTime, i64, Uuid)>,
 }
 
 impl StoredMessage {
-    /// Returns its place in a list of jobs. Not a stable interface.
+    /// Returns the cursor of this message in a list of jobs. Not a stable interface.
     #[doc(hidden)]
     pub fn place_in_list(&self) -> (SystemTime, i64, Uuid) {
         (self.dead_at.unwrap_or(self.due_at), self.position, self.id)

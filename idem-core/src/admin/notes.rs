@@ -1,4 +1,5 @@
-//! What a record tells an operator beside the results of its effects.
+//! The details of a record that an operator sees beside the results of its effects: failures, stops and
+//! references.
 
 use std::{collections::HashMap, fmt};
 
@@ -11,17 +12,20 @@ use crate::{
 #[derive(Clone, Default)]
 pub struct Notes {
     failure: Option<String>,
+    /// The text of the last stop or retry.
     order: Option<String>,
+    /// The last command was a stop, and that stop is completely written.
     is_held: bool,
     effects: HashMap<String, Entry>,
 }
 
 impl Notes {
-    /// Reads the notes of a record. One whose recovery point does not decode has only that failure.
+    /// Reads the notes of a record. If the recovery point does not decode, the notes have only that failure.
     pub fn of(record: &Record) -> Self {
         match record.journal() {
             Ok(journal) => Self {
-                // A stop that 0.1.3 has left half written has to be given again.
+                // Release 0.1.3 could leave a stop half written. Such a stop does not count, so the operator
+                // gives it again.
                 is_held: journal.tries.is_stopped()
                     && (journal.open() != Some(Open::Never)
                         || record.repeat_until == crate::store::RepeatUntil::Never),
@@ -46,7 +50,7 @@ impl Notes {
         self.order.as_deref()
     }
 
-    /// Returns whether the last order is a stop. Not a stable interface.
+    /// Returns whether the operator's last command was a stop. Not a stable interface.
     #[doc(hidden)]
     pub const fn is_held(&self) -> bool {
         self.is_held
@@ -83,13 +87,14 @@ impl Notes {
             .is_some_and(|entry| entry.open == Some(Open::Keyed) || (entry.open.is_some() && entry.was_keyed))
     }
 
-    /// Returns whether the handler has given the call up, to [void](crate::Operation::void) it. It then has no
-    /// result of its own, and may stand until the effect `void …` has one.
+    /// Returns whether the handler has given the call up, to [void](crate::Operation::void) it. It then has
+    /// no result of its own, and may stand until the effect `void …` has one.
     pub fn is_voided(&self, effect: &str) -> bool {
         self.effects.get(effect).is_some_and(|entry| entry.void)
     }
 
-    /// Returns whether the effect is open although its call succeeded, because the result could not be stored.
+    /// Returns whether the effect is open although its call succeeded, because the result could not be
+    /// stored.
     pub fn was_done(&self, effect: &str) -> bool {
         self.effects.get(effect).is_some_and(Entry::was_done)
     }

@@ -1,4 +1,4 @@
-//! Searches of operators. They may take long, and no request needs them.
+//! The searches that operators make. They may take long, and no request depends on them.
 
 use std::{
     fmt,
@@ -19,8 +19,8 @@ use crate::{
 
 /// A store that operators can search. `search!` of `idem-conformance` checks its contract.
 ///
-/// The methods with a default are optional, and their default returns `Invalid`. The console needs them for its
-/// lists and its chart, and `listing!` checks those about records.
+/// The methods with a default are optional, and their default returns `Invalid`. The console needs them for
+/// its lists and its chart, and `listing!` checks those about records.
 ///
 /// # Errors
 /// Each method has the errors of [`Admin::find`].
@@ -60,8 +60,9 @@ pub trait Search: Admin {
         Err(StoreError::unsupported("messages_of"))
     }
 
-    /// Returns the next messages that queue a job, in the order of [`JobFilter::after`]. Their content type begins with
-    /// `application/vnd.idem.job.`. A store may stop once it has read [`JobFilter::WINDOW`] messages.
+    /// Returns the next messages that queue a job, in the order of [`JobFilter::after`]. Their content type
+    /// begins with `application/vnd.idem.job.`. A store may stop once it has read [`JobFilter::WINDOW`]
+    /// messages.
     async fn list_jobs(&self, _filter: &JobFilter) -> Result<JobListing, StoreError> {
         Err(StoreError::unsupported("list_jobs"))
     }
@@ -84,7 +85,8 @@ pub enum Wanted<'a> {
         /// Keys, in any scope.
         keys: Vec<String>,
     },
-    /// Records of the same request in the same scope within a day, with any key: the client may have generated a new one.
+    /// Records of the same request in the same scope within a day, with any key: the client may have
+    /// generated a new one.
     SameRequest(&'a Record),
     /// Records that have this text as a JSON string in a result or in the response, among the 300,000 newest.
     Content(&'a str),
@@ -97,7 +99,8 @@ pub enum Wanted<'a> {
     },
 }
 
-/// Shows no searched text. A person's key may look like a name or an operation, so those are only counted too.
+/// Shows no searched text. A person's key may look like a name or an operation, so those are only counted
+/// too.
 impl fmt::Debug for Wanted<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -160,7 +163,8 @@ impl Wanted<'_> {
         }
     }
 
-    /// How a journal of the wanted route begins, in each of its versions. Not a stable interface.
+    /// Returns how a journal of the wanted route begins, in each version of the format. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn routes(&self) -> [String; 2] {
         let Self::With { like, .. } = self else { return Default::default() };

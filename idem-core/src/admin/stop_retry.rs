@@ -1,7 +1,7 @@
-//! An operator stops the worker for one operation, or lets it try again.
+//! An operator's two commands to the worker: stop running an operation, and retry it.
 //!
-//! The order is a note in the journal, written under a claim. A decision would end the window of an open call, so
-//! only an operation in doubt, which nobody can claim, gets one.
+//! The command is a note in the journal, and is written under a claim. A decision would end the window of an
+//! open effect, so the note is written as a decision only for an operation in doubt, which nobody can claim.
 
 use std::time::{Duration, SystemTime};
 
@@ -14,14 +14,15 @@ use crate::{
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, RepeatUntil, State},
 };
 
-/// After a failure, a retry waits for so long.
+/// The lease of the claim under which a command is written. If the command fails after its claim, the next
+/// attempt has to wait this long.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// Keeps every worker and relay from running an open operation, until [`retry`] is called. The operation is listed as
-/// [stopped](super::Stuck::is_stopped).
+/// Keeps every worker and relay from running an open operation, until [`retry`] is called. The operation is
+/// listed as [stopped](super::Stuck::is_stopped).
 ///
-/// It undoes nothing. A reconciliation still settles what is in doubt, and the client's own retry still runs. If
-/// the operation is in doubt, it stays so, and the log of decisions gets an entry.
+/// It undoes nothing. A reconciliation still settles what is in doubt, and the client's own retry still runs.
+/// If the operation is in doubt, it stays so, and the log of decisions gets an entry.
 ///
 /// # Errors
 /// `ClaimLost` if the operation runs at this moment, or has ended. `Corrupt` if its journal cannot be read.
@@ -30,11 +31,12 @@ const LEASE: Duration = Duration::from_secs(30);
 /// # Cancel safety
 /// A dropped call is like one that has returned `Unknown`.
 pub async fn stop(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
-    give(store, seen, true, format!("stopped by {}: {}", decided.by(), decided.reason())).await
+    apply_command(store, seen, true, format!("stopped by {}: {}", decided.by(), decided.reason())).await
 }
 
-/// Lets the worker run an operation again, after [`stop`] or after [a limit](crate::worker::Worker#limits). Its
-/// deaths, rounds and age count from zero, so the worker may make the first call for an old request.
+/// Lets the worker run an operation again, after [`stop`] or after [a limit](crate::worker::Worker#limits).
+/// The counts for those limits and the request's age start from zero, so the worker may make the first call
+/// for an old request.
 ///
 /// # Errors
 /// As for [`stop`].
@@ -42,51 +44,66 @@ pub async fn stop(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result
 /// # Cancel safety
 /// As for [`stop`].
 pub async fn retry(store: &dyn Admin, seen: &Record, decided: &Decided) -> Result<(), Error> {
-    give(store, seen, false, format!("given back to the worker by {}: {}", decided.by(), decided.reason()))
-        .await
+    apply_command(
+        store,
+        seen,
+        false,
+        format!("given back to the worker by {}: {}", decided.by(), decided.reason()),
+    )
+    .await
 }
 
-async fn give(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Result<(), Error> {
+/// Writes a stop, or a retry if `stop` is false, into the journal of an operation whose lease is over.
+async fn apply_command(store: &dyn Admin, seen: &Record, stop: bool, text: String) -> Result<(), Error> {
     let busy = || Error::new(ErrorKind::ClaimLost, "the operation is running, or has ended");
-    let open = async || {
-        let is_open =
+    let find_in_progress = async || {
+        let is_in_progress =
             |record: &Record| record.operation == seen.operation && record.state == State::InProgress;
-        store.find(&seen.id).await?.filter(is_open).ok_or_else(busy)
+        store.find(&seen.id).await?.filter(is_in_progress).ok_or_else(busy)
     };
-    let record = open().await?;
+    let record = find_in_progress().await?;
     let mut journal = record.journal()?;
     let request =
         ClaimRequest::new(seen.id.clone(), Fingerprints::new(seen.fingerprint), LEASE, seen.retention())?;
     let mut outcome = store.claim(&request).await?;
-    let mut noted = None;
+    let mut noted_checkpoint = None;
     if matches!(outcome, ClaimOutcome::InDoubt { .. }) {
-        // A store may end the doubt until the second write. No release runs a journal with such effects.
+        // A store may take this decision as the end of the doubt, until the second write below restores it.
+        // That is safe, because no release of idem runs a journal whose open effects must not be repeated.
         journal.forbid_repeats();
         journal.resume(None);
-        let at = if stop { 0 } else { seconds(now(store).await?.ok_or_else(busy)?) };
+        let at = if stop { 0 } else { unix_seconds(store_time(store).await?.ok_or_else(busy)?) };
         journal.tries = journal.tries.after(OperatorCommand { stop, text: text.clone(), at });
         let point = journal.point(&journal.last_name())?.with_doubt(true);
-        noted = Some(point.checkpoint());
+        noted_checkpoint = Some(point.checkpoint());
         let decided = Decided::new("idem", "only to note an order for the worker; it stays in doubt")?;
         store.resolve(&record, &Decision::Resume(point), &decided, seen.retention()).await?;
-        if open().await?.repeat_until == RepeatUntil::Never {
+        if find_in_progress().await?.repeat_until == RepeatUntil::Never {
             return Ok(());
         }
         outcome = store.claim(&request).await?;
     }
     let ClaimOutcome::Claimed(claim) = outcome else { return Err(busy()) };
     if claim.origin() != Origin::TakenOver {
-        // It has failed or expired since it was read, and no worker may find it in progress.
+        // The operation has failed or expired since it was read. The claim is released, so that no worker
+        // finds the operation in progress.
         let is_same = claim.fence().operation == seen.operation;
         store.release(&claim, if is_same { seen.retention() } else { Duration::ZERO }).await?;
         return Err(busy());
     }
-    let at = seconds(open().await?.claimed_at);
-    write(store, &claim, OperatorCommand { stop, text, at }, noted == Some(claim.checkpoint())).await
+    let at = unix_seconds(find_in_progress().await?.claimed_at);
+    write_command(
+        store,
+        &claim,
+        OperatorCommand { stop, text, at },
+        noted_checkpoint == Some(claim.checkpoint()),
+    )
+    .await
 }
 
-/// Returns the store's time, which only its list tells. `None` if that has just changed.
-async fn now(store: &dyn Admin) -> Result<Option<SystemTime>, Error> {
+/// Returns the time of the store's clock, which `Admin` reveals only through the list of stuck operations.
+/// Returns `None` if every listed record has changed since it was listed.
+async fn store_time(store: &dyn Admin) -> Result<Option<SystemTime>, Error> {
     for stuck in store.stuck(8).await? {
         if let Ok(Some(record)) = stuck.find(store).await {
             return Ok(Some(record.lease_until + stuck.stuck_for));
@@ -95,11 +112,12 @@ async fn now(store: &dyn Admin) -> Result<Option<SystemTime>, Error> {
     Ok(None)
 }
 
-fn seconds(time: SystemTime) -> u64 {
+fn unix_seconds(time: SystemTime) -> u64 {
     time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
-async fn write(
+/// Commits the command in a checkpoint, and then gives up the lease.
+async fn write_command(
     store: &dyn Admin,
     claim: &Claim,
     order: OperatorCommand,

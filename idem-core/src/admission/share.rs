@@ -1,4 +1,4 @@
-//! The part of an engine that one scope may take.
+//! A bulkhead between scopes: each scope may take only a share of the engine's permits.
 
 use std::{
     collections::HashMap,
@@ -9,7 +9,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::Scope;
 
-/// The same number of permits for each scope. Only scopes with a request in progress take memory.
+/// Gives each scope the same number of permits. Only scopes with a request in progress take memory.
 #[derive(Debug)]
 pub(crate) struct Shares {
     permits: usize,
@@ -36,6 +36,7 @@ impl Shares {
         Arc::new(Self { permits: permits.clamp(1, Semaphore::MAX_PERMITS), scopes: Mutex::default() })
     }
 
+    /// Returns the share of a scope, and creates the share if no request holds it.
     pub(crate) fn of(self: &Arc<Self>, scope: &Scope) -> Arc<Share> {
         let mut scopes = self.scopes();
         scopes.get(scope).and_then(Weak::upgrade).unwrap_or_else(|| {
@@ -61,7 +62,7 @@ impl Drop for Share {
     fn drop(&mut self) {
         let mut scopes = self.shares.scopes();
         // A new request may have replaced the entry already.
-        if scopes.get(&self.scope).is_some_and(|there| there.strong_count() == 0) {
+        if scopes.get(&self.scope).is_some_and(|entry| entry.strong_count() == 0) {
             scopes.remove(&self.scope);
         }
     }
@@ -76,7 +77,8 @@ impl Acquired {
         Some(Self { _of_engine: Arc::clone(engine).try_acquire_owned().ok()?, _of_scope: of_scope })
     }
 
-    /// Waits for the scope's permit first, so that its surplus never stands in the queue of the engine.
+    /// Waits for the scope's permit first, so that requests beyond the scope's share never wait in the
+    /// engine's queue.
     pub(crate) async fn wait(engine: &Arc<Semaphore>, share: Option<&Arc<Share>>) -> Option<Self> {
         let of_scope = match share {
             Some(share) => Some((Arc::clone(&share.permits).acquire_owned().await.ok()?, Arc::clone(share))),

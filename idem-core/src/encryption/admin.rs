@@ -1,4 +1,4 @@
-//! The calls of operators and of the worker.
+//! [`Admin`] for an encrypted store: the calls of operators and of the worker.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ impl<S: Admin> Admin for Encrypted<S> {
         self.store.find(id).await?.map(|record| self.open(record).map_err(|why| why.at("find"))).transpose()
     }
 
-    /// An operation whose journal cannot be opened can only get a response.
+    /// If the journal cannot be decrypted, the only possible decision is to complete the operation with a
+    /// response.
     async fn resolve(
         &self,
         seen: &Record,
@@ -40,23 +41,24 @@ impl<S: Admin> Admin for Encrypted<S> {
         retention: Duration,
     ) -> Result<(), StoreError> {
         // The store cannot compare sealed journals, so the decision is checked here.
-        let mut bare = Record { point: None, ..seen.clone() };
-        let is_unread = seen.point.as_ref().is_some_and(|point| encrypted::sealed(point.data()).is_some());
-        let is_last_resort = is_unread && matches!(decision, Decision::Complete(_));
-        check_resolve(if is_last_resort { &bare } else { seen }, decision, retention)?;
+        let mut without_journal = Record { point: None, ..seen.clone() };
+        let is_journal_sealed =
+            seen.point.as_ref().is_some_and(|point| encrypted::sealed(point.data()).is_some());
+        let completes_unreadable = is_journal_sealed && matches!(decision, Decision::Complete(_));
+        check_resolve(if completes_unreadable { &without_journal } else { seen }, decision, retention)?;
         if let Some(request) =
-            bare.request.as_mut().filter(|it| self.keyring.seals() && it.sealed().is_none())
+            without_journal.request.as_mut().filter(|it| self.keyring.seals() && it.sealed().is_none())
         {
             *request = request.seal(&self.keyring, &seen.id);
         }
         let sealed = match decision {
-            Decision::Complete(answer) => Decision::Complete(self.seal_answer(&seen.id, answer)),
+            Decision::Complete(response) => Decision::Complete(self.seal_response(&seen.id, response)),
             Decision::NotDone => Decision::NotDone,
             Decision::Resume(point) => {
                 Decision::Resume(self.seal_point(&seen.id, point, "resolve")?.with_doubt(point.keeps_doubt()))
             }
         };
-        self.store.resolve(&bare, &sealed, decided, retention).await
+        self.store.resolve(&without_journal, &sealed, decided, retention).await
     }
 
     crate::__forward!(self, self.store => sweep decisions drop_answers sweep_decisions erase_scope

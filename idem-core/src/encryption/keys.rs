@@ -1,4 +1,4 @@
-//! The calls of the engine.
+//! [`KeyStore`] for an encrypted store: seals what the engine writes, and opens what the engine reads.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,8 +14,8 @@ use crate::{
 };
 
 impl<S: KeyStore> Encrypted<S> {
-    pub(super) fn seal_answer(&self, id: &KeyId, answer: &StoredResponse) -> StoredResponse {
-        if self.keyring.seals() { answer.seal_answer(&self.keyring, id) } else { answer.clone() }
+    pub(super) fn seal_response(&self, id: &KeyId, response: &StoredResponse) -> StoredResponse {
+        if self.keyring.seals() { response.seal_response(&self.keyring, id) } else { response.clone() }
     }
 
     pub(super) fn seal_point(
@@ -34,9 +34,9 @@ impl<S: KeyStore> Encrypted<S> {
     }
 
     fn too_long(&self, call: &'static str) -> StoreError {
-        let most = self.max_recovery_data();
+        let max_bytes = self.max_recovery_data();
         StoreError::new(StoreErrorKind::Invalid, call)
-            .because(format!("a sealed journal has at most {most} bytes"))
+            .because(format!("a sealed journal has at most {max_bytes} bytes"))
     }
 
     fn open_outcome(
@@ -45,8 +45,8 @@ impl<S: KeyStore> Encrypted<S> {
         outcome: ClaimOutcome,
         call: &'static str,
     ) -> Result<ClaimOutcome, StoreError> {
-        let ClaimOutcome::Completed(answer) = outcome else { return Ok(outcome) };
-        answer.open_answer(&self.keyring, id).map(ClaimOutcome::Completed).map_err(|why| why.at(call))
+        let ClaimOutcome::Completed(response) = outcome else { return Ok(outcome) };
+        response.open_response(&self.keyring, id).map(ClaimOutcome::Completed).map_err(|why| why.at(call))
     }
 
     fn open_status(
@@ -55,8 +55,8 @@ impl<S: KeyStore> Encrypted<S> {
         status: KeyStatus,
         call: &'static str,
     ) -> Result<KeyStatus, StoreError> {
-        let KeyStatus::Done(answer) = status else { return Ok(status) };
-        answer.open_answer(&self.keyring, id).map(KeyStatus::Done).map_err(|why| why.at(call))
+        let KeyStatus::Done(response) = status else { return Ok(status) };
+        response.open_response(&self.keyring, id).map(KeyStatus::Done).map_err(|why| why.at(call))
     }
 
     fn open_point(&self, claim: &Claim) -> Result<Option<RecoveryPoint>, StoreError> {
@@ -74,15 +74,15 @@ impl<S: KeyStore> Encrypted<S> {
 #[async_trait]
 impl<S: KeyStore> KeyStore for Encrypted<S> {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
-        let (id, mut copy) = (&request.id, None);
+        let (id, mut sealed_request) = (&request.id, None);
         if self.keyring.seals() && (request.request.is_some() || request.mark.is_some()) {
-            let sealed = copy.insert(ClaimRequest { attempt: request.attempt, ..request.again() });
+            let sealed = sealed_request.insert(ClaimRequest { attempt: request.attempt, ..request.again() });
             sealed.request = sealed.request.take().map(|it| it.seal(&self.keyring, id));
-            if let Some((mark, _)) = &mut sealed.mark {
-                *mark = self.seal_point(id, mark, "claim")?;
+            if let Some((start_record, _)) = &mut sealed.mark {
+                *start_record = self.seal_point(id, start_record, "claim")?;
             }
         }
-        let claim = match self.store.claim(copy.as_ref().unwrap_or(request)).await? {
+        let claim = match self.store.claim(sealed_request.as_ref().unwrap_or(request)).await? {
             ClaimOutcome::Claimed(claim) => claim,
             outcome @ (ClaimOutcome::Completed(_)
             | ClaimOutcome::InProgress { .. }
@@ -92,7 +92,8 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         let point = match self.open_point(&claim) {
             Ok(point) => point,
             Err(error) => {
-                // Another process may have the key. If this write fails, it waits for the end of the lease.
+                // The claim is given up, because another process may have the encryption key. If this write
+                // fails, that process has to wait for the end of the lease.
                 let _ = if fails_if_unreadable(claim.prior_record(), encrypted::reached(claim.point())) {
                     self.store.release(&claim, request.retention).await
                 } else {
@@ -108,10 +109,11 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
-        // A remote store might be sent the whole request.
-        let bare = ClaimRequest { attempt: request.attempt, request: None, mark: None, ..request.again() };
+        // The plain content is left out, because a remote store might be sent the whole request.
+        let without_content =
+            ClaimRequest { attempt: request.attempt, request: None, mark: None, ..request.again() };
         self.store
-            .look(&bare)
+            .look(&without_content)
             .await?
             .map(|outcome| self.open_outcome(&request.id, outcome, "look"))
             .transpose()
@@ -136,7 +138,7 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         response: &StoredResponse,
         retention: Duration,
     ) -> Result<(), StoreError> {
-        self.store.complete(claim, &self.seal_answer(claim.id(), response), retention).await
+        self.store.complete(claim, &self.seal_response(claim.id(), response), retention).await
     }
 
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {

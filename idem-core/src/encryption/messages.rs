@@ -1,4 +1,4 @@
-//! The calls of a relay.
+//! [`OutboxStore`] for an encrypted store: opens the messages that a relay claims.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Searches in content that the store cannot read.
+//! [`Search`] for an encrypted store. The store cannot read the content, so records are decrypted and matched
+//! here.
 
 use std::{cmp::Reverse, ops::Range, time::SystemTime};
 
@@ -17,18 +18,25 @@ use crate::{
     store::{OperationId, Record},
 };
 
-/// The most pages of completed records that a search for results opens, since a person waits for it.
-const PAGES: usize = 10;
+/// The maximum number of pages of completed records that a search for results decrypts, because a person is
+/// waiting for the search.
+const MAX_PAGES: usize = 10;
 
 impl<S: Search> Encrypted<S> {
-    /// A person also has to find the record that a strict keyring refuses.
-    fn shown(&self, record: Record) -> Record {
+    /// Decrypts a record. A record that a strict keyring refuses is returned as it is, because an operator
+    /// has to find that record too.
+    fn open_for_operator(&self, record: Record) -> Record {
         self.open(record.clone()).unwrap_or(record)
     }
 
-    /// Adds the records that match once they are open, and keeps the newest.
-    fn keep(&self, found: &mut Vec<Record>, wanted: &Wanted<'_>, more: impl IntoIterator<Item = Record>) {
-        for record in more.into_iter().map(|record| self.shown(record)) {
+    /// Adds the records that match after decryption, and keeps only the newest up to the search's limit.
+    fn add_matches(
+        &self,
+        found: &mut Vec<Record>,
+        wanted: &Wanted<'_>,
+        more: impl IntoIterator<Item = Record>,
+    ) {
+        for record in more.into_iter().map(|record| self.open_for_operator(record)) {
             if wanted.matches(&record) && found.iter().all(|known| known.id != record.id) {
                 found.push(record);
             }
@@ -37,21 +45,22 @@ impl<S: Search> Encrypted<S> {
         found.truncate(wanted.limit() as usize);
     }
 
-    /// After an outage the newest records are all in doubt. The store can pass over those without a key.
-    async fn keep_completed(
+    /// Searches the completed records of a route. After an outage, the newest records are all in doubt and
+    /// have no results, and the store can skip them without an encryption key.
+    async fn add_completed_matches(
         &self,
         found: &mut Vec<Record>,
         wanted: &Wanted<'_>,
         route: Option<String>,
     ) -> Result<(), StoreError> {
         let mut filter = Filter { state: Some("completed"), route, limit: 100, ..Filter::default() };
-        for _ in 0..PAGES {
+        for _ in 0..MAX_PAGES {
             let Listing { records, next } = match self.store.list_records(&filter).await {
                 // A store need not have lists.
                 Err(error) if error.kind() == StoreErrorKind::Invalid => break,
                 listing => listing?,
             };
-            self.keep(found, wanted, records);
+            self.add_matches(found, wanted, records);
             match next {
                 Some(next) if found.len() < wanted.limit() as usize => filter.before = next,
                 _ => break,
@@ -72,27 +81,28 @@ impl<S: Search> Search for Encrypted<S> {
         match wanted {
             Wanted::Any { .. } | Wanted::SameRequest(_) => {
                 let records = self.store.search(wanted).await?.into_iter();
-                found.extend(records.map(|record| self.shown(record)));
+                found.extend(records.map(|record| self.open_for_operator(record)));
             }
             Wanted::With { like, .. } => {
-                // Both texts stand in the first line of a sealed journal.
+                // The route and the word "sealed" are both in the plain first line of a sealed journal, so
+                // the store can search for them.
                 let route = like.point.as_ref().and_then(|point| encrypted::route(point.data()));
                 let of_route = Wanted::Content(route.as_deref().unwrap_or("sealed"));
                 let sealed = self.store.search(&of_route).await?;
                 let has_more = sealed.len() >= of_route.limit() as usize;
-                self.keep(&mut found, wanted, sealed);
+                self.add_matches(&mut found, wanted, sealed);
                 if has_more && found.len() < wanted.limit() as usize {
-                    self.keep_completed(&mut found, wanted, route).await?;
+                    self.add_completed_matches(&mut found, wanted, route).await?;
                 }
                 if found.len() < wanted.limit() as usize && !self.keyring.is_strict() {
-                    self.keep(&mut found, wanted, self.store.search(wanted).await?);
+                    self.add_matches(&mut found, wanted, self.store.search(wanted).await?);
                 }
             }
             Wanted::Content(_) => {
                 let mut rows = self.store.export_rows(Table::Records, None).await?;
                 while let Some(last) = rows.last().cloned() {
                     let record = |row| if let Row::Record(record) = row { Some(*record) } else { None };
-                    self.keep(&mut found, wanted, rows.into_iter().filter_map(record));
+                    self.add_matches(&mut found, wanted, rows.into_iter().filter_map(record));
                     rows = self.store.export_rows(Table::Records, Some(&last)).await?;
                 }
             }
@@ -102,7 +112,10 @@ impl<S: Search> Search for Encrypted<S> {
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
         let Listing { records, next } = self.store.list_records(filter).await?;
-        Ok(Listing { records: records.into_iter().map(|record| self.shown(record)).collect(), next })
+        Ok(Listing {
+            records: records.into_iter().map(|record| self.open_for_operator(record)).collect(),
+            next,
+        })
     }
 
     async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {

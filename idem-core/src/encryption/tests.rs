@@ -62,8 +62,8 @@ fn message() -> (crate::outbox::MessageId, Message) {
     MessageCounter::new(&claim, "").for_outbox(message)
 }
 
-fn open_answer(id: &KeyId, block: &[u8]) -> Option<StoredResponse> {
-    StoredResponse::from_columns(500, block.to_vec(), "").ok()?.open_answer(&keyring(), id).ok()
+fn open_response(id: &KeyId, block: &[u8]) -> Option<StoredResponse> {
+    StoredResponse::from_columns(500, block.to_vec(), "").ok()?.open_response(&keyring(), id).ok()
 }
 
 fn open_request(id: &KeyId, route: &str, data: &[u8]) -> Option<StoredRequest> {
@@ -90,13 +90,13 @@ fn outgoing() -> Outgoing {
 fn the_stored_forms_are_those_of_the_vectors() {
     let (keyring, id) = (keyring(), own());
     assert_eq!(keyring.key_ids(), [format!("{:08x}", u32::from_be_bytes(vector("id").try_into().unwrap()))]);
-    assert_eq!(answer().seal_answer(&keyring, &id).encode_headers(), vector("answer"));
+    assert_eq!(answer().seal_response(&keyring, &id).encode_headers(), vector("answer"));
     assert_eq!(request().seal(&keyring, &id).data(), &vector("request"));
     assert_eq!(encrypted::seal(&keyring, &id, &point(JOURNAL)).unwrap().data(), &vector("journal"));
     assert_eq!(Sealer::new(keyring).seal(&id, &long()).unwrap().data(), &vector("long"));
     assert_eq!(message().1.encode_headers(), vector("message"));
 
-    assert_eq!(open_answer(&id, &vector("answer")), Some(answer()));
+    assert_eq!(open_response(&id, &vector("answer")), Some(answer()));
     assert_eq!(open_request(&id, "idem:sealed charges", &vector("request")), Some(request()));
     assert_eq!(open_point(&id, &point(vector("journal"))), Some(point(JOURNAL)));
     assert_eq!(open_point(&id, &point(vector("long"))), Some(long()));
@@ -112,7 +112,7 @@ fn no_value_opens_after_any_change_of_one_byte_or_with_its_end_cut_off() {
     let id = own();
     let opens: [(&str, Opens<'_>); 5] = [
         ("answer", &|data| {
-            open_answer(&id, data).is_some_and(|it| it.status() != 500 || !it.headers().is_empty())
+            open_response(&id, data).is_some_and(|it| it.status() != 500 || !it.headers().is_empty())
         }),
         ("request", &|data| open_request(&id, "idem:sealed charges", data).is_some()),
         ("journal", &|data| open_point(&id, &point(data.to_vec())).is_some()),
@@ -137,14 +137,14 @@ fn no_value_opens_after_any_change_of_one_byte_or_with_its_end_cut_off() {
 #[test]
 fn no_value_opens_in_another_place() {
     for other in [id("acct_8", "order-1"), id("acct_7", "order-2"), id("acct_7o", "rder-1")] {
-        assert_eq!(open_answer(&other, &vector("answer")), None);
+        assert_eq!(open_response(&other, &vector("answer")), None);
         assert_eq!(open_request(&other, "idem:sealed charges", &vector("request")), None);
         assert_eq!(open_point(&other, &point(vector("journal"))), None);
         assert_eq!(open_point(&other, &point(vector("long"))), None);
     }
     let id = own();
-    assert_eq!(open_answer(&id, &[&[2], &*vector("request")].concat()), None);
-    assert_eq!(open_answer(&id, &vector("message")), None);
+    assert_eq!(open_response(&id, &[&[2], &*vector("request")].concat()), None);
+    assert_eq!(open_response(&id, &vector("message")), None);
     for route in ["idem:sealed refunds", "charges", "idem:sealee charges"] {
         assert_eq!(open_request(&id, route, &vector("request")), None);
     }
@@ -231,7 +231,7 @@ fn fuzz_sealed_values() {
     let (outgoing, plain) = (outgoing(), [point(JOURNAL), long()]);
     crate::fuzz::run("sealed values", &valid.each_ref().map(Vec::as_slice), |data| {
         let is_sealed = data.first() == Some(&2);
-        assert!(open_answer(&id, data).is_none_or(|it| it == answer() || !is_sealed));
+        assert!(open_response(&id, data).is_none_or(|it| it == answer() || !is_sealed));
         assert!(open_request(&id, "idem:sealed charges", data).is_none_or(|it| it == request()));
         assert!(
             open_message(outgoing.clone(), data).is_none_or(|it| it.payload() == "\"a book\"" || !is_sealed)
@@ -246,7 +246,7 @@ fn fuzz_sealed_values() {
         assert_eq!(encrypted::route(sealed.data()), encrypted::route(data));
         // What a holder of the key might have sealed in place of an answer.
         let odd = StoredResponse::of_envelope(keyring.seal(&id.context("answer"), data).into());
-        drop(odd.open_answer(&keyring, &id));
+        drop(odd.open_response(&keyring, &id));
         is_sealed || encrypted::sealed(data).is_some() || data.starts_with(b"\xffidem")
     });
 }

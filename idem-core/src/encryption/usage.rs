@@ -1,4 +1,4 @@
-//! Which keys a store still needs.
+//! Counts which encryption keys the content of a store still needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,10 +65,11 @@ fn count(keys: &mut BTreeMap<Option<String>, Usage>, row: &Row) {
     }
 }
 
+/// Returns the ids of the keys that a record's values are sealed with, and `None` if a value is plain.
 fn key_ids(record: &Record) -> BTreeSet<Option<String>> {
-    let has_answer = matches!(record.state, State::Completed { .. }) && !record.is_tombstone();
+    let has_response = matches!(record.state, State::Completed { .. }) && !record.is_tombstone();
     let values =
-        [has_answer, record.point.is_some(), record.request.is_some()].into_iter().filter(|it| *it).count();
+        [has_response, record.point.is_some(), record.request.is_some()].into_iter().filter(|it| *it).count();
     let sealed = record.sealed();
     let plain = (sealed.len() < values).then_some(None);
     sealed.into_iter().map(|value| Some(value.key_id)).chain(plain).collect()

@@ -1,12 +1,13 @@
-//! Why a run failed: for its one log line, and for the operator if no retry can help.
+//! The cause of a failed run, for the run's one log line, and for the operator if no retry can help.
 
 use std::{error::Error as StdError, iter::successors};
 
 use crate::{Error, error::ErrorKind, verdict::Cause};
 
-/// The bytes of a cause that are logged and stored.
+/// The maximum number of bytes of a cause that are logged and stored.
 const MAX_CAUSE: usize = 1024;
 
+/// Why a run failed.
 #[derive(Clone)]
 pub(crate) struct Failure {
     /// `None` for a failure of the application's own code.
@@ -17,6 +18,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
+    /// Describes an error. Kind and effect come from the first error of idem in its chain of sources.
     pub(crate) fn of(error: &(dyn StdError + 'static)) -> Self {
         let ours = successors(Some(error), |&error| error.source()).find_map(|it| it.downcast_ref::<Error>());
         Self {
@@ -27,7 +29,8 @@ impl Failure {
         }
     }
 
-    /// The failure of work that has returned `error`, unless the run has noted that error already.
+    /// Returns the failure of work that has returned `error`, or `None` if the run has reported that error
+    /// already.
     pub(crate) fn returned(error: &(dyn StdError + 'static)) -> Option<Self> {
         Some(Self::of(error)).filter(|failure| !failure.is_logged)
     }
@@ -51,6 +54,7 @@ impl Failure {
         self.kind_of_cause() == Cause::Permanent
     }
 
+    /// Returns the cause, preceded by the name of the effect if there is one.
     pub(crate) fn text(&self) -> String {
         self.effect
             .as_ref()
@@ -58,7 +62,7 @@ impl Failure {
     }
 }
 
-/// An error and its sources in one text. Many errors quote their source, which is then left out.
+/// Joins an error and its sources into one text. Many errors quote their source, which is then not repeated.
 pub(crate) fn causes(error: &dyn StdError) -> String {
     let mut text = error.to_string();
     for source in successors(error.source(), |&error| error.source()).map(ToString::to_string) {

@@ -1,4 +1,5 @@
-//! The claim of a key: the request, the proof, and the answer of the store.
+//! The claim of a key: the request for the key, the proof of ownership, and the outcome that the store
+//! returns.
 
 use std::{
     fmt,
@@ -53,12 +54,13 @@ macro_rules! random_id {
 }
 
 random_id! {
-    /// The id of one call of `claim` and its repeats. The id lets a store recognise a claim whose reply was lost.
+    /// The id of one call of `claim` and its repeats. The id lets a store recognise a claim whose reply was
+    /// lost.
     AttemptId
 }
 random_id! {
-    /// The id of an operation. The store creates a new id with each new or replaced record. Takeovers and retries do not change
-    /// the id.
+    /// The id of an operation. The store creates a new id with each new or replaced record. Takeovers and
+    /// retries do not change the id.
     OperationId
 }
 
@@ -74,8 +76,8 @@ pub struct Fence {
 
 /// The request for a key.
 ///
-/// The request is not `Clone`, because two callers with the same attempt id would both get the claim. To repeat a claim after a
-/// lost reply, pass the same value again.
+/// The request is not `Clone`, because two callers with the same attempt id would both get the claim. To
+/// repeat a claim after a lost reply, pass the same value again.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct ClaimRequest {
@@ -91,8 +93,8 @@ pub struct ClaimRequest {
     pub retention: Duration,
     /// The request to store, if any. Only the claim that begins an operation stores a request.
     pub request: Option<StoredRequest>,
-    /// The first checkpoint, with `Until` or `Never`. A store may write it with a new record, and then returns it
-    /// in the claim. Not a stable interface.
+    /// The start record, as the first checkpoint, with `Until` or `Never`. A store may write it with a new
+    /// record, and then returns it in the claim. Not a stable interface.
     #[doc(hidden)]
     pub mark: Option<(RecoveryPoint, Repeat)>,
     /// The same number for all requests of this process that run the same handler. Not a stable interface.
@@ -104,7 +106,8 @@ impl ClaimRequest {
     /// Creates a request with a new attempt id.
     ///
     /// # Errors
-    /// [`Invalid`] if the lease is below [`MIN_LEASE`] or a value is above [`MAX_SPAN`]. Zero does not mean "no limit".
+    /// [`Invalid`] if the lease is below [`MIN_LEASE`] or a value is above [`MAX_SPAN`]. Zero does not mean
+    /// "no limit".
     pub fn new(
         id: KeyId,
         fingerprints: Fingerprints,
@@ -129,7 +132,8 @@ impl ClaimRequest {
         })
     }
 
-    /// Adds the request to store, so that a [`Worker`](crate::worker::Worker) can finish the operation without the client.
+    /// Adds the request to store, so that a [`Worker`](crate::worker::Worker) can finish the operation
+    /// without the client.
     #[must_use]
     pub fn with_request(mut self, request: StoredRequest) -> Self {
         self.request = Some(request);
@@ -177,7 +181,8 @@ pub struct Claim {
     origin: Origin,
     checkpoint: u64,
     point: Option<RecoveryPoint>,
-    /// Set by a store that encrypts, for the writes of transactions, which do not pass through that store.
+    /// Set by an encrypted store. A transaction writes without passing through that store, so it seals its
+    /// values with this sealer.
     pub(crate) sealer: Option<Arc<Sealer>>,
     #[cfg(feature = "__probe")]
     pub(crate) probe: Option<std::panic::AssertUnwindSafe<Arc<dyn super::probe::Probe>>>,
@@ -199,7 +204,8 @@ impl Claim {
         }
     }
 
-    /// Adds the number of the operation's last checkpoint, and the recovery point if there is one. For stores.
+    /// Adds the number of the operation's last checkpoint, and the recovery point if there is one. For
+    /// stores.
     pub fn resumed_at(mut self, checkpoint: u64, point: Option<RecoveryPoint>) -> Self {
         self.checkpoint = checkpoint;
         self.point = point;
@@ -216,7 +222,8 @@ impl Claim {
         self.fence
     }
 
-    /// Returns the fingerprint of the record, whose version may be older than the current one of this process.
+    /// Returns the fingerprint of the record, whose version may be older than the current one of this
+    /// process.
     pub fn fingerprint(&self) -> Fingerprint {
         self.fingerprint
     }
@@ -236,6 +243,7 @@ impl Claim {
         self.point.as_ref()
     }
 
+    /// Returns what the claim found under its key, in the terms of the rules that decide how a run ends.
     pub(crate) fn prior_record(&self) -> PriorRecord {
         match self.origin {
             Origin::New | Origin::Expired => PriorRecord::FreeKey,
@@ -245,17 +253,17 @@ impl Claim {
         }
     }
 
-    /// Returns a checkpoint of this claim as it is stored.
+    /// Returns a recovery point as it is stored: sealed, if the claim's store encrypts.
     pub(crate) fn stored_point(&self, point: RecoveryPoint) -> Result<RecoveryPoint, Invalid> {
         let Some(sealer) = &self.sealer else { return Ok(point) };
         sealer.seal(&self.id, &point)
     }
 
-    /// Returns the answer of this claim as it is stored.
-    pub(crate) fn stored_answer(&self, answer: &StoredResponse) -> StoredResponse {
+    /// Returns a response as it is stored: sealed, if the claim's store encrypts.
+    pub(crate) fn stored_answer(&self, response: &StoredResponse) -> StoredResponse {
         self.sealer
             .as_ref()
-            .map_or_else(|| answer.clone(), |sealer| answer.seal_answer(&sealer.keyring, &self.id))
+            .map_or_else(|| response.clone(), |sealer| response.seal_response(&sealer.keyring, &self.id))
     }
 }
 
@@ -295,10 +303,10 @@ pub enum ClaimOutcome {
 }
 
 impl ClaimOutcome {
-    /// Refuses an answer that the store has left sealed, so that no client gets it.
+    /// Refuses a response that the store has left sealed, so that no client gets ciphertext.
     pub(crate) fn readable(self, call: &'static str) -> Result<Self, StoreError> {
-        if let Self::Completed(answer) = &self
-            && let Some(value) = answer.sealed_answer()
+        if let Self::Completed(response) = &self
+            && let Some(value) = response.sealed_answer()
         {
             return Err(Unopened::NoKey(value).at(call));
         }

@@ -1,4 +1,5 @@
-//! What the crash tests of `idem-conformance` cannot see through a `KeyStore`. Not a stable interface.
+//! Hooks into a run, for the events that the crash tests of `idem-conformance` cannot see through a
+//! `KeyStore`. Not a stable interface.
 
 use std::fmt::Debug;
 
@@ -19,13 +20,13 @@ pub trait Probe: Debug + Send + Sync {
     /// The work is dropped when this returns. The future lives as long as the work.
     async fn killed(&self);
 
-    /// Wraps the commit of a step, or of the answer.
+    /// Wraps the commit of a step, or of the response.
     async fn commit(
         &self,
         step: Option<String>,
         commit: BoxFuture<'static, Result<(), StoreError>>,
     ) -> Result<(), StoreError>;
 
-    /// The run is over, with this failure.
+    /// Reports that the run is over, with its failure if it had one.
     fn left(&self, failure: Option<String>);
 }

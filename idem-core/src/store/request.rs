@@ -12,18 +12,21 @@ use crate::{
 
 /// Precedes the route of a sealed request, so that a worker of an older release has no handler for it.
 pub(crate) const SEALED: &str = "idem:sealed ";
-/// Precedes the name of a job in its scope and its route, which no account and no HTTP route may be taken for.
+/// Precedes the name of a job in its scope and its route, so that no account and no HTTP route can be
+/// mistaken for a job.
 pub(crate) const JOB: &str = "idem:job ";
-/// As for the recommended settings of a route.
+/// The default retention of a job, which is the same as in the recommended settings of a route.
 pub(crate) const JOB_RETENTION: std::time::Duration = std::time::Duration::from_hours(30 * 24);
 const FIELD: &str = "request";
 
 /// The part of a request that is needed to run it without the client.
 ///
-/// The claim that begins an operation stores the request, and every later owner works on the same bytes. The store deletes the
-/// request when the operation is completed. A release does not, because a retry resumes the operation.
+/// The claim that begins an operation stores the request, and every later owner works on the same bytes. The
+/// store deletes the request when the operation is completed. A release does not, because a retry resumes the
+/// operation.
 ///
-/// Without [encryption](crate::encryption) the data is stored unchanged. Leave out credentials and all data that must not appear in a backup.
+/// Without [encryption](crate::encryption) the data is stored unchanged. Leave out credentials and all data
+/// that must not appear in a backup.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredRequest {
     route: String,
@@ -39,11 +42,11 @@ impl StoredRequest {
     /// Creates a stored request. A [`Worker`](crate::worker::Worker) finds its handler by `route`.
     ///
     /// # Errors
-    /// [`Invalid`] if the route is empty, has a NUL or is longer than [`Self::MAX_ROUTE`] bytes, or if the data is larger than
-    /// [`Self::MAX_DATA`] bytes.
+    /// [`Invalid`] if the route is empty, has a NUL or is longer than [`Self::MAX_ROUTE`] bytes, or if the
+    /// data is larger than [`Self::MAX_DATA`] bytes.
     pub fn new(route: impl Into<String>, data: impl Into<Bytes>) -> Result<Self, Invalid> {
         let (route, data) = (route.into(), data.into());
-        // What sealing has added does not count.
+        // The bytes that sealing has added do not count towards the limits.
         let plain = route.strip_prefix(SEALED).filter(|_| data.starts_with(MAGIC));
         let name = plain.unwrap_or(&route);
         if name.is_empty() || name.len() > Self::MAX_ROUTE || name.contains('\0') {
@@ -69,7 +72,8 @@ impl StoredRequest {
         self.route.strip_prefix(SEALED).unwrap_or(&self.route)
     }
 
-    /// Either sign is enough, so that no changed byte lets ciphertext pass for a request.
+    /// Describes the request's encryption, if it is sealed. The prefix of either the route or the data is
+    /// enough, so that no changed byte lets ciphertext pass for a plain request.
     pub(crate) fn sealed(&self) -> Option<SealedValue> {
         (self.route.starts_with(SEALED) || self.data.starts_with(MAGIC))
             .then(|| SealedValue::of(FIELD, &self.data))

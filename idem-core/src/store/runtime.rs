@@ -1,7 +1,8 @@
-//! The runtime of a store's sockets and shared tasks.
+//! Chooses the Tokio runtime on which a store's sockets and shared tasks live.
 //!
-//! A socket belongs to the runtime that opened it. Each worker of actix-web has a runtime with one thread, which
-//! may block, and which ends before the others. What all callers share must not live there.
+//! A socket belongs to the runtime that opened it. Each worker of actix-web has a single-threaded runtime,
+//! which may block, and which may end before the others. Sockets and tasks that all callers share must not
+//! live in such a runtime, so they go to a background runtime of the process.
 
 use std::{
     cell::Cell,
@@ -14,63 +15,69 @@ use std::{
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 
 thread_local! {
-    static IS_SHARED: Cell<bool> = const { Cell::new(false) };
+    /// Whether this thread is the shared runtime's own, or has entered that runtime.
+    static IN_SHARED_RUNTIME: Cell<bool> = const { Cell::new(false) };
 }
 
-/// The thread that has created a store.
+/// The thread that has created a store, by which the store chooses a runtime for each caller.
 #[derive(Clone, Copy, Debug)]
 pub struct Home(ThreadId);
 
 impl Home {
+    /// Remembers the current thread.
     pub fn here() -> Self {
         Self(thread::current().id())
     }
 
-    /// Returns whether the caller is in a runtime with one thread, and the store is from another thread.
+    /// Returns whether the caller is in a single-threaded runtime other than the shared one, and the store
+    /// was created on another thread.
     pub fn is_left(self) -> bool {
-        !IS_SHARED.get()
+        !IN_SHARED_RUNTIME.get()
             && Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::CurrentThread)
             && thread::current().id() != self.0
     }
 
-    /// Returns the caller's runtime, or the shared one if the caller [has left](Self::is_left).
+    /// Returns the shared runtime if [`is_left`](Self::is_left) holds, and otherwise the caller's runtime.
     pub fn runtime(self) -> Handle {
-        self.is_left().then(shared).flatten().unwrap_or_else(Handle::current)
+        self.is_left().then(shared_runtime).flatten().unwrap_or_else(Handle::current)
     }
 
     /// Runs `work` in the caller's task, with its sockets in [that runtime](Self::runtime).
     pub async fn open<T>(self, work: impl Future<Output = T> + Send) -> T {
-        let (runtime, mut work) = (self.is_left().then(shared).flatten(), pin!(work));
+        let (runtime, mut work) = (self.is_left().then(shared_runtime).flatten(), pin!(work));
         poll_fn(|context| {
-            let _entered = runtime.as_ref().map(|runtime| (runtime.enter(), Shared(IS_SHARED.replace(true))));
+            let _entered = runtime
+                .as_ref()
+                .map(|runtime| (runtime.enter(), RestoreFlag(IN_SHARED_RUNTIME.replace(true))));
             work.as_mut().poll(context)
         })
         .await
     }
 }
 
-/// Restores the flag, also after a panic.
-struct Shared(bool);
+/// Restores the previous value of `IN_SHARED_RUNTIME` when it is dropped, also after a panic.
+struct RestoreFlag(bool);
 
-impl Drop for Shared {
+impl Drop for RestoreFlag {
     fn drop(&mut self) {
-        IS_SHARED.set(self.0);
+        IN_SHARED_RUNTIME.set(self.0);
     }
 }
 
-/// One thread for the process, from its first use on. The store's own runtime may have ended, or may be idle.
-fn shared() -> Option<Handle> {
+/// Returns the process's shared runtime, and starts its one thread on first use. The runtime that created the
+/// store cannot serve, because it may have ended or may be idle.
+fn shared_runtime() -> Option<Handle> {
     static RUNTIME: OnceLock<Option<Handle>> = OnceLock::new();
     let start = || {
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let serve = move || {
-            IS_SHARED.set(true);
+            IN_SHARED_RUNTIME.set(true);
             let runtime = Builder::new_current_thread().enable_all().build().ok()?;
-            tell.send(runtime.handle().clone()).ok()?;
+            sender.send(runtime.handle().clone()).ok()?;
             runtime.block_on(pending::<Option<()>>())
         };
         thread::Builder::new().name("idem-shared".to_owned()).spawn(serve).ok()?;
-        told.recv().ok()
+        receiver.recv().ok()
     };
     RUNTIME.get_or_init(start).clone()
 }

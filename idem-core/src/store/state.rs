@@ -1,7 +1,7 @@
 //! The claim rules and all later writes, as pure functions.
 //!
-//! The memory store calls these functions, and a store with compare-and-swap can do the same. The tests compare every other store
-//! with these functions. `now` is the time of the store.
+//! The memory store calls these functions, and a store with compare-and-swap can do the same. The tests
+//! compare every other store with these functions. `now` is the time of the store.
 
 pub(crate) mod decision;
 mod encoding;
@@ -51,8 +51,8 @@ impl<A> Transition<A> {
 
 /// Decides a claim. `fresh` becomes the operation id if this claim creates or replaces the record.
 ///
-/// The rules apply in this order: no record, ended and expired, tombstone, different fingerprint, fingerprint not comparable,
-/// same attempt, completed, lease not over, failed, lease over and may be repeated, in doubt.
+/// The rules apply in this order: no record, ended and expired, tombstone, different fingerprint, fingerprint
+/// not comparable, same attempt, completed, lease not over, failed, lease over and may be repeated, in doubt.
 pub fn claim(
     record: Option<&Record>,
     request: &ClaimRequest,
@@ -66,9 +66,9 @@ pub fn claim(
         let claim = record.claim(origin);
         Transition::write(record, ClaimOutcome::Claimed(claim))
     };
-    let Some(record) = record else { return claimed(first(request, now, fresh, 1), Origin::New) };
+    let Some(record) = record else { return claimed(new_record(request, now, fresh, 1), Origin::New) };
     if record.is_expired(now) {
-        return claimed(first(request, now, fresh, record.version + 1), Origin::Expired);
+        return claimed(new_record(request, now, fresh, record.version + 1), Origin::Expired);
     }
     match request.fingerprints.compare(record.fingerprint) {
         _ if record.is_tombstone() => {}
@@ -90,9 +90,9 @@ pub fn claim(
             let retry_after = record.lease_until.duration_since(now).unwrap_or_default();
             Transition::answer(ClaimOutcome::InProgress { retry_after })
         }
-        State::Failed { .. } => claimed(owned(record, request, now), Origin::Retried),
+        State::Failed { .. } => claimed(with_new_owner(record, request, now), Origin::Retried),
         State::InProgress if record.repeat_until.allows(now) => {
-            claimed(owned(record, request, now), Origin::TakenOver)
+            claimed(with_new_owner(record, request, now), Origin::TakenOver)
         }
         State::InProgress => Transition::answer(ClaimOutcome::InDoubt { since: record.in_doubt_since() }),
     }
@@ -111,8 +111,8 @@ pub fn look(
     Ok(Some(outcome).filter(|outcome| !matches!(outcome, ClaimOutcome::Claimed(_))))
 }
 
-/// The record after the first claim of a new operation.
-fn first(request: &ClaimRequest, now: SystemTime, operation: OperationId, version: u64) -> Record {
+/// Returns the record after the first claim of a new operation.
+fn new_record(request: &ClaimRequest, now: SystemTime, operation: OperationId, version: u64) -> Record {
     Record {
         id: request.id.clone(),
         operation,
@@ -132,8 +132,8 @@ fn first(request: &ClaimRequest, now: SystemTime, operation: OperationId, versio
     }
 }
 
-/// The record after a new owner claimed an existing operation.
-fn owned(record: &Record, request: &ClaimRequest, now: SystemTime) -> Record {
+/// Returns the record after a new owner has claimed an existing operation.
+fn with_new_owner(record: &Record, request: &ClaimRequest, now: SystemTime) -> Record {
     Record {
         attempt: request.attempt,
         token: record.token + 1,
@@ -145,6 +145,7 @@ fn owned(record: &Record, request: &ClaimRequest, now: SystemTime) -> Record {
     }
 }
 
+/// Returns the record with its lease extended. A lease of zero ends the lease now.
 fn renewed(record: &Record, now: SystemTime, lease: Duration) -> Record {
     let lease_until = if lease.is_zero() { now } else { record.lease_until.max(now + lease) };
     Record { lease_until, version: record.version + 1, ..record.clone() }

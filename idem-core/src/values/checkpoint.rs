@@ -1,4 +1,5 @@
-//! Checkpoints: how far an operation has come, and until when a new owner may repeat it.
+//! Recovery points, which say how far an operation has come, and the rule for how long a new owner may repeat
+//! its work.
 
 use std::{
     fmt,
@@ -13,8 +14,8 @@ use crate::error::Invalid;
 
 /// A committed checkpoint that says how far an operation has come.
 ///
-/// The checkpoints of an operation are numbered from 1, over all its owners. A store writes a checkpoint only if its number is
-/// higher than the last one. So a late statement does not undo a later one.
+/// The checkpoints of an operation are numbered from 1, over all its owners. A store writes a checkpoint only
+/// if its number is higher than the last one. So a late statement does not undo a later one.
 ///
 /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (recovery points).
 #[derive(Clone)]
@@ -28,11 +29,13 @@ pub struct RecoveryPoint {
     prefix: Option<Arc<(Prefix, OnceLock<Bytes>)>>,
     needs_sync: bool,
     keeps_doubt: bool,
-    /// Set by the journal, so that sealing a long one need not decode it.
+    /// The operation has done nothing so far. The journal sets this flag, so that sealing a long journal need
+    /// not decode it.
     pub(crate) is_nothing_done: bool,
 }
 
-/// The start that all later checkpoints of a claim share, so that none of them has to copy it.
+/// The first bytes of a long journal, which all later checkpoints of a claim share, so that no checkpoint has
+/// to copy them.
 #[derive(Clone, Default)]
 pub(crate) struct Prefix {
     bytes: Arc<RwLock<Vec<u8>>>,
@@ -45,7 +48,7 @@ impl Prefix {
         self.stable.end
     }
 
-    /// Earlier clones keep their length, and so their content.
+    /// Appends bytes. Earlier clones keep their length, and so their content.
     pub(crate) fn extend(&mut self, more: &[u8]) {
         let mut bytes = self.bytes.write().unwrap_or_else(PoisonError::into_inner);
         debug_assert_eq!(bytes.len(), self.stable.end, "only the longest clone grows");
@@ -53,7 +56,8 @@ impl Prefix {
         self.stable.end = bytes.len();
     }
 
-    /// Returns a clone that ends with this range, and has the bytes before it confirmed.
+    /// Returns a clone that ends where this range ends, and in which the bytes before the range count as
+    /// committed.
     pub(crate) fn with_stable(&self, stable: Range<usize>) -> Self {
         Self { bytes: Arc::clone(&self.bytes), stable }
     }
@@ -75,8 +79,8 @@ impl RecoveryPoint {
     /// Creates a checkpoint with its number, its name and the data that a resumed run needs.
     ///
     /// # Errors
-    /// [`Invalid`] if the number is 0 or above `i64::MAX`; if the name is empty, has a NUL or is longer than [`Self::MAX_NAME`]
-    /// bytes; or if the data is larger than [`Self::MAX_DATA`] bytes.
+    /// [`Invalid`] if the number is 0 or above `i64::MAX`; if the name is empty, has a NUL or is longer than
+    /// [`Self::MAX_NAME`] bytes; or if the data is larger than [`Self::MAX_DATA`] bytes.
     pub fn new(checkpoint: u64, name: impl Into<String>, data: impl Into<Bytes>) -> Result<Self, Invalid> {
         let data = data.into();
         if data.len() > Self::MAX_DATA {
@@ -114,6 +118,7 @@ impl RecoveryPoint {
         })
     }
 
+    /// Puts a shared prefix before the data of this point.
     pub(crate) fn after(self, prefix: Option<&Prefix>) -> Self {
         Self { prefix: prefix.map(|prefix| Arc::new((prefix.clone(), OnceLock::new()))), ..self }
     }
@@ -123,7 +128,8 @@ impl RecoveryPoint {
     }
 
     /// Returns whether the write has to be on the disk and on synchronous standbys before it is confirmed.
-    /// Otherwise it has to get there with the next write that does, and soon without one. Not a stable interface.
+    /// Otherwise it has to get there with the next write that does, and soon without one. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn needs_sync(&self) -> bool {
         self.needs_sync
@@ -133,8 +139,8 @@ impl RecoveryPoint {
         Self { keeps_doubt, ..self }
     }
 
-    /// Returns whether a decision with this point only adds a note, so that the record may never be repeated. If a
-    /// store ignores this, a second write restores the doubt. Not a stable interface.
+    /// Returns whether a decision with this point only adds a note, so that the record may never be repeated.
+    /// If a store ignores this, a second write restores the doubt. Not a stable interface.
     #[doc(hidden)]
     pub fn keeps_doubt(&self) -> bool {
         self.keeps_doubt

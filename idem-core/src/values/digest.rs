@@ -2,8 +2,8 @@
 
 use sha2::{Digest as _, Sha256};
 
-/// Returns the first half of the SHA-256 of the prefix and the parts. Providers and consumers keep what is
-/// derived from it, so it must never change.
+/// Returns the first half of the SHA-256 of the prefix and the parts. Providers and consumers store ids that
+/// are derived from this digest, so the digest must never change.
 pub(crate) fn of_parts(prefix: &[u8], parts: &[&[u8]]) -> [u8; 16] {
     let mut digest = Sha256::new_with_prefix(prefix);
     for part in parts {

@@ -2,7 +2,8 @@
 
 use std::{borrow::Cow, error, fmt};
 
-/// No effect has a longer name. An error about such a name repeats only so many bytes of it.
+/// The maximum length of an effect's name. An error about a longer name repeats only this many bytes of the
+/// name.
 const MAX_EFFECT_NAME: usize = 255;
 
 /// Any error of the application, as a source.
@@ -55,7 +56,8 @@ impl error::Error for Invalid {}
 pub enum StoreErrorKind {
     /// The fence is not current, or the record has ended. Nothing was written. Do not retry.
     ClaimLost,
-    /// Nothing was written, because the time for a repeat of the effect is over. After the lease, the operation is in doubt.
+    /// Nothing was written, because the time for a repeat of the effect is over. After the lease, the
+    /// operation is in doubt.
     TooLate,
     /// Nothing was done. Retry.
     Unavailable,
@@ -94,7 +96,8 @@ impl StoreErrorKind {
 
 /// An error of a store.
 ///
-/// The text is in lower case, says what to do, and contains no key, body or fingerprint, and not the text of the source.
+/// The text is in lower case, says what to do, and contains no key, body or fingerprint, and not the text of
+/// the source.
 #[derive(Debug, thiserror::Error)]
 pub struct StoreError {
     kind: StoreErrorKind,
@@ -166,7 +169,8 @@ pub enum ErrorKind {
     /// Something may have been done, as when a write to the store was not confirmed in time, or the engine
     /// stopped the run. Retry with the same key.
     Unknown,
-    /// Nothing ran, because a record or a recorded result cannot be trusted. An operator has to examine the record.
+    /// Nothing ran, because a record or a recorded result cannot be trusted. An operator has to examine the
+    /// record.
     Corrupt,
     /// A call, a setting or a value is wrong. Correct the code.
     Invalid,
@@ -176,7 +180,8 @@ pub enum ErrorKind {
     TooLate,
     /// The effect was definitely not done. Retry with the same key.
     EffectNotDone,
-    /// The effect may have been done. Retry with the same key. The effect is repeated only if that is allowed.
+    /// The effect may have been done. Retry with the same key. The effect is repeated only if that is
+    /// allowed.
     EffectUnknown,
 }
 
@@ -197,12 +202,13 @@ impl Error {
         Self { kind, message: message.into(), source: None, effect: None, is_reported: false }
     }
 
-    /// Names the effect, unless the error is about another one.
+    /// Adds the name of the effect, unless the error already names an effect.
     pub(crate) fn in_effect(mut self, name: &str) -> Self {
         self.effect.get_or_insert_with(|| name[..name.floor_char_boundary(MAX_EFFECT_NAME)].into());
         self
     }
 
+    /// Notes that the engine logs this error.
     pub(crate) fn reported(self) -> Self {
         Self { is_reported: true, ..self }
     }

@@ -1,4 +1,5 @@
-//! Fingerprints, which tell whether two requests are the same. During a rolling deployment, a request can have several.
+//! Fingerprints, which tell whether two requests are the same. During a rolling deployment, a request can
+//! have several.
 
 use std::fmt;
 
@@ -10,11 +11,12 @@ pub use builder::FingerprintBuilder;
 
 /// A version byte and a SHA-256 digest of 32 bytes. Two requests with the same fingerprint are the same.
 ///
-/// The version names the rules for the digest: the normal forms and the layout of the hashed bytes. The rules of a version never
-/// change; a change is a new version. Fingerprints of two versions cannot be compared, so they are not different either: see
-/// [`Comparison::NotComparable`].
+/// The version names the rules for the digest: the normal forms and the layout of the hashed bytes. The rules
+/// of a version never change; a change is a new version. Fingerprints of two versions cannot be compared, so
+/// they are not different either: see [`Comparison::NotComparable`].
 ///
-/// Create it with [`Fingerprint::of`]. `Debug` shows only the version, because the digest of a short body reveals the body.
+/// Create it with [`Fingerprint::of`]. `Debug` shows only the version, because the digest of a short body
+/// reveals the body.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Fingerprint {
     version: u8,
@@ -22,8 +24,9 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Starts the fingerprint of a request. `kind` is the type of the request, such as `"http"` or `"queue payouts"`. Requests of
-    /// two kinds never have the same fingerprint, even if their parts are equal.
+    /// Starts the fingerprint of a request. `kind` is the type of the request, such as `"http"` or
+    /// `"queue payouts"`. Requests of two kinds never have the same fingerprint, even if their parts are
+    /// equal.
     pub fn of(kind: &str) -> FingerprintBuilder {
         FingerprintBuilder::new(kind)
     }
@@ -37,8 +40,8 @@ impl Fingerprint {
         bytes
     }
 
-    /// Creates a fingerprint from the bytes of [`to_bytes`](Self::to_bytes). Any 33 bytes are valid. An unknown version is kept
-    /// and compares as [`Comparison::NotComparable`].
+    /// Creates a fingerprint from the bytes of [`to_bytes`](Self::to_bytes). Any 33 bytes are valid. An
+    /// unknown version is kept and compares as [`Comparison::NotComparable`].
     pub fn from_bytes([version, digest @ ..]: [u8; 33]) -> Self {
         Self { version, digest }
     }
@@ -57,9 +60,10 @@ impl fmt::Debug for Fingerprint {
 
 /// The fingerprints of one request, one for each version of the rules that an existing record may have.
 ///
-/// A new record gets the [`current`](Self::current) fingerprint. An old record is compared with the fingerprint of *its own*
-/// version. So a deployment that changes the rules does not turn legitimate retries into mismatches. First deploy the new version
-/// to all readers, and then let the first process write it. Old processes get [`Comparison::NotComparable`] for its records.
+/// A new record gets the [`current`](Self::current) fingerprint. An old record is compared with the
+/// fingerprint of *its own* version. So a deployment that changes the rules does not turn legitimate retries
+/// into mismatches. First deploy the new version to all readers, and then let the first process write it. Old
+/// processes get [`Comparison::NotComparable`] for its records.
 ///
 /// # Examples
 ///
@@ -84,8 +88,8 @@ impl Fingerprints {
         Self { current, older: Vec::new() }
     }
 
-    /// Also accepts records with this fingerprint. Use it for an older version of the rules, and for an older pepper or an older
-    /// rule of your own.
+    /// Also accepts records with this fingerprint. Use it for an older version of the rules, and for an older
+    /// pepper or an older rule of your own.
     #[must_use]
     pub fn accept(mut self, older: Fingerprint) -> Self {
         if !self.accepts(older) {
@@ -99,7 +103,8 @@ impl Fingerprints {
         self.current
     }
 
-    /// Returns all fingerprints: the current one, and then the older ones in the order in which they were added.
+    /// Returns all fingerprints: the current one, and then the older ones in the order in which they were
+    /// added.
     pub fn iter(&self) -> impl Iterator<Item = Fingerprint> {
         std::iter::once(self.current).chain(self.older.iter().copied())
     }
@@ -113,7 +118,8 @@ impl Fingerprints {
         if own.any(|own| own == recorded) { Comparison::Same } else { Comparison::Different }
     }
 
-    /// Returns whether the record belongs to this request: [`compare`](Self::compare) returns [`Comparison::Same`].
+    /// Returns whether the record belongs to this request: [`compare`](Self::compare) returns
+    /// [`Comparison::Same`].
     pub fn accepts(&self, recorded: Fingerprint) -> bool {
         self.compare(recorded) == Comparison::Same
     }

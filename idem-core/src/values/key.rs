@@ -13,25 +13,29 @@ use crate::{error::Invalid, values::digest};
 /// A scope is text of 1 to [`Scope::MAX`] bytes without NUL, and half of the primary key. There is no
 /// default, because with a shared scope one caller could read the stored response of another.
 ///
-/// Use a *stable* identity, such as an account id, and not a credential that may be rotated between two retries. If the client
-/// chooses a value, such as a header or an address, use it only together with that identity.
+/// Use a *stable* identity, such as an account id, and not a credential that may be rotated between two
+/// retries. If the client chooses a value, such as a header or an address, use it only together with that
+/// identity.
 ///
 /// **Source:** draft-ietf-httpapi-idempotency-key-header, section 5 (composite key).
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Scope(Arc<str>);
 
 impl Scope {
-    /// The longest scope, in bytes. With the longest key, it stays well under the limit of 2,704 bytes for a btree entry.
+    /// The longest scope, in bytes. With the longest key, it stays well under the limit of 2,704 bytes for a
+    /// btree entry.
     pub const MAX: usize = 1024;
 
     /// Creates the scope of an account id: text, a number or a UUID. Use a tuple for several parts:
     /// `(account, "POST", "/charges")`.
     ///
-    /// The value is read through `Serialize`, because `Display` may shorten it: many wallets appear as `0x0707…0707`. A struct or
-    /// a map is refused, because it may have a value that changes between two retries, such as the expiry of a token.
+    /// The value is read through `Serialize`, because `Display` may shorten it: many wallets appear as
+    /// `0x0707…0707`. A struct or a map is refused, because it may have a value that changes between two
+    /// retries, such as the expiry of a token.
     ///
     /// # Errors
-    /// [`Invalid`] if a part is missing, empty or of another type, or if the text is above [`Scope::MAX`] bytes or has a NUL.
+    /// [`Invalid`] if a part is missing, empty or of another type, or if the text is above [`Scope::MAX`]
+    /// bytes or has a NUL.
     pub fn new(account: impl Serialize) -> Result<Self, Invalid> {
         let json = serde_json::to_string(&account).unwrap_or_default();
         let text = match serde_json::from_str(&json) {
@@ -73,8 +77,8 @@ impl fmt::Debug for Scope {
 
 /// The key that the client sends: 1 to 255 visible ASCII characters.
 ///
-/// The key is the decoded text of the header. Keys are compared byte for byte, without trimming, case folding or normalisation. A
-/// space counts as visible, because the string format of the header allows it.
+/// The key is the decoded text of the header. Keys are compared byte for byte, without trimming, case folding
+/// or normalisation. A space counts as visible, because the string format of the header allows it.
 ///
 /// **Source:** draft-ietf-httpapi-idempotency-key-header, section 2.1; RFC 9651, section 3.3.3.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -95,8 +99,9 @@ impl Key {
 
     /// Makes a key of any text or bytes: their SHA-256 as 64 hex digits.
     ///
-    /// Use it for the ids of messages and files, which may be longer than 255 characters or have other characters than a key.
-    /// The key of an HTTP request is not stored as a digest: use [`new`](Self::new) to find its record.
+    /// Use it for the ids of messages and files, which may be longer than 255 characters or have other
+    /// characters than a key. The key of an HTTP request is not stored as a digest: use [`new`](Self::new) to
+    /// find its record.
     ///
     /// ```
     /// use idem_core::store::Key;
@@ -144,7 +149,7 @@ pub struct KeyId {
 }
 
 impl KeyId {
-    /// What a sealed value of this record is bound to.
+    /// Returns the associated data that a sealed value of this record is bound to.
     pub(crate) fn context(&self, field: &'static str) -> [&[u8]; 3] {
         [field, self.scope().as_str(), self.key().as_str()].map(str::as_bytes)
     }

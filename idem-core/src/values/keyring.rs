@@ -1,7 +1,7 @@
 //! The keys of encryption, and the form of one sealed value.
 //!
-//! A sealed value is [`MAGIC`], the version 1, the id of its key, and the output of AES-SIV. All that precedes
-//! that output is authenticated, and so is the context, which names the field and its record.
+//! A sealed value is [`MAGIC`], the version 1, the id of its key, and the output of AES-SIV. All that
+//! precedes that output is authenticated, and so is the context, which names the field and its record.
 
 #[cfg_attr(not(feature = "encryption"), path = "keyring/no_key.rs")]
 mod key;
@@ -16,16 +16,17 @@ use key::Key;
 pub(crate) const MAGIC: &[u8] = b"\xffidem";
 const VERSION: u8 = 1;
 const HEADER: usize = MAGIC.len() + 1 + 4;
-/// The bytes that sealing adds. They begin each sealed value, and end with its tag.
+/// The number of bytes that sealing adds: the header and the authentication tag, which together begin each
+/// sealed value.
 pub(crate) const OVERHEAD: usize = HEADER + 16;
 
 /// The keys that seal and open stored content. The first key writes, and all keys read.
 ///
-/// Creating one needs the feature `encryption`. Clones share the keys, which are zeroed when the last clone is
-/// dropped. `Debug` shows only their ids.
+/// Creating one needs the feature `encryption`. Clones share the keys, which are zeroed when the last clone
+/// is dropped. `Debug` shows only their ids.
 ///
-/// As text, a keyring is a list of keys of 64 hex digits, separated by commas or white space. The list may also
-/// have the word [`read-only`](Self::read_only) or [`strict`](Self::strict), and `#` begins a comment.
+/// As text, a keyring is a list of keys of 64 hex digits, separated by commas or white space. The list may
+/// also have the word [`read-only`](Self::read_only) or [`strict`](Self::strict), and `#` begins a comment.
 ///
 /// ```
 /// # #[cfg(feature = "encryption")] {
@@ -86,10 +87,11 @@ impl Keyring {
         once(&self.first).chain(&self.others)
     }
 
-    /// The same input gives the same bytes, so that a store recognises a repeated write.
+    /// Encrypts with the first key. The same input gives the same bytes, so that a store recognises a
+    /// repeated write.
     pub(crate) fn seal(&self, context: &[&[u8]], plain: &[u8]) -> Vec<u8> {
         let header = [MAGIC, &[VERSION], &self.first.id()].concat();
-        let sealed = self.first.seal(&associated(&header, context), plain);
+        let sealed = self.first.seal(&associated_data(&header, context), plain);
         [header, sealed].concat()
     }
 
@@ -106,10 +108,11 @@ impl Keyring {
             return Err(Unopened::NoKey(value()));
         }
         let is_known = header.strip_prefix(MAGIC).and_then(<[u8]>::first) == Some(&VERSION);
-        let plain = keys.find_map(|key| key.open(&associated(header, context), rest));
+        let plain = keys.find_map(|key| key.open(&associated_data(header, context), rest));
         plain.filter(|_| is_known).ok_or_else(|| Unopened::Changed(value()))
     }
 
+    /// Refuses a plain value in this field if the keyring is strict.
     pub(crate) fn allow_plain(&self, field: &'static str) -> Result<(), Unopened> {
         if self.is_strict() { Err(Unopened::Plain(field)) } else { Ok(()) }
     }
@@ -124,8 +127,9 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// One item, because each item of associated data costs the cipher a MAC of its own.
-fn associated(header: &[u8], context: &[&[u8]]) -> Vec<u8> {
+/// Joins the header and the context into one item, because each item of associated data costs the cipher a
+/// MAC of its own.
+fn associated_data(header: &[u8], context: &[&[u8]]) -> Vec<u8> {
     let mut data = Vec::with_capacity(context.iter().fold(header.len(), |sum, item| sum + 4 + item.len()));
     data.extend_from_slice(header);
     for item in context {
@@ -162,7 +166,7 @@ impl fmt::Display for SealedValue {
     }
 }
 
-/// Why a value cannot be used.
+/// Why a stored value cannot be opened, or must not be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unopened {
     #[error("{0}, which this process does not have")]
@@ -174,6 +178,7 @@ pub(crate) enum Unopened {
 }
 
 impl Unopened {
+    /// Returns the error of the store's method `call`.
     pub(crate) fn at(self, call: &'static str) -> StoreError {
         StoreError::new(StoreErrorKind::Corrupt, call).because(self.to_string())
     }

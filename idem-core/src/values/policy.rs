@@ -18,7 +18,7 @@ const MIN_ENGINE_LEASE: Duration = Duration::from_millis(300);
 ///
 /// let policy = Policy::default().lease(Duration::from_secs(30)).retention(Duration::from_hours(48));
 /// assert!(policy.check().is_ok());
-/// assert!(policy.retention(Duration::from_secs(1)).check().is_err(), "shorter than a lease and its settling");
+/// assert!(policy.retention(Duration::from_secs(1)).check().is_err(), "below lease + settle_within");
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
@@ -34,7 +34,8 @@ pub struct Policy {
     pub(crate) max_result: usize,
 }
 
-/// Policies with the same limits are equal, however they came about.
+/// Whether a setting was set explicitly. All values compare as equal, so that policies with the same limits
+/// are equal however they were built.
 #[derive(Clone, Copy, Debug, Eq)]
 struct WasSet(bool);
 
@@ -64,16 +65,19 @@ impl Default for Policy {
 impl Policy {
     /// The default lease: above the 99th percentile of most handlers, and short enough for a client to wait.
     pub const LEASE: Duration = Duration::from_secs(90);
-    /// The default retention of a record, counted from the end of its operation. Legitimate retries arrive within this time.
+    /// The default retention of a record, counted from the end of its operation. Legitimate retries arrive
+    /// within this time.
     pub const RETENTION: Duration = Duration::from_hours(24);
     /// The default time for which a run renews its lease. A handler that hangs must not hold its key forever.
     pub const MAX_EXECUTION: Duration = Duration::from_mins(15);
-    /// The default time for which a write with an unknown outcome is sent again. Then the caller gets `Unknown`.
+    /// The default time for which a write with an unknown outcome is sent again. Then the caller gets
+    /// `Unknown`.
     pub const SETTLE_WITHIN: Duration = Duration::from_secs(10);
     /// The default time within which a call to a provider has to start, counted from the moment when its
     /// start record was sent.
     pub const CALL_WITHIN: Duration = Duration::from_secs(10);
-    /// The default for the longest time from the start of a call to its arrival, which is longer than most HTTP timeouts.
+    /// The default for the longest time from the start of a call to its arrival, which is longer than most
+    /// HTTP timeouts.
     pub const PROVIDER_MAX_DELAY: Duration = Duration::from_mins(1);
     /// The default size limit of a stored response, in bytes of body and headers.
     pub const MAX_RESPONSE: usize = 1 << 20;
@@ -82,8 +86,8 @@ impl Policy {
     /// The default size limit of one result, in bytes of JSON.
     pub const MAX_RESULT: usize = 256 << 10;
 
-    /// Sets how long a claim holds without a renewal. The default is [`Self::LEASE`], the minimum 300 ms. A renewal follows after each
-    /// third of the lease.
+    /// Sets how long a claim holds without a renewal. The default is [`Self::LEASE`], the minimum 300 ms. A
+    /// renewal follows after each third of the lease.
     #[must_use]
     pub const fn lease(mut self, lease: Duration) -> Self {
         self.lease = lease;
@@ -106,7 +110,8 @@ impl Policy {
         if self.has_retention.0 { self } else { self.retention(retention) }
     }
 
-    /// Sets how long a run renews its lease. The default is [`Self::MAX_EXECUTION`]. After this time `Operation::lost` returns.
+    /// Sets how long a run renews its lease. The default is [`Self::MAX_EXECUTION`]. After this time
+    /// `Operation::lost` returns.
     #[must_use]
     pub const fn max_execution(mut self, max_execution: Duration) -> Self {
         self.max_execution = max_execution;
@@ -130,9 +135,11 @@ impl Policy {
         self
     }
 
-    /// Sets the longest time between the start of a call and its arrival at the provider. The default is [`Self::PROVIDER_MAX_DELAY`].
+    /// Sets the longest time between the start of a call and its arrival at the provider. The default is
+    /// [`Self::PROVIDER_MAX_DELAY`].
     ///
-    /// With this time, the engine ensures that the last repeat of a call still arrives within the window of the provider.
+    /// With this time, the engine ensures that the last repeat of a call still arrives within the window of
+    /// the provider.
     #[must_use]
     pub const fn provider_max_delay(mut self, provider_max_delay: Duration) -> Self {
         self.provider_max_delay = provider_max_delay;
@@ -216,7 +223,7 @@ impl Policy {
         self.retention
     }
 
-    /// The last part of a provider's window, in which no call may start.
+    /// Returns the length of the last part of a provider's window, in which no call may start.
     pub(crate) fn margin(&self) -> Duration {
         self.call_within.saturating_add(self.provider_max_delay)
     }

@@ -6,9 +6,10 @@ use crate::{Fingerprint, KeyId, values::digest};
 
 /// The idempotency key for the provider of an effect. Every repeat of the effect uses the same key.
 ///
-/// The key is derived from the scope, the key, the fingerprint of the record and the name of the effect. A takeover changes none
-/// of them. So the provider recognises a repeat even if the record was lost, as long as the version of the fingerprint is the
-/// same. Only an operator's decision can [give a new key](crate::admin::Doubt::needs_new_key).
+/// The key is derived from the scope, the key, the fingerprint of the record and the name of the effect. A
+/// takeover changes none of them. So the provider recognises a repeat even if the record was lost, as long as
+/// the version of the fingerprint is the same. Only an operator's decision can
+/// [give a new key](crate::admin::Doubt::needs_new_key).
 #[derive(Clone)]
 pub struct ProviderKey {
     bytes: [u8; 16],
@@ -16,7 +17,8 @@ pub struct ProviderKey {
 }
 
 impl ProviderKey {
-    /// `fingerprint` has to be the record's and not one that this process computed.
+    /// Derives the key. `fingerprint` has to be the record's, and not one that this process computed.
+    /// `renewals` is how often an operator has given the effect a new key.
     pub(crate) fn new(id: &KeyId, fingerprint: Fingerprint, effect: &str, renewals: u32) -> Self {
         let (scope, key, fingerprint) = (id.scope().as_str(), id.key().as_str(), fingerprint.to_bytes());
         let number = renewals.to_be_bytes();
@@ -32,8 +34,8 @@ impl ProviderKey {
     /// Returns whether an earlier call with this key may have happened. Only the key that the closure of an
     /// effect gets can say so.
     ///
-    /// Providers refuse many requests before they look at the key. Such a refusal is final for a first call, and
-    /// says nothing about an earlier one:
+    /// Providers refuse many requests before they look at the key. Such a refusal is final for a first call,
+    /// and says nothing about an earlier one:
     ///
     /// ```
     /// use idem_core::{Fault, engine::ProviderKey};
@@ -58,7 +60,8 @@ impl ProviderKey {
         format!("{:032x}", u128::from_be_bytes(self.bytes))
     }
 
-    /// Returns the key as a UUID of version 8, for providers that need one: 36 characters, with 122 of the 128 bits.
+    /// Returns the key as a UUID of version 8, for providers that need one: 36 characters, with 122 of the
+    /// 128 bits.
     pub fn uuid(&self) -> String {
         uuid::Builder::from_custom_bytes(self.bytes).into_uuid().to_string()
     }

@@ -1,4 +1,4 @@
-//! The stored form of an answer.
+//! The stored form of a response.
 
 mod sealed;
 
@@ -27,11 +27,12 @@ pub struct StoredResponse {
 
 /// The version byte in the output of [`StoredResponse::encode_headers`].
 const HEADERS_V1: u8 = 1;
-/// The version byte that precedes a sealed answer.
+/// The version byte that precedes a sealed response.
 const HEADERS_SEALED: u8 = 2;
 
-/// The headers that are never stored, even if they are configured. In this order: connection and framing (RFC 9110, section
-/// 7.6.1; the length is counted again), time and path of one exchange, credentials and challenges, ids of one request.
+/// The headers that are never stored, even if they are configured. In this order: connection and framing (RFC
+/// 9110, section 7.6.1; the length is counted again), time and path of one exchange, credentials and
+/// challenges, ids of one request.
 const DENIED: &str = "connection content-length keep-alive proxy-connection te trailer transfer-encoding upgrade \
     age date retry-after server via \
     authentication-info authorization proxy-authenticate proxy-authentication-info proxy-authorization \
@@ -42,10 +43,11 @@ const DENIED: &str = "connection content-length keep-alive proxy-connection te t
 const DENIED_PREFIXES: [&str; 4] = ["access-control-", "ratelimit", "x-ratelimit", "x-rate-limit"];
 
 impl StoredResponse {
-    /// Returns whether a header is never stored, because it belongs to one exchange or one caller, such as `Set-Cookie` or `Date`.
+    /// Returns whether a header is never stored, because it belongs to one exchange or one caller, such as
+    /// `Set-Cookie` or `Date`.
     ///
-    /// The exception is a header that its status needs: the challenge of a 401, 403 or 407, `Upgrade` in a 426,
-    /// and `Retry-After` in a 202 or a redirect.
+    /// The exception is a header that its status needs: the challenge of a 401, 403 or 407, `Upgrade` in a
+    /// 426, and `Retry-After` in a 202 or a redirect.
     pub fn never_stores(name: &str) -> bool {
         DENIED.split(' ').any(|denied| denied == name)
             || DENIED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
@@ -100,7 +102,8 @@ impl StoredResponse {
         self
     }
 
-    /// Checks that HTTP allows each header line: the name is a token, and the value has no control characters except tab.
+    /// Checks that HTTP allows each header line: the name is a token, and the value has no control characters
+    /// except tab.
     ///
     /// **Source:** RFC 9110, sections 5.5 and 5.6.2.
     pub(crate) fn check_headers(&self) -> Result<(), Invalid> {
@@ -148,7 +151,8 @@ impl StoredResponse {
         )
     }
 
-    /// The answer of a tombstone whose operation had failed after a repeatable call. Not a stable interface.
+    /// The response of a tombstone whose operation had failed after a repeatable call. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn expired_unfinished() -> Self {
         Self::expired().header("idem-unfinished", "true")
@@ -182,9 +186,9 @@ impl StoredResponse {
     pub fn decode<T: DeserializeOwned>(&self) -> Result<T, Error> {
         serde_json::from_slice(&self.body).map_err(|error| {
             // The text of serde's error may quote the body.
-            let place =
+            let position =
                 format!("{:?} error at line {}, column {}", error.classify(), error.line(), error.column());
-            Error::new(ErrorKind::Corrupt, "the stored response does not decode").with_source(place)
+            Error::new(ErrorKind::Corrupt, "the stored response does not decode").with_source(position)
         })
     }
 
@@ -193,7 +197,8 @@ impl StoredResponse {
         self.headers.iter().fold(self.body.len(), |sum, (name, value)| sum + name.len() + value.len())
     }
 
-    /// Encodes the header lines for one column of a store: a version byte, then names and values with a length prefix.
+    /// Encodes the header lines for one column of a store: a version byte, then names and values with a
+    /// length prefix.
     ///
     /// An [encrypted](crate::encryption) response has another version, and all of it is in this column.
     pub fn encode_headers(&self) -> Bytes {
@@ -215,8 +220,8 @@ impl StoredResponse {
     /// Builds a response from the columns of a store, as the reverse of [`StoredResponse::encode_headers`].
     ///
     /// # Errors
-    /// [`Invalid`] if the status is out of range, or if the headers are incomplete or of an unknown version. A store returns
-    /// `Corrupt` then.
+    /// [`Invalid`] if the status is out of range, or if the headers are incomplete or of an unknown version.
+    /// A store returns `Corrupt` then.
     pub fn from_columns(
         status: u16,
         headers: impl Into<Bytes>,
@@ -286,9 +291,9 @@ mod tests {
 
     #[test]
     fn no_body_empty_body_and_null_differ() {
-        let answers = [(204, ""), (200, ""), (200, "null")]
+        let responses = [(204, ""), (200, ""), (200, "null")]
             .map(|(status, body)| StoredResponse::new(status, body).expect("valid"));
-        assert!(answers[0] != answers[1] && answers[1] != answers[2] && answers[0] != answers[2]);
+        assert!(responses[0] != responses[1] && responses[1] != responses[2] && responses[0] != responses[2]);
     }
 
     #[test]
@@ -298,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_does_not_decode_is_not_quoted() {
+    fn a_response_that_does_not_decode_is_not_quoted() {
         let error = StoredResponse::json(200, "secret").expect("valid").decode::<u8>().expect_err("a text");
         let shown = format!("{error:?}");
         assert!(!shown.contains("secret") && shown.contains("column 8"), "{shown}");
@@ -329,8 +334,8 @@ mod tests {
         let one = StoredResponse::json(200, "").expect("valid");
         let three = one.clone().header("link", "</a>; rel=next").header("etag", "");
         crate::fuzz::run("stored headers", &[&one.encode_headers(), &three.encode_headers()], |block| {
-            let Ok(answer) = StoredResponse::from_columns(200, block.to_vec(), "") else { return false };
-            assert_eq!(answer.encode_headers(), block);
+            let Ok(response) = StoredResponse::from_columns(200, block.to_vec(), "") else { return false };
+            assert_eq!(response.encode_headers(), block);
             true
         });
     }

@@ -31,7 +31,7 @@ pub fn set_propagator(propagator: impl Propagator) -> Result<(), Invalid> {
     PROPAGATOR.set(Box::new(propagator)).map_err(|_| Invalid::new("the propagator", "set only once"))
 }
 
-/// A place in a trace: the values of the headers `traceparent` and `tracestate`.
+/// A position in a trace: the values of the headers `traceparent` and `tracestate`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceContext {
     parent: String,
@@ -39,8 +39,9 @@ pub struct TraceContext {
 }
 
 impl TraceContext {
-    /// Returns `None` if `traceparent` is malformed. `tracestate` may be empty. It is left out unless its entries
-    /// are printable ASCII. Above 512 bytes it loses its entries of more than 128 bytes, and then the last ones.
+    /// Returns `None` if `traceparent` is malformed. `tracestate` may be empty. It is left out unless its
+    /// entries are printable ASCII. Above 512 bytes it loses its entries of more than 128 bytes, and then the
+    /// last ones.
     pub fn parse(traceparent: &str, tracestate: &str) -> Option<Self> {
         let mut fields = traceparent.split('-');
         let is_hex = |field: &str| field.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
@@ -53,7 +54,7 @@ impl TraceContext {
         }
         // Only the flags "sampled" and "random" are defined.
         let flags = u8::from_str_radix(flags, 16).ok()? & 3;
-        Some(Self { parent: format!("00-{trace}-{span}-{flags:02x}"), state: state(tracestate) })
+        Some(Self { parent: format!("00-{trace}-{span}-{flags:02x}"), state: trimmed_state(tracestate) })
     }
 
     /// Returns the context of the current span, or `None` without a [propagator](set_propagator) or a trace.
@@ -76,7 +77,7 @@ impl TraceContext {
     }
 }
 
-fn state(header: &str) -> String {
+fn trimmed_state(header: &str) -> String {
     let entries = header.split(',').map(|entry| entry.trim_matches([' ', '\t']));
     let mut entries: Vec<_> = entries.filter(|entry| !entry.is_empty()).collect();
     if !entries.iter().flat_map(|entry| entry.bytes()).all(|byte| matches!(byte, b' '..=b'~')) {

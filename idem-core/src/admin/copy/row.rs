@@ -83,8 +83,8 @@ pub struct StoredMessage {
     pub headers: Bytes,
     /// The payload.
     pub payload: Bytes,
-    /// When it was added. A delayed job must have [its time](crate::outbox::Message::not_before) here, or a copy of
-    /// it can run early.
+    /// When the message was added. A delayed job must have [its time](crate::outbox::Message::not_before)
+    /// here, or a copy of the job can run early.
     pub created_at: SystemTime,
     /// When a relay may claim it.
     pub due_at: SystemTime,
@@ -135,11 +135,11 @@ impl Row {
     pub fn size(&self) -> usize {
         match self {
             Self::Record(record) => {
-                let answer = match &record.state {
+                let response_size = match &record.state {
                     State::Completed { response, .. } => response.size(),
                     State::InProgress | State::Failed { .. } => 0,
                 };
-                answer
+                response_size
                     + record.point.as_ref().map_or(0, |point| point.data().len())
                     + record.request.as_ref().map_or(0, |request| request.data().len())
             }
@@ -158,8 +158,9 @@ impl Row {
         }
     }
 
-    /// The place in the order of a table. Only the messages of one queue share a place.
-    pub(super) fn place(&self, table: Table) -> (&[u8], &[u8]) {
+    /// Returns the key by which the table sorts this row. Only the messages of one order key share a sort
+    /// key.
+    pub(super) fn sort_key(&self, table: Table) -> (&[u8], &[u8]) {
         match (self, table) {
             (Self::Message(it), Table::Queues) => {
                 (it.order_key.as_deref().unwrap_or_default().as_bytes(), &[])
@@ -169,7 +170,8 @@ impl Row {
         }
     }
 
-    /// A dead letter counts, since an operator may retry it.
+    /// Returns whether the row is an operation in progress or an unpublished message. A dead letter counts,
+    /// because an operator may retry it.
     pub(super) fn is_unfinished(&self) -> bool {
         match self {
             Self::Record(record) => matches!(record.state, State::InProgress),
@@ -178,17 +180,19 @@ impl Row {
         }
     }
 
-    /// Whether two rows at the same place stand for the same thing.
+    /// Returns whether two rows with the same sort key stand for the same thing. Only messages can differ.
     pub(super) fn has_id_of(&self, other: &Self) -> bool {
         !matches!((self, other), (Self::Message(one), Self::Message(other)) if one.id != other.id)
     }
 
+    /// Returns whether two rows are equal, apart from what each store may number or sort in its own way.
     pub(super) fn has_content_of(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Message(one), Self::Message(other)) => {
                 StoredMessage { position: other.position, ..StoredMessage::clone(one) } == **other
             }
-            // One store lists them by their time, and another as they were made. A clock may have gone back.
+            // The order is ignored. One store lists decisions by their time and another in the order of
+            // writing, and the two differ if a clock has gone back.
             (Self::Decisions(_, one), Self::Decisions(_, other)) => {
                 one.len() == other.len() && one.iter().all(|it| other.contains(it))
             }

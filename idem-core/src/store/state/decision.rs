@@ -16,11 +16,12 @@ use crate::{
 pub enum Decision {
     /// The operation ended with this response.
     Complete(StoredResponse),
-    /// The operation has done nothing. The record becomes `failed`, and the next claim starts from the beginning.
+    /// The operation has done nothing. The record becomes `failed`, and the next claim starts from the
+    /// beginning.
     ///
-    /// Ask other systems only after the lease has been over for longer than a call can take, because a late call may still
-    /// arrive. The decision is refused if a step or a named effect is recorded or open, because the next run would repeat it. Use
-    /// [`Doubt`](crate::admin::Doubt) then.
+    /// Ask other systems only after the lease has been over for longer than a call can take, because a late
+    /// call may still arrive. The decision is refused if a step or a named effect is recorded or open,
+    /// because the next run would repeat it. Use [`Doubt`](crate::admin::Doubt) then.
     NotDone,
     /// The next claim resumes the operation from this point, whose number is one above the last checkpoint of
     /// the record.
@@ -56,7 +57,8 @@ impl Decided {
     /// Creates an entry. `by` names an operator or a program. `reason` gives the evidence for the decision.
     ///
     /// # Errors
-    /// [`Invalid`] if a text is empty, contains a NUL, or is longer than [`Self::MAX_BY`] or [`Self::MAX_REASON`] bytes.
+    /// [`Invalid`] if a text is empty, contains a NUL, or is longer than [`Self::MAX_BY`] or
+    /// [`Self::MAX_REASON`] bytes.
     pub fn new(by: impl Into<String>, reason: impl Into<String>) -> Result<Self, Invalid> {
         let (by, reason) = (by.into(), reason.into());
         let is_text = |text: &str, most| (1..=most).contains(&text.len()) && !text.contains('\0');

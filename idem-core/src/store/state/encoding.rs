@@ -1,4 +1,4 @@
-//! A whole record as one value. `docs/reference/formats.md` has the layout.
+//! Encodes a whole record as one value. `docs/reference/formats.md` has the layout.
 
 use std::time::{Duration, SystemTime};
 
@@ -136,7 +136,7 @@ fn put_bytes(out: &mut Vec<u8>, bytes: impl AsRef<[u8]>) {
     out.put_slice(bytes.as_ref());
 }
 
-/// Whole seconds since 1970, rounded down, and the nanoseconds after them.
+/// Writes the whole seconds since 1970, rounded down, and the nanoseconds after them.
 fn put_time(out: &mut Vec<u8>, time: SystemTime) {
     let (seconds, nanos) = match time.duration_since(SystemTime::UNIX_EPOCH) {
         Ok(after) => (0_i64.saturating_add_unsigned(after.as_secs()), after.subsec_nanos()),
@@ -176,7 +176,7 @@ impl<'a> Reader<'a> {
         self.0.split_off(..N)?.try_into().ok()
     }
 
-    /// The state functions add to a counter, which must not overflow.
+    /// Reads a counter of at most `i64::MAX`, so that the state functions can add to it without an overflow.
     fn counter(&mut self) -> Option<u64> {
         self.0.try_get_i64().ok()?.try_into().ok()
     }
@@ -258,7 +258,7 @@ mod tests {
         crate::fuzz::run("records", &[&running.encode(), &completed.encode(), &sealed.encode()], |bytes| {
             let Ok(record) = Record::decode(bytes) else { return false };
             if matches!(&record.state, State::Completed { response, .. } if response.envelope().is_some()) {
-                // The status and the body beside a sealed answer are placeholders, which a reader drops.
+                // The status and the body beside a sealed response are placeholders, which a reader drops.
                 assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
             } else {
                 assert_eq!(record.encode(), bytes);

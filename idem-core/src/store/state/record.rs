@@ -28,8 +28,8 @@ pub struct Record {
     pub state: State,
     /// A counter that every write of the record increments, renewals too.
     ///
-    /// The version starts at 1 again after a sweep. So a compare-and-swap has to compare both [`operation`](Self::operation) and
-    /// `version`, or a version of the database that never repeats.
+    /// The version starts at 1 again after a sweep. So a compare-and-swap has to compare both
+    /// [`operation`](Self::operation) and `version`, or a version of the database that never repeats.
     pub version: u64,
     /// The number of the last checkpoint of this operation, over all its owners, or 0 before the first.
     pub checkpoint: u64,
@@ -115,12 +115,13 @@ impl Record {
         request.or_else(recorded)
     }
 
-    /// Lists the values that are [sealed](crate::encryption). A store with their keys has opened them already.
+    /// Lists the values that are [sealed](crate::encryption). A store with their keys has opened them
+    /// already.
     pub fn sealed(&self) -> Vec<SealedValue> {
-        let answer =
+        let response =
             if let State::Completed { response, .. } = &self.state { response.sealed_answer() } else { None };
         let journal = self.point.as_ref().and_then(|point| encrypted::sealed(point.data()));
-        [answer, journal, self.request.as_ref().and_then(StoredRequest::sealed)]
+        [response, journal, self.request.as_ref().and_then(StoredRequest::sealed)]
             .into_iter()
             .flatten()
             .collect()
@@ -140,23 +141,26 @@ impl Record {
         (renewals.saturating_sub(1000)..renewals).map(key).collect()
     }
 
+    /// Returns how often an operator has given this effect a new provider key.
     fn renewals(&self, effect: &str) -> u32 {
         let point = self.point.as_ref().filter(|point| point.data().starts_with(VERSION_4));
         point.and_then(|_| self.journal().ok()).map_or(0, |journal| journal.renewals(effect))
     }
 
-    /// Returns every key that a call may have been given, also those that were replaced. Not a stable interface.
+    /// Returns every key that a call may have been given, also those that were replaced. Not a stable
+    /// interface.
     #[doc(hidden)]
     pub fn provider_keys(&self) -> Vec<ProviderKey> {
         let journal = self.journal().unwrap_or_default();
-        // The limit is for a number that somebody has edited.
+        // The limit of 1,000 guards against a count of renewals that somebody has edited.
         let keys = journal
             .entries()
             .flat_map(|it| (it.key.saturating_sub(1000)..=it.key).map(|nth| (&it.name, nth)));
         keys.map(|(name, nth)| ProviderKey::new(&self.id, self.fingerprint, name, nth)).collect()
     }
 
-    /// At least the retention that the route has chosen.
+    /// Returns a span that is at least the retention that the route has chosen. The record does not store
+    /// that retention.
     pub(crate) fn retention(&self) -> Duration {
         self.expires_at.duration_since(self.created_at).unwrap_or_default().min(MAX_SPAN)
     }
@@ -180,12 +184,14 @@ impl Record {
         self.is_stuck(now) && !self.repeat_until.allows(now)
     }
 
-    /// Returns whether the operation has ended and its retention is over. Then a sweep may delete it, and a claim replaces it.
+    /// Returns whether the operation has ended and its retention is over. Then a sweep may delete it, and a
+    /// claim replaces it.
     pub fn is_expired(&self, now: SystemTime) -> bool {
         self.state.ended_at().is_some() && now >= self.expires_at
     }
 
-    /// Returns when the doubt began: at the end of the lease, or at the end of the time for a repeat if that is later.
+    /// Returns when the doubt began: at the end of the lease, or at the end of the time for a repeat if that
+    /// is later.
     pub fn in_doubt_since(&self) -> SystemTime {
         match self.repeat_until {
             RepeatUntil::At(end) => end.max(self.lease_until),

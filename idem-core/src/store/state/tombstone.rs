@@ -1,4 +1,4 @@
-//! What became of a key, and the records without content that cancelling and erasing leave.
+//! The status of a key, and tombstones: the records without content that cancelling and erasing leave.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,8 +18,8 @@ pub const TOMBSTONE: &[u8; 33] = b"idem tombstone, without a request";
 #[non_exhaustive]
 #[must_use = "only `Cancelled` makes a new key safe"]
 pub enum KeyStatus {
-    /// Nothing has been done so far, or the key is forgotten. The request may still be on its way, so a new key
-    /// is not safe.
+    /// Nothing has been done so far, or the key is forgotten. The request may still be on its way, so a new
+    /// key is not safe.
     Unknown,
     /// The operation has begun and has no response. Its owner, a retry or the worker finishes it.
     Running,
@@ -57,10 +57,13 @@ impl Record {
         self.fingerprint.to_bytes() == *TOMBSTONE
     }
 
+    /// Returns whether the operation has failed before it did anything. A sealed journal states this in plain
+    /// text.
     fn did_nothing(&self) -> bool {
-        let is_sealed_so = self.point.as_ref().is_some_and(|point| encrypted::did_nothing(point.data()));
+        let sealed_says_nothing_done =
+            self.point.as_ref().is_some_and(|point| encrypted::did_nothing(point.data()));
         matches!(self.state, State::Failed { .. })
-            && (is_sealed_so || self.journal().is_ok_and(|it| it.reached().is_nothing_done()))
+            && (sealed_says_nothing_done || self.journal().is_ok_and(|it| it.reached().is_nothing_done()))
     }
 }
 
@@ -91,8 +94,8 @@ fn is_stopped(record: &Record) -> bool {
     name.is_some_and(|name| name.starts_with(STOPPED))
 }
 
-/// Decides a cancel: a key whose [`status`] is `Unknown` gets a tombstone for at least `retention`, and any other
-/// record stays. `fresh` becomes the operation id if the key has no record.
+/// Decides a cancel: a key whose [`status`] is `Unknown` gets a tombstone for at least `retention`, and any
+/// other record stays. `fresh` becomes the operation id if the key has no record.
 pub fn cancel(
     record: Option<&Record>,
     id: &KeyId,
@@ -109,7 +112,9 @@ pub fn cancel(
     }
     let state = State::Completed { response: StoredResponse::cancelled(), ended_at: now };
     let cancelled = match record {
-        Some(old) => Record { expires_at: old.expires_at.max(now + retention), ..emptied(old, state) },
+        Some(old) => {
+            Record { expires_at: old.expires_at.max(now + retention), ..without_content(old, state) }
+        }
         None => Record {
             id: id.clone(),
             operation: fresh,
@@ -131,9 +136,10 @@ pub fn cancel(
     Transition::write(cancelled, KeyStatus::Cancelled)
 }
 
-/// Returns the tombstone that takes the place of an ended record whose content is erased. It counts as
-/// cancelled if nothing was done, and else as expired. That of a failed job is marked, so that its message does not
-/// pass for done. Returns `None` for an operation in progress, and for a tombstone.
+/// Returns the tombstone that replaces an ended record whose content is erased. The tombstone counts as
+/// cancelled if nothing was done, and otherwise as expired. The tombstone of a failed job is flagged as
+/// unfinished, so that the job's message does not pass for done. Returns `None` for an operation in progress,
+/// and for a tombstone.
 pub fn tombstone(record: &Record) -> Option<Record> {
     let ended_at = record.state.ended_at().filter(|_| !record.is_tombstone())?;
     let response = match record.state {
@@ -141,10 +147,11 @@ pub fn tombstone(record: &Record) -> Option<Record> {
         State::Failed { .. } => erased_failure(record.id.scope()),
         State::InProgress | State::Completed { .. } => StoredResponse::expired(),
     };
-    Some(emptied(record, State::Completed { response, ended_at }))
+    Some(without_content(record, State::Completed { response, ended_at }))
 }
 
-/// Returns the response of the [`tombstone`] of a record that had failed after a call. Not a stable interface.
+/// Returns the response of the [`tombstone`] of a record that had failed after a call. Not a stable
+/// interface.
 #[doc(hidden)]
 pub fn erased_failure(scope: &Scope) -> StoredResponse {
     if scope.as_str().starts_with(JOB) {
@@ -154,22 +161,24 @@ pub fn erased_failure(scope: &Scope) -> StoredResponse {
     }
 }
 
-/// Returns the [`tombstone`] of a record whose content is dropped for its age. If nothing was done under the key,
-/// the tombstone has expired already: nobody has cancelled that key, so the next request has to run. That of any other
-/// failed record is marked, so that it does not pass for a success.
+/// Returns the [`tombstone`] of a record whose content is dropped for its age. If nothing was done under the
+/// key, the tombstone has expired already: nobody has cancelled that key, so the next request has to run. The
+/// tombstone of any other failed record is flagged as unfinished, so that it does not pass for a success.
 pub fn dropped(record: &Record, now: SystemTime) -> Option<Record> {
     let tombstone = tombstone(record)?;
     Some(match record.state {
         _ if record.did_nothing() => Record { expires_at: now, ..tombstone },
-        State::Failed { ended_at } => {
-            emptied(record, State::Completed { response: StoredResponse::expired_unfinished(), ended_at })
-        }
+        State::Failed { ended_at } => without_content(
+            record,
+            State::Completed { response: StoredResponse::expired_unfinished(), ended_at },
+        ),
         State::InProgress | State::Completed { .. } => tombstone,
     })
 }
 
-/// The operation id stays, because it leads to the messages.
-fn emptied(record: &Record, state: State) -> Record {
+/// Turns a record into a tombstone with this state. The operation id stays, because the operation's messages
+/// are found by that id.
+fn without_content(record: &Record, state: State) -> Record {
     Record {
         token: record.token + 1,
         fingerprint: Fingerprint::from_bytes(*TOMBSTONE),
@@ -177,7 +186,7 @@ fn emptied(record: &Record, state: State) -> Record {
         version: record.version + 1,
         point: None,
         request: None,
-        // So an index on this time finds old answers without passing the tombstones.
+        // With this time, an index on `created_at` finds old responses without reading past the tombstones.
         created_at: SystemTime::UNIX_EPOCH,
         ..record.clone()
     }

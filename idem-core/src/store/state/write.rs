@@ -1,4 +1,4 @@
-//! The writes after the claim.
+//! The rules for the writes that follow a claim: renew, checkpoint, complete, release and resolve.
 
 use std::time::{Duration, SystemTime};
 
@@ -21,7 +21,8 @@ pub enum Command<'a> {
     Complete(&'a Claim, &'a StoredResponse, Duration),
     /// Ends the operation as `failed`, so that a request may try again.
     Release(&'a Claim, Duration),
-    /// Settles an operation whose lease is over, if its record has not changed. The attempt id is new and random.
+    /// Settles an operation whose lease is over, if its record has not changed. The attempt id is new and
+    /// random.
     Resolve(&'a Record, &'a Decision, Duration, AttemptId),
 }
 
@@ -156,11 +157,11 @@ fn release(record: Option<&Record>, claim: &Claim, retention: Duration, now: Sys
 }
 
 fn ended(record: &Record, state: State, retention: Duration, now: SystemTime) -> Record {
-    // The stored request is needed only until the operation has an answer.
-    let is_answered = matches!(state, State::Completed { .. });
+    // The stored request is needed only until the operation has a final response.
+    let is_completed = matches!(state, State::Completed { .. });
     Record {
         state,
-        request: record.request.clone().filter(|_| !is_answered),
+        request: record.request.clone().filter(|_| !is_completed),
         version: record.version + 1,
         expires_at: record.expires_at.max(now + retention),
         ..record.clone()
@@ -183,38 +184,42 @@ fn resolve(
     else {
         return lost();
     };
-    if record.version == seen.version + 1 && record.token == seen.token + 1 && holds(record, decision) {
+    if record.version == seen.version + 1 && record.token == seen.token + 1 && has_decision(record, decision)
+    {
         return Transition::answer(());
     }
     if record.version != seen.version || !record.is_stuck(now) {
         return lost();
     }
-    let settled = Record {
+    let decided_record = Record {
         token: record.token + 1,
         attempt: fresh,
         repeat_until: RepeatUntil::Always,
         ..record.clone()
     };
     let write = match decision {
-        Decision::Complete(response) => {
-            ended(&settled, State::Completed { response: response.clone(), ended_at: now }, retention, now)
-        }
+        Decision::Complete(response) => ended(
+            &decided_record,
+            State::Completed { response: response.clone(), ended_at: now },
+            retention,
+            now,
+        ),
         Decision::NotDone => {
-            ended(&Record { point: None, ..settled }, State::Failed { ended_at: now }, retention, now)
+            ended(&Record { point: None, ..decided_record }, State::Failed { ended_at: now }, retention, now)
         }
         Decision::Resume(point) => Record {
             repeat_until: if point.keeps_doubt() { RepeatUntil::Never } else { RepeatUntil::Always },
             checkpoint: point.checkpoint(),
             point: Some(point.clone()),
             version: record.version + 1,
-            ..settled
+            ..decided_record
         },
     };
     Transition::write(write, ())
 }
 
 /// Returns whether the record already has exactly this decision.
-fn holds(record: &Record, decision: &Decision) -> bool {
+fn has_decision(record: &Record, decision: &Decision) -> bool {
     match (decision, &record.state) {
         (Decision::Complete(decided), State::Completed { response, .. }) => decided == response,
         (Decision::NotDone, State::Failed { .. }) => record.point.is_none(),
@@ -225,7 +230,8 @@ fn holds(record: &Record, decision: &Decision) -> bool {
     }
 }
 
-/// Checks the lease and the retention of a claim. For stores, because the fields may have changed since [`ClaimRequest::new`].
+/// Checks the lease and the retention of a claim. For stores, because the fields may have changed since
+/// [`ClaimRequest::new`].
 ///
 /// # Errors
 /// `Invalid` if a value is out of range.
@@ -269,13 +275,13 @@ pub fn check_span(call: &'static str, what: &'static str, span: Duration) -> Res
 /// `Invalid` if a rule is broken.
 pub fn check_resolve(seen: &Record, decision: &Decision, retention: Duration) -> Result<(), StoreError> {
     check_span("resolve", "retention", retention)?;
-    let left = match decision {
+    let next_point = match decision {
         Decision::Resume(point) => Some(point),
         Decision::Complete(_) | Decision::NotDone => None,
     };
-    // The next run would repeat a forgotten effect. After a final answer there is no next run.
+    // The next run would repeat a forgotten effect. After a final response there is no next run.
     if !matches!(decision, Decision::Complete(_))
-        && seen.journal().is_ok_and(|journal| !journal.is_preserved_by(left))
+        && seen.journal().is_ok_and(|journal| !journal.is_preserved_by(next_point))
     {
         return Err(StoreError::new(StoreErrorKind::Invalid, "resolve").because(
             "this decision would forget a recorded effect or step; settle each open effect with `Doubt`",

@@ -4,32 +4,35 @@ use std::collections::BTreeMap;
 
 use serde::de::IgnoredAny;
 
-/// The limit for nested arrays and objects. The reader calls itself for each level. `serde_json` has about the same limit.
+/// The limit for nested arrays and objects. The reader calls itself for each level. `serde_json` has about
+/// the same limit.
 pub(super) const MAX_DEPTH: usize = 128;
 
-/// Returns the normal form of a JSON document, which is the same for equal values and differs for different values.
+/// Returns the normal form of a JSON document, which is the same for equal values and differs for different
+/// values.
 ///
 /// * Object members are sorted by name. White space is dropped.
-/// * Strings are equal if they decode to the same code points: `"\u0041"` equals `"A"`, but a decomposed `Å` differs from a
-///   composed one.
-/// * Numbers are equal if their exact decimal values are equal: `1`, `1.0` and `10e-1` are, `9007199254740993` and `…992` are
-///   not. Numbers are never converted to floats.
+/// * Strings are equal if they decode to the same code points: `"\u0041"` equals `"A"`, but a decomposed `Å`
+///   differs from a composed one.
+/// * Numbers are equal if their exact decimal values are equal: `1`, `1.0` and `10e-1` are,
+///   `9007199254740993` and `…992` are not. Numbers are never converted to floats.
 ///
-/// Returns `None` if the document has no definite value: it is invalid, repeats a member name, has half a surrogate pair, nests
-/// deeper than 128 levels, or has an exponent above 64 bits.
+/// Returns `None` if the document has no definite value: it is invalid, repeats a member name, has half a
+/// surrogate pair, nests deeper than 128 levels, or has an exponent above 64 bits.
 pub(crate) fn canonical_json(raw: &[u8]) -> Option<Vec<u8>> {
     let text = str::from_utf8(raw).ok()?;
     // The reader below expects valid syntax.
     serde_json::from_str::<IgnoredAny>(text).ok()?;
     let mut form = Vec::with_capacity(raw.len());
-    Rest(text).value(MAX_DEPTH, &mut form)?;
+    Reader(text).value(MAX_DEPTH, &mut form)?;
     Some(form)
 }
 
-/// The unread rest of a document.
-struct Rest<'a>(&'a str);
+/// A reader that holds the unread rest of a document.
+struct Reader<'a>(&'a str);
 
-impl Rest<'_> {
+impl Reader<'_> {
+    /// Reads one value, which may nest `levels` deep, and appends its normal form.
     fn value(&mut self, levels: usize, form: &mut Vec<u8>) -> Option<()> {
         if self.eat('[') {
             let levels = levels.checked_sub(1)?;
@@ -72,6 +75,7 @@ impl Rest<'_> {
         Some(())
     }
 
+    /// Skips white space and separators, and then consumes `bracket` if it comes next.
     fn eat(&mut self, bracket: char) -> bool {
         self.0 = self.0.trim_start_matches([' ', '\t', '\n', '\r', ',', ':']);
         let rest = self.0.strip_prefix(bracket);
@@ -87,7 +91,8 @@ impl Rest<'_> {
     }
 }
 
-/// Returns the sign, the digits without zeros at both ends, and the power of ten: `1200` and `1.2E+3` become `12e2`.
+/// Returns the sign, the digits without zeros at both ends, and the power of ten: `1200` and `1.2E+3` become
+/// `12e2`.
 fn number(text: &str) -> Option<String> {
     let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
     let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));

@@ -5,32 +5,33 @@ use std::collections::BTreeSet;
 /// Returns the pairs of `raw`, decoded and sorted, as bytes that can be read in only one way.
 ///
 /// * Pairs are separated by `&`. An empty piece is ignored.
-/// * Name and value are percent-decoded once, and `+` is a space. The result is bytes, without any character set.
-/// * Pairs are sorted by name, byte by byte. Pairs with the same name keep their order, because a reader may use the first or the
-///   last of them.
-/// * A name with `[]` is sorted only by the part up to its first `[]`. In `item[][sku]=A&item[][gift]=1&item[][sku]=B`, the order
-///   says which item is the gift.
-/// * `a` and `a=` differ. For some readers, the first is a flag and the second an empty text. A needless refusal is the smaller
-///   error.
-/// * A name or value with an invalid escape (`%zz`, or a `%` at the end) is kept as written and marked. So it does not equal
-///   `%25zz` or anything else.
+/// * Name and value are percent-decoded once, and `+` is a space. The result is bytes, without any character
+///   set.
+/// * Pairs are sorted by name, byte by byte. Pairs with the same name keep their order, because a reader may
+///   use the first or the last of them.
+/// * A name with `[]` is sorted only by the part up to its first `[]`. In
+///   `item[][sku]=A&item[][gift]=1&item[][sku]=B`, the order says which item is the gift.
+/// * `a` and `a=` differ. For some readers, the first is a flag and the second an empty text. A needless
+///   refusal is the smaller error.
+/// * A name or value with an invalid escape (`%zz`, or a `%` at the end) is kept as written and marked. So it
+///   does not equal `%25zz` or anything else.
 /// * Pairs whose decoded name is in `ignored` are left out.
 ///
-/// Each pair is written as its name and its value. Both have a byte for their kind, then their length in eight bytes, then their
-/// bytes. An absent value has only the first byte.
+/// Each pair is written as its name and its value. Both have a byte for their kind, then their length in
+/// eight bytes, then their bytes. An absent value has only the first byte.
 ///
-/// **Source:** the WHATWG URL standard, `application/x-www-form-urlencoded` parsing. The rules for `a=`, invalid escapes and
-/// character sets differ, because that parser loses information there.
+/// **Source:** the WHATWG URL standard, `application/x-www-form-urlencoded` parsing. The rules for `a=`,
+/// invalid escapes and character sets differ, because that parser loses information there.
 pub(crate) fn canonical_pairs(raw: &[u8], ignored: &[&str]) -> Vec<u8> {
     let pairs = read(raw, ignored);
     let mut sorted: Vec<&Pair> = pairs.iter().collect();
-    // Cached, because one long name would otherwise be searched again for each other pair.
-    sorted.sort_by_cached_key(|&pair| pair.name.list());
+    // The sort keys are cached, because one long name would otherwise be searched again for each other pair.
+    sorted.sort_by_cached_key(|&pair| pair.name.list_name());
     write(sorted)
 }
 
-/// Returns the same form without sorting, if a name repeats. In `sku=A&gift=on&sku=B`, the place of `gift`
-/// may say which item it belongs to.
+/// Returns the form of [`canonical_pairs`] without sorting, or `None` if no name repeats. In
+/// `sku=A&gift=on&sku=B`, the position of `gift` may say which item it belongs to.
 pub(crate) fn ordered_pairs(raw: &[u8], ignored: &[&str]) -> Option<Vec<u8>> {
     let pairs = read(raw, ignored);
     let mut names = BTreeSet::new();
@@ -59,15 +60,15 @@ const DECODED: u8 = 1;
 const AS_WRITTEN: u8 = 2;
 
 struct Pair {
-    name: Word,
-    value: Option<Word>,
+    name: Component,
+    value: Option<Component>,
 }
 
 impl Pair {
     fn read(piece: &[u8]) -> Self {
         let mut halves = piece.splitn(2, |byte| *byte == b'=');
-        let name = Word::read(halves.next().unwrap_or_default());
-        Self { name, value: halves.next().map(Word::read) }
+        let name = Component::read(halves.next().unwrap_or_default());
+        Self { name, value: halves.next().map(Component::read) }
     }
 
     fn is_ignored(&self, ignored: &[&str]) -> bool {
@@ -75,12 +76,13 @@ impl Pair {
     }
 }
 
-struct Word {
+/// The name or the value of a pair.
+struct Component {
     kind: u8,
     bytes: Vec<u8>,
 }
 
-impl Word {
+impl Component {
     fn read(raw: &[u8]) -> Self {
         match decode(raw) {
             Some(bytes) => Self { kind: DECODED, bytes },
@@ -88,8 +90,8 @@ impl Word {
         }
     }
 
-    /// Returns the name of the list of this pair, or the whole name if there is no list.
-    fn list(&self) -> &[u8] {
+    /// Returns a name up to and including its first `[]`, or the whole name if it has none.
+    fn list_name(&self) -> &[u8] {
         let end = self.bytes.windows(2).position(|two| two == b"[]").map_or(self.bytes.len(), |at| at + 2);
         self.bytes.split_at(end).0
     }

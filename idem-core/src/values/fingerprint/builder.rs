@@ -23,27 +23,33 @@ const BOM: &[u8] = "\u{feff}".as_bytes();
 
 /// A builder that collects the parts of a request for its fingerprint. Start with [`Fingerprint::of`].
 ///
-/// Add every part that changes the meaning of the request: the method, the path with its parameters, the query, the tenant, the
-/// body. Leave out the parts that a legitimate retry may change: dates, trace ids, credentials, the idempotency key itself. If
-/// only some values count, add them as [`field`](Self::field)s and add no body.
+/// Add every part that changes the meaning of the request: the method, the path with its parameters, the
+/// query, the tenant, the body. Leave out the parts that a legitimate retry may change: dates, trace ids,
+/// credentials, the idempotency key itself. If only some values count, add them as [`field`](Self::field)s
+/// and add no body.
 ///
-/// Every part counts, even an empty one: `body(b"")` differs from no body. The order of calls counts only for parts with the same
-/// method and the same name, such as two `field("tag", …)` or two `body(…)`. So you can swap two lines of a handler, and retries
-/// of yesterday's requests still match.
+/// Every part counts, even an empty one: `body(b"")` differs from no body. The order of calls counts only for
+/// parts with the same method and the same name, such as two `field("tag", …)` or two `body(…)`. So you can
+/// swap two lines of a handler, and retries of yesterday's requests still match.
 ///
 /// # The digest of version 1
 ///
-/// These rules never change; any change is a new version. A length has eight bytes, big-endian. All hashes are SHA-256.
+/// These rules never change; any change is a new version. A length has eight bytes, big-endian. All hashes
+/// are SHA-256.
 ///
 /// ```text
-/// digest = H( "idem fingerprint 1" | length of kind | kind | part … )     H is SHA-256, or HMAC with the pepper
-/// part   = tag | length of name | name | SHA-256(content)                 sorted by tag in lower case, then name
-/// tag    = 'b' exact body   'c' content type   'f' field   'j' canonical JSON   'm' multipart   'q' query   'w' form body
+/// digest = H( "idem fingerprint 1" | length of kind | kind | part … )
+///          H is SHA-256, or HMAC with the pepper
+/// part   = tag | length of name | name | SHA-256(content)
+///          sorted by tag in lower case, then name
+/// tag    = 'b' exact body   'c' content type   'f' field   'j' canonical JSON   'm' multipart
+///          'q' query   'w' form body
 ///          'Q' query in its order   'W' form body in its order            only with `revised`
 /// ```
 ///
-/// Only fields have a name; the other names are empty. Two different lists of parts never make the same message, because each
-/// piece has a fixed length or its length before it. The tag separates a canonical body from an exact one.
+/// Only fields have a name; the other names are empty. Two different lists of parts never make the same
+/// message, because each piece has a fixed length or its length before it. The tag separates a canonical body
+/// from an exact one.
 ///
 /// # Examples
 ///
@@ -69,7 +75,8 @@ pub struct FingerprintBuilder {
     is_revised: bool,
 }
 
-/// Parts are sorted only by tag and name. The sort is stable, so parts with equal tags and names keep their order.
+/// Parts are sorted only by tag and name. The sort is stable, so parts with equal tags and names keep their
+/// order.
 struct Part {
     tag: Tag,
     name: String,
@@ -94,7 +101,8 @@ enum Tag {
 }
 
 impl Tag {
-    /// Two queries keep their order even if only one of them repeats a name.
+    /// Returns the sort key. It ignores case, so that two queries keep their order even if only one of them
+    /// repeats a name.
     fn rank(self) -> u8 {
         (self as u8).to_ascii_lowercase()
     }
@@ -112,28 +120,31 @@ impl FingerprintBuilder {
 
     /// Adds a query string without its `?`. Use an empty string if there is no query.
     ///
-    /// Names and values are percent-decoded once (`+` is a space), and pairs are sorted by name. Pairs with equal names keep
-    /// their order, and so do all pairs of one list, such as `item[][sku]` and `item[][price]`. So `a=1&b=2` equals `b=2&a=1`,
-    /// but `a=1&a=2` differs from `a=2&a=1`. `a` and `a=` differ. An invalid escape is compared as it was written.
+    /// Names and values are percent-decoded once (`+` is a space), and pairs are sorted by name. Pairs with
+    /// equal names keep their order, and so do all pairs of one list, such as `item[][sku]` and
+    /// `item[][price]`. So `a=1&b=2` equals `b=2&a=1`, but `a=1&a=2` differs from `a=2&a=1`. `a` and `a=`
+    /// differ. An invalid escape is compared as it was written.
     pub fn query(self, query: &str) -> Self {
         self.query_ignoring(query, &[])
     }
 
-    /// Adds a query string without the parameters in `ignored`, which a retry may change, such as a cache buster or a trace id.
-    /// Names are compared after decoding. Upper and lower case differ.
+    /// Adds a query string without the parameters in `ignored`, which a retry may change, such as a cache
+    /// buster or a trace id. Names are compared after decoding. Upper and lower case differ.
     pub fn query_ignoring(self, query: &str, ignored: &[&str]) -> Self {
         self.part(Tag::Query, &canonical_pairs(query.as_bytes(), ignored))
             .or_revised(Tag::OrderedQuery, ordered_pairs(query.as_bytes(), ignored))
     }
 
-    /// Adds a body, which is compared byte for byte. Use it for every format without a method of its own here.
+    /// Adds a body, which is compared byte for byte. Use it for every format without a method of its own
+    /// here.
     pub fn body(self, body: &[u8]) -> Self {
         self.part(Tag::Exact, body)
     }
 
-    /// Adds a JSON body, which is compared by its value. The order of members, white space, escapes and the spelling of numbers
-    /// do not matter. All digits of a number count. A body without a definite value (invalid JSON, more than 128 levels, a
-    /// repeated member name) is compared byte for byte, as by [`body`](Self::body). The handler has to refuse such a body.
+    /// Adds a JSON body, which is compared by its value. The order of members, white space, escapes and the
+    /// spelling of numbers do not matter. All digits of a number count. A body without a definite value
+    /// (invalid JSON, more than 128 levels, a repeated member name) is compared byte for byte, as by
+    /// [`body`](Self::body). The handler has to refuse such a body.
     pub fn json_body(self, body: &[u8]) -> Self {
         match canonical_json(body) {
             Some(canonical) => self.part(Tag::Json, &canonical),
@@ -147,15 +158,18 @@ impl FingerprintBuilder {
             .or_revised(Tag::OrderedForm, ordered_pairs(body, &[]))
     }
 
-    /// Adds a body with its content type, which selects the rules: [`json_body`](Self::json_body) for `application/json` and
-    /// every type that ends in `+json`, [`form_body`](Self::form_body) for `application/x-www-form-urlencoded` unless the body
-    /// begins with `{` or `[`, and [`body`](Self::body) for all others and for none. A `multipart` body is compared without its
-    /// boundary, because most clients create a new boundary for each attempt.
+    /// Adds a body with its content type, which selects the rules: [`json_body`](Self::json_body) for
+    /// `application/json` and every type that ends in `+json`, [`form_body`](Self::form_body) for
+    /// `application/x-www-form-urlencoded` unless the body begins with `{` or `[`, and [`body`](Self::body)
+    /// for all others and for none. A `multipart` body is compared without its boundary, because most clients
+    /// create a new boundary for each attempt.
     ///
-    /// The type is also a part, in lower case and without its parameters. So a retry may add `; charset=utf-8`, but a JSON patch
-    /// never equals a merge patch with the same bytes. A missing type equals an empty one.
+    /// The type is also a part, in lower case and without its parameters. So a retry may add
+    /// `; charset=utf-8`, but a JSON patch never equals a merge patch with the same bytes. A missing type
+    /// equals an empty one.
     ///
-    /// Pass the body after decoding its `Content-Encoding`. Otherwise a client that compresses only its retry gets a mismatch.
+    /// Pass the body after decoding its `Content-Encoding`. Otherwise a client that compresses only its retry
+    /// gets a mismatch.
     pub fn content(self, content_type: Option<&str>, body: &[u8]) -> Self {
         let media_type = content_type.and_then(|full| full.split(';').next()).unwrap_or_default();
         let media_type = media_type.trim().to_ascii_lowercase();
@@ -178,12 +192,13 @@ impl FingerprintBuilder {
         }
     }
 
-    /// Makes the digest an HMAC with this secret. Then a reader of the table cannot find a short body, such as a card number or a
-    /// one-time code, by hashing guesses. The order of calls does not matter. A second pepper replaces the first one.
+    /// Makes the digest an HMAC with this secret. Then a reader of the table cannot find a short body, such
+    /// as a card number or a one-time code, by hashing guesses. The order of calls does not matter. A second
+    /// pepper replaces the first one.
     ///
-    /// Use the same pepper in all processes. To change it, let every process also [accept](Fingerprints::accept) the fingerprint
-    /// with the old pepper for one retention, because the version byte does not tell which pepper was used. An empty pepper
-    /// protects nothing.
+    /// Use the same pepper in all processes. To change it, let every process also
+    /// [accept](Fingerprints::accept) the fingerprint with the old pepper for one retention, because the
+    /// version byte does not tell which pepper was used. An empty pepper protects nothing.
     pub fn pepper(mut self, pepper: &[u8]) -> Self {
         self.keyed = Some(keyed(pepper));
         self
@@ -217,10 +232,10 @@ impl FingerprintBuilder {
         let mut parts: Vec<_> = self.parts.iter().map(|part| (chosen(part), &part.name)).collect();
         parts.sort_by_key(|&((tag, _), name)| (tag.rank(), name));
         let mut message = DOMAIN.to_vec();
-        push_counted(self.kind.as_bytes(), &mut message);
+        push_with_length(self.kind.as_bytes(), &mut message);
         for ((tag, digest), name) in parts {
             message.push(tag as u8);
-            push_counted(name.as_bytes(), &mut message);
+            push_with_length(name.as_bytes(), &mut message);
             message.extend_from_slice(&digest);
         }
         let digest = match self.keyed.clone() {
@@ -230,7 +245,8 @@ impl FingerprintBuilder {
         Fingerprint { version: VERSION, digest }
     }
 
-    /// Sets what the revised rules make of the last part.
+    /// Sets the tag and the content that the last part has under the revised rules. `None` means that the
+    /// rules agree.
     fn or_revised(mut self, tag: Tag, content: Option<Vec<u8>>) -> Self {
         if let Some(part) = self.parts.last_mut() {
             part.revised = content.map(|content| (tag, Sha256::digest(content).into()));
@@ -263,8 +279,8 @@ impl fmt::Debug for FingerprintBuilder {
     }
 }
 
-/// Returns the pieces between the delimiters of a multipart body, each with its length before it. Returns `None` if the body has
-/// a preamble or does not follow RFC 2046, section 5.1.1.
+/// Returns the pieces between the delimiters of a multipart body, each with its length before it. Returns
+/// `None` if the body has a preamble or does not follow RFC 2046, section 5.1.1.
 fn multipart_form(content_type: &str, body: &[u8]) -> Option<Vec<u8>> {
     let parameters = content_type.split(';').filter_map(|parameter| parameter.trim().split_once('='));
     let mut boundaries = parameters.filter(|(name, _)| name.eq_ignore_ascii_case("boundary"));
@@ -274,14 +290,14 @@ fn multipart_form(content_type: &str, body: &[u8]) -> Option<Vec<u8>> {
     let mut form = Vec::with_capacity(body.len());
     while let Some(end) = rest.windows(delimiter.len()).position(|piece| piece == delimiter.as_bytes()) {
         let (piece, next) = rest.split_at(end);
-        push_counted(piece.strip_prefix(b"\r\n")?, &mut form);
+        push_with_length(piece.strip_prefix(b"\r\n")?, &mut form);
         rest = next.split_at(delimiter.len()).1;
     }
-    push_counted(rest.strip_prefix(b"--")?, &mut form);
+    push_with_length(rest.strip_prefix(b"--")?, &mut form);
     Some(form)
 }
 
-fn push_counted(bytes: &[u8], message: &mut Vec<u8>) {
+fn push_with_length(bytes: &[u8], message: &mut Vec<u8>) {
     message.extend_from_slice(&(bytes.len() as u64).to_be_bytes());
     message.extend_from_slice(bytes);
 }

@@ -21,8 +21,8 @@ fn assert_different(one: &Fingerprints, other: &Fingerprints) {
     assert_ne!(one, other);
 }
 
-/// Another program computed these digests from the layout in the documentation of `FingerprintBuilder`. If this test fails, the
-/// rules have changed. Then add a new version, and do not change the expected values.
+/// Another program computed these digests from the layout in the documentation of `FingerprintBuilder`. If
+/// this test fails, the rules have changed. Then add a new version, and do not change the expected values.
 #[test]
 fn the_digests_of_version_1_are_frozen() {
     let hex = |made: Fingerprints| {

@@ -1,4 +1,4 @@
-//! One key, and the cipher.
+//! One encryption key, and the cipher that uses it.
 //!
 //! **Source:** RFC 5297 (AES-SIV), RFC 5869 (HKDF).
 
@@ -11,7 +11,7 @@ use crate::error::Invalid;
 
 pub(super) struct Key {
     id: [u8; 4],
-    /// Boxed, so that a move leaves no copy.
+    /// The secret is boxed, so that moving the key leaves no copy of the secret in memory.
     secret: Box<Zeroizing<[u8; 64]>>,
 }
 

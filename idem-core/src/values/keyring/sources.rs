@@ -1,4 +1,5 @@
-//! Where keys come from. No error quotes its input, which may be a key.
+//! Reads a keyring from bytes, text, a file or the environment. No error quotes its input, which may be a
+//! key.
 
 use std::{env, fs::File, io::Read as _, path::Path, str::FromStr, sync::Arc};
 
@@ -30,8 +31,8 @@ impl Keyring {
     /// Reads the text of a keyring from `IDEM_KEYRING`, or from the file that `IDEM_KEYRING_FILE` names.
     ///
     /// # Errors
-    /// [`Invalid`] if both or none are set, so that a missing variable never turns encryption off. Also if the
-    /// file cannot be read, or the text is wrong.
+    /// [`Invalid`] if both or none are set, so that a missing variable never turns encryption off. Also if
+    /// the file cannot be read, or the text is wrong.
     pub fn from_env() -> Result<Self, Invalid> {
         match ["IDEM_KEYRING", "IDEM_KEYRING_FILE"].map(|name| env::var_os(name).filter(|it| !it.is_empty()))
         {
@@ -47,7 +48,8 @@ impl Keyring {
     /// # Errors
     /// [`Invalid`] if the file cannot be read, or the text is wrong.
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, Invalid> {
-        // A buffer that grows would leave copies.
+        // The buffer is allocated in full, because a buffer that grows would leave copies of the keys in
+        // memory.
         let mut text = Zeroizing::new(Vec::with_capacity(2 * usize::from(MAX_FILE)));
         let read =
             File::open(path).and_then(|file| file.take(u64::from(MAX_FILE) + 1).read_to_end(&mut text));

@@ -1,7 +1,8 @@
-//! A sealed answer, and the sealed content of a message.
+//! The encrypted form of a response, and of a message's content.
 //!
-//! It has the status 500, no body, and one header line that HTTP does not allow. So code that knows nothing of
-//! it sends no ciphertext, and neither a handler nor a client can forge one.
+//! This form has the status 500, no body, and one header line that HTTP does not allow, whose value is the
+//! ciphertext, called the envelope. So code that knows nothing of encryption sends no ciphertext, and neither
+//! a handler nor a client can forge a sealed response.
 
 use bytes::{Buf as _, Bytes};
 
@@ -11,20 +12,22 @@ use crate::{
     values::keyring::{Keyring, SealedValue, Unopened},
 };
 
-const NAME: &str = "\u{1}sealed";
-const ANSWER: &str = "answer";
+const ENVELOPE_HEADER: &str = "\u{1}sealed";
+/// The field name that a sealed response is bound to. It is part of the stored format.
+const RESPONSE_FIELD: &str = "answer";
 
 impl StoredResponse {
     pub(crate) fn of_envelope(envelope: Bytes) -> Self {
-        Self { status: 500, headers: vec![(NAME.to_owned(), envelope)], body: Bytes::new() }
+        Self { status: 500, headers: vec![(ENVELOPE_HEADER.to_owned(), envelope)], body: Bytes::new() }
     }
 
     pub(crate) fn envelope(&self) -> Option<&Bytes> {
-        self.headers.first().filter(|(name, _)| name == NAME).map(|(_, envelope)| envelope)
+        self.headers.first().filter(|(name, _)| name == ENVELOPE_HEADER).map(|(_, envelope)| envelope)
     }
 
+    /// Describes the response's encryption, if it is sealed.
     pub(crate) fn sealed_answer(&self) -> Option<SealedValue> {
-        self.envelope().map(|envelope| SealedValue::of(ANSWER, envelope))
+        self.envelope().map(|envelope| SealedValue::of(RESPONSE_FIELD, envelope))
     }
 
     pub(crate) fn seal(&self, keyring: &Keyring, context: &[&[u8]]) -> Self {
@@ -50,17 +53,18 @@ impl StoredResponse {
         opened.ok_or_else(|| Unopened::Changed(SealedValue::of(field, envelope)))
     }
 
-    pub(crate) fn seal_answer(&self, keyring: &Keyring, id: &KeyId) -> Self {
-        self.seal(keyring, &id.context(ANSWER))
+    pub(crate) fn seal_response(&self, keyring: &Keyring, id: &KeyId) -> Self {
+        self.seal(keyring, &id.context(RESPONSE_FIELD))
     }
 
-    pub(crate) fn open_answer(self, keyring: &Keyring, id: &KeyId) -> Result<Self, Unopened> {
-        // A store writes the answers of tombstones itself.
+    pub(crate) fn open_response(self, keyring: &Keyring, id: &KeyId) -> Result<Self, Unopened> {
+        // A store writes the responses of tombstones itself, so even a strict keyring accepts them in plain
+        // text.
         if matches!(self.status, 409 | 410)
             && [Self::cancelled(), Self::expired(), Self::expired_unfinished()].contains(&self)
         {
             return Ok(self);
         }
-        self.open(keyring, ANSWER, &id.context(ANSWER))
+        self.open(keyring, RESPONSE_FIELD, &id.context(RESPONSE_FIELD))
     }
 }

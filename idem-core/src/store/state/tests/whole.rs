@@ -20,7 +20,7 @@ fn a_wiped_record_belongs_only_to_the_new_caller() {
             operation: wiped.operation,
             attempt: request.attempt,
             version: ended.version + 1,
-            ..first(&request, now, wiped.operation, 1)
+            ..new_record(&request, now, wiped.operation, 1)
         }
     );
     assert_ne!((wiped.operation, wiped.attempt), (record.operation, record.attempt));

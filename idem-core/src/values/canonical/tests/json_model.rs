@@ -1,4 +1,5 @@
-//! A model for tests of the canonical form: JSON values with exact numbers, and a writer with many spellings of a value.
+//! A model for tests of the canonical form: JSON values with exact numbers, and a writer with many spellings
+//! of a value.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Compares the canonical form with a model that has exact numbers, and with `serde_json`, which accepts the same syntax.
+//! Compares the canonical form with a model that has exact numbers, and with `serde_json`, which accepts the
+//! same syntax.
 
 use proptest::prelude::*;
 
@@ -57,9 +58,9 @@ proptest! {
     }
 }
 
-/// `canonical_json` and `serde_json` accept the same texts, except that `canonical_json` refuses some on purpose, and
-/// `serde_json` refuses numbers that are too large. If both accept a text, they read the same value, and so does the canonical
-/// form.
+/// `canonical_json` and `serde_json` accept the same texts, except that `canonical_json` refuses some on
+/// purpose, and `serde_json` refuses numbers that are too large. If both accept a text, they read the same
+/// value, and so does the canonical form.
 fn agree_with_serde_json(raw: &[u8]) -> Result<(), TestCaseError> {
     match (canonical_json(raw), serde_json::from_slice::<serde_json::Value>(raw)) {
         (Some(canonical), Ok(value)) => {

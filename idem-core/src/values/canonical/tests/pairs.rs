@@ -86,7 +86,8 @@ fn the_pairs_do_not_run_into_each_other() {
 
 type Pairs = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// Uses few names, so that some repeat, and no lists. A pair has a name or a value, because an empty piece is no pair.
+/// Uses few names, so that some repeat, and no lists. A pair has a name or a value, because an empty piece is
+/// no pair.
 fn pairs() -> impl Strategy<Value = Pairs> {
     let bytes = |letters: Vec<u8>| collection::vec(prop::sample::select(letters), 0..3);
     let value = prop::option::of(prop_oneof![bytes(b"a=&%+ 4".to_vec()), collection::vec(any::<u8>(), 0..4)]);

@@ -1,4 +1,5 @@
-//! The rules of idem 7dc7878, where they differ. Its fingerprints have the same version byte.
+//! The fingerprint rules of idem 7dc7878, where they differ from the current rules. Fingerprints by both
+//! rules have the same version byte.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +40,7 @@ impl FingerprintBuilder {
     }
 }
 
-/// Pairs were sorted by the kind of their name, and then by the whole name.
+/// Returns the legacy form of pairs, which sorts them by the kind of their name, and then by the whole name.
 fn pairs(raw: &[u8], ignored: &[&str]) -> Vec<u8> {
     fn name(pair: &[u8]) -> Option<(&u8, &[u8])> {
         let (kind, rest) = pair.split_first()?;
