@@ -87,7 +87,7 @@ impl Admission {
         let acquired = tokio::select! {
             biased;
             acquired = Acquired::wait(&self.permits, self.share.as_ref()) => acquired,
-            () = self.over(until) => None,
+            () = self.deadline_or_drain(until) => None,
         };
         self.admit(acquired)
     }
@@ -115,7 +115,7 @@ impl Admission {
     }
 
     /// Waits until the deadline `until`, or until the engine starts to drain.
-    pub(crate) async fn over(&self, until: Instant) {
+    pub(crate) async fn deadline_or_drain(&self, until: Instant) {
         tokio::select! {
             biased;
             () = sleep_until(until) => {}

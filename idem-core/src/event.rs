@@ -113,19 +113,19 @@ pub(crate) fn corrupt(id: &KeyId, operation: &'static str, why: &dyn Error) {
 }
 
 /// Reports a retry whose record is missing, and may have been lost.
-pub(crate) fn unseen(id: &KeyId) {
+pub(crate) fn record_missing(id: &KeyId) {
     counter!("idem_unseen_total").increment(1);
     warn!(key = ?id, "a retry has no record; nothing ran, and the operation is in doubt");
 }
 
 /// Reports a retry that finds no start record for an effect, although the start record may have been lost.
-pub(crate) fn unmarked(id: &KeyId, effect: Option<&str>) {
+pub(crate) fn start_record_missing(id: &KeyId, effect: Option<&str>) {
     counter!("idem_unseen_total").increment(1);
     warn!(key = ?id, effect, "a retry finds no start record, which may be lost; nothing was called, and the effect is in doubt");
 }
 
 /// Reports that a call of the store has an unknown outcome, and is repeated.
-pub(crate) fn unknown(operation: &'static str) {
+pub(crate) fn outcome_unknown(operation: &'static str) {
     counter!("idem_unknown_total", "operation" => operation).increment(1);
     debug!(operation, "the outcome of the call is unknown; repeating the call");
 }
@@ -185,7 +185,7 @@ pub(crate) fn failed(id: Option<&KeyId>, failure: &Failure, is_unexpected: bool)
 }
 
 /// Like [`failed`], for a failure in a run. With encryption the line leaves out the cause, because the record
-/// may store the cause. Otherwise [`cause_not_kept`] logs it.
+/// may store the cause. Otherwise [`cause_not_stored`] logs it.
 pub(crate) fn failed_in(claim: &Claim, failure: &Failure, is_unexpected: bool) {
     if claim.sealer.is_none() {
         return failed(Some(claim.id()), failure, is_unexpected);
@@ -195,7 +195,7 @@ pub(crate) fn failed_in(claim: &Claim, failure: &Failure, is_unexpected: bool) {
 }
 
 /// With encryption, logs the cause of a failure that no record stores.
-pub(crate) fn cause_not_kept(claim: &Claim, cause: &str) {
+pub(crate) fn cause_not_stored(claim: &Claim, cause: &str) {
     if claim.sealer.is_some() {
         warn!(key = ?claim.id(), error = cause, "the cause of the failure, which no record keeps");
     }
@@ -218,7 +218,7 @@ pub(crate) fn panicked(claim: &Claim) {
 }
 
 /// Reports what a worker did with an operation that no client waits for.
-pub(crate) fn tended(job: &'static str, id: &KeyId, result: &Result<bool, BoxError>) {
+pub(crate) fn worker_result(job: &'static str, id: &KeyId, result: &Result<bool, BoxError>) {
     let outcome = match result {
         Ok(true) => "settled",
         Ok(false) => "changed",
@@ -272,7 +272,7 @@ pub(crate) fn ends_over_open_call(claim: &Claim, effect: Option<&str>) {
     warn!(key = ?claim.id(), effect, "the work ends the operation although a call may have happened, which no list will show; void the call first");
 }
 
-pub(crate) fn answers_dropped(records: u64) {
+pub(crate) fn responses_dropped(records: u64) {
     counter!("idem_answers_dropped_total").increment(records);
 }
 

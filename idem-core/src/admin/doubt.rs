@@ -158,7 +158,7 @@ impl<'a> Doubt<'a> {
 
     /// If the findings say that no effect happened, counts them towards the worker's limit on reconciliations
     /// that find nothing done.
-    pub(crate) fn counted(mut self) -> Self {
+    pub(crate) fn count_not_done_findings(mut self) -> Self {
         if !self.journal.has_advanced() {
             self.journal
                 .count_not_done_finding(self.seen.journal().ok().and_then(|it| it.failure.or(it.error)));

@@ -120,12 +120,12 @@ fn unix_seconds(time: SystemTime) -> u64 {
 async fn write_command(
     store: &dyn Admin,
     claim: &Claim,
-    order: OperatorCommand,
+    command: OperatorCommand,
     is_in_doubt: bool,
 ) -> Result<(), Error> {
     let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
     journal.resume(None);
-    journal.tries = journal.tries.after(order);
+    journal.tries = journal.tries.after(command);
     let repeat =
         if is_in_doubt || journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
     store.checkpoint(claim, &journal.point(&journal.last_name())?, repeat).await?;

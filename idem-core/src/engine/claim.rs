@@ -135,7 +135,7 @@ impl<E: Send + 'static> Unclaimed<E> {
 
     async fn look(self) -> (Self, Result<Option<ClaimOutcome>, Error>) {
         let look = catch_panic("look", self.store.look(&self.request));
-        let look = look.map(|seen| seen?.map(|outcome| outcome.readable("look")).transpose());
+        let look = look.map(|seen| seen?.map(|outcome| outcome.reject_sealed("look")).transpose());
         let seen = timeout(self.policy.settle_within, look).await;
         (self, seen.map_or_else(|_| Err(full()), |seen| Ok(seen?)))
     }

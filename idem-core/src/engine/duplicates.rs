@@ -144,7 +144,7 @@ impl Group {
                 None => Next::GiveUp,
             },
             query = query => Next::Query(query),
-            () = admission.over(member.until) => Next::GiveUp,
+            () = admission.deadline_or_drain(member.until) => Next::GiveUp,
         }
     }
 

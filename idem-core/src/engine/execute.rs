@@ -77,7 +77,7 @@ impl<E: 'static> RunTask<E> {
             Ok(false) => abort(&run, facts, Ok(IN_PROGRESS)).await,
             Ok(true) if facts.is_record_missing => {
                 // The first attempt may have done anything, so the whole operation is in doubt.
-                event::unseen(run.claim.id());
+                event::record_missing(run.claim.id());
                 abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
             }
             #[cfg(feature = "__probe")]

@@ -79,7 +79,7 @@ pub(super) async fn write_note(
     }
     let (journal, cause) = (&mut progress.journal, failure.as_ref().map(Failure::text));
     if let Some(cause) = cause.as_ref().filter(|_| !keeps_cause) {
-        event::cause_not_kept(&run.claim, cause);
+        event::cause_not_stored(&run.claim, cause);
     }
     // Findings are reopened only at the end of the run, because the work may ask for one again with another
     // type.

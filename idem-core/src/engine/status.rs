@@ -30,7 +30,7 @@ impl Engine {
             Ok(Err(error)) if error.kind() == StoreErrorKind::Unknown => {
                 Err(unavailable().with_source(error))
             }
-            Ok(status) => readable(status?, "key_status"),
+            Ok(status) => reject_sealed(status?, "key_status"),
             Err(_) => Err(unavailable()),
         }
     }
@@ -69,14 +69,14 @@ impl Engine {
         let cancel = || self.store.cancel_key(id, policy.retention_span());
         let status = retry_until_known(policy.settle_within, "cancel_key", cancel).await?;
         event::cancelled(id, status.name());
-        readable(status, "cancel_key")
+        reject_sealed(status, "cancel_key")
     }
 }
 
 /// Refuses a response that the store has left encrypted.
-fn readable(status: KeyStatus, call: &'static str) -> Result<KeyStatus, Error> {
+fn reject_sealed(status: KeyStatus, call: &'static str) -> Result<KeyStatus, Error> {
     if let KeyStatus::Done(response) = &status
-        && let Some(value) = response.sealed_answer()
+        && let Some(value) = response.sealed_response()
     {
         return Err(Unopened::NoKey(value).at(call).into());
     }

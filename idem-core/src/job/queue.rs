@@ -20,7 +20,7 @@ use crate::{
     error::Invalid,
     outbox::{
         Message, Relay,
-        queued::{JobRunner, Miss, Permits, QueuedJob},
+        queued::{AttemptError, JobRunner, Permits, QueuedJob},
     },
     store::{JOB, Key, StoredRequest},
 };
@@ -178,13 +178,14 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         queued: &QueuedJob,
         permits: Permits,
         crash_lock: Arc<Mutex<()>>,
-    ) -> Result<(), Miss> {
-        let dead = |invalid: Invalid| Miss::Dead(self.named(queued, &invalid.to_string()));
+    ) -> Result<(), AttemptError> {
+        let dead =
+            |invalid: Invalid| AttemptError::Dead(self.with_operation_name(queued, &invalid.to_string()));
         let id = self.id_of(queued).map_err(dead)?;
         let request = StoredRequest::new(&*self.name, queued.input.get().to_owned()).map_err(dead)?;
-        let named = |cause: &str| self.named(queued, cause);
+        let named = |cause: &str| self.with_operation_name(queued, cause);
         // In a rolling deploy, a newer process may be able to read the input.
-        let input = self.read_input(request.data()).map_err(|cause| Miss::Failed(named(&cause)))?;
+        let input = self.read_input(request.data()).map_err(|cause| AttemptError::Failed(named(&cause)))?;
 
         let work = Arc::clone(&self.work);
         let encrypts = Arc::new(AtomicBool::new(false));
@@ -199,18 +200,18 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         if matches!(answer, Ok(Answer::InProgress { .. }))
             && matches!(self.status(queued).await, Ok(KeyStatus::NeedsRetry))
         {
-            return Err(Miss::Failed(named(STOPPED)));
+            return Err(AttemptError::Failed(named(STOPPED)));
         }
         // Without `replay_tombstones`, a job that was dropped half done does not pass for one that has ended.
         match self.outcome(answer) {
             Ok(()) | Err(JobError::Cancelled | JobError::Expired) => Ok(()),
-            Err(JobError::OtherInput) => Err(Miss::Dead(named(OTHER_INPUT))),
+            Err(JobError::OtherInput) => Err(AttemptError::Dead(named(OTHER_INPUT))),
             // The work's error may quote the input.
-            Err(_) if encrypts.load(Ordering::Relaxed) => Err(Miss::Failed(named(ENCRYPTED))),
+            Err(_) if encrypts.load(Ordering::Relaxed) => Err(AttemptError::Failed(named(ENCRYPTED))),
             // The next deploy may fix wrong code. No error leaves the job to the worker alone, which may lack
             // the job.
             Err(error @ (JobError::Retry(_) | JobError::InDoubt | JobError::Invalid(_))) => {
-                Err(Miss::Failed(named(&error.to_string())))
+                Err(AttemptError::Failed(named(&error.to_string())))
             }
         }
     }
@@ -223,7 +224,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         self.engine.status(&self.id_of(queued)?).await
     }
 
-    fn named(&self, queued: &QueuedJob, cause: &str) -> String {
+    fn with_operation_name(&self, queued: &QueuedJob, cause: &str) -> String {
         self.id_of(queued).map_or_else(|_| cause.to_owned(), |id| format!("{}: {cause}", id.name()))
     }
 

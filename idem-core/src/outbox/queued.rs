@@ -38,7 +38,7 @@ pub(crate) struct QueuedJob {
 }
 
 /// Why an event was not published, or a job is not done.
-pub(crate) enum Miss {
+pub(crate) enum AttemptError {
     /// The attempt failed, and the message is tried again after a backoff.
     Failed(String),
     /// The job has had its last try, but its operation is still open, so the message does not become a dead
@@ -50,7 +50,7 @@ pub(crate) enum Miss {
     Early(Duration),
 }
 
-impl Miss {
+impl AttemptError {
     /// Returns the failure of a message that has had all its tries, and whose last claim ended without a
     /// result.
     pub(super) fn abandoned(message: &Outgoing) -> Self {
@@ -81,22 +81,22 @@ pub(crate) struct Permits {
 /// A registered job as the relay sees it, without the types of its input and result.
 #[async_trait]
 pub(crate) trait JobRunner: Debug + Send + Sync {
-    /// Runs the job, and returns `Ok` only if the job has ended or is cancelled. The text of a [`Miss`] is
-    /// stored without encryption. If the job's previous run never returned, this run holds the lock
-    /// `suspects`, so that only one job that may crash the process runs at a time.
+    /// Runs the job, and returns `Ok` only if the job has ended or is cancelled. The text of a
+    /// [`AttemptError`] is stored without encryption. If the job's previous run never returned, this run
+    /// holds the lock `crash_lock`, so that only one job that may crash the process runs at a time.
     async fn run_queued(
         &self,
         queued: &QueuedJob,
         permits: Permits,
-        suspects: Arc<Mutex<()>>,
-    ) -> Result<(), Miss>;
+        crash_lock: Arc<Mutex<()>>,
+    ) -> Result<(), AttemptError>;
 
     fn id_of(&self, queued: &QueuedJob) -> Result<KeyId, Invalid>;
 
     async fn status(&self, queued: &QueuedJob) -> Result<KeyStatus, Error>;
 
     /// Puts the name of the job's operation before a cause, because operators find the record by that name.
-    fn named(&self, queued: &QueuedJob, cause: &str) -> String;
+    fn with_operation_name(&self, queued: &QueuedJob, cause: &str) -> String;
 
     /// Acquires a permit of the job's engine. Returns `None` if the engine is full or draining.
     fn permit(&self) -> Option<Permit>;

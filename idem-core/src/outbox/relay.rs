@@ -144,7 +144,7 @@ pub struct Relay {
     pub(crate) job_limits: HashMap<String, Arc<Semaphore>>,
     /// The lock that a job holds if its previous run never returned. Such a job may have crashed its process,
     /// so only one of them runs at a time.
-    suspects: Arc<tokio::sync::Mutex<()>>,
+    crash_lock: Arc<tokio::sync::Mutex<()>>,
     batch: u32,
     concurrency: usize,
     lease: Duration,
@@ -191,7 +191,7 @@ impl Relay {
             jobs: HashMap::new(),
             job_names: JobNames::default(),
             job_limits: HashMap::new(),
-            suspects: Arc::default(),
+            crash_lock: Arc::default(),
             batch: 100,
             concurrency: 16,
             lease: Duration::from_mins(1),

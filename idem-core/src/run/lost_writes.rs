@@ -40,7 +40,7 @@ impl Run {
 
     /// Gives these effects a start record as if they had been called, and returns the error for the work.
     pub(super) async fn put_in_doubt(&self, progress: &mut Progress, labels: &[Label<'_>]) -> Error {
-        event::unmarked(self.claim.id(), labels.first().map(|label| label.name));
+        event::start_record_missing(self.claim.id(), labels.first().map(|label| label.name));
         for label in labels {
             progress.journal.doubt_uncalled(label.name);
         }

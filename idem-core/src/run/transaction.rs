@@ -192,7 +192,7 @@ impl InTransaction {
             return Err(self.run.note_error(invalid.into()));
         }
         let final_response = self.run.final_response(response);
-        let commit = commit(self.claim().stored_answer(&final_response.stored));
+        let commit = commit(self.claim().stored_response(&final_response.stored));
         #[cfg(feature = "__probe")]
         let commit = super::probe::commit(self.claim(), None, commit);
         let (run, mut progress) = self.committing()?;

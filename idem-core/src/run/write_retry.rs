@@ -60,7 +60,7 @@ pub(crate) async fn claim_until_known(
     loop {
         let sent = Instant::now();
         match timeout_at(retry.deadline, catch_panic("claim", store.claim(request))).await {
-            Ok(Ok(outcome)) => return Ok((outcome.readable("claim")?, sent)),
+            Ok(Ok(outcome)) => return Ok((outcome.reject_sealed("claim")?, sent)),
             Ok(Err(error)) if error.kind() == StoreErrorKind::Unavailable && !retry.unknown => {
                 return Err(error);
             }
@@ -111,7 +111,7 @@ impl Retry {
         match error.kind() {
             StoreErrorKind::Unknown => {
                 self.unknown = true;
-                event::unknown(error.operation());
+                event::outcome_unknown(error.operation());
             }
             StoreErrorKind::Unavailable => {}
             StoreErrorKind::ClaimLost

@@ -260,7 +260,7 @@ impl Claim {
     }
 
     /// Returns a response as it is stored: sealed, if the claim's store encrypts.
-    pub(crate) fn stored_answer(&self, response: &StoredResponse) -> StoredResponse {
+    pub(crate) fn stored_response(&self, response: &StoredResponse) -> StoredResponse {
         self.sealer
             .as_ref()
             .map_or_else(|| response.clone(), |sealer| response.seal_response(&sealer.keyring, &self.id))
@@ -304,9 +304,9 @@ pub enum ClaimOutcome {
 
 impl ClaimOutcome {
     /// Refuses a response that the store has left sealed, so that no client gets ciphertext.
-    pub(crate) fn readable(self, call: &'static str) -> Result<Self, StoreError> {
+    pub(crate) fn reject_sealed(self, call: &'static str) -> Result<Self, StoreError> {
         if let Self::Completed(response) = &self
-            && let Some(value) = response.sealed_answer()
+            && let Some(value) = response.sealed_response()
         {
             return Err(Unopened::NoKey(value).at(call));
         }

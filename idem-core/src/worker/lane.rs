@@ -57,7 +57,7 @@ impl Lane {
         while in_a_row < MAX_FAILURES_IN_A_ROW
             && let Some((stuck, settled)) = trying.next().await
         {
-            event::tended(self.work.name(), &stuck.id, &settled);
+            event::worker_result(self.work.name(), &stuck.id, &settled);
             in_a_row += 1;
             match settled {
                 Ok(true) => {

@@ -192,7 +192,7 @@ impl Worker {
             };
             self.findings.all().entry(version).or_default().insert(effect, finding);
         }
-        self.decide(seen, &doubt.counted().resume()?).await
+        self.decide(seen, &doubt.count_not_done_findings().resume()?).await
     }
 
     /// Asks about the open calls of a blocked operation before its next run, and returns the record for that
@@ -211,7 +211,7 @@ impl Worker {
         let asking = AssertUnwindSafe(self.reconcile_open_effects(&seen, false)).catch_unwind();
         let settled = asking.await.unwrap_or_else(|_| Err("a reconciliation panicked".into()));
         if !matches!(settled, Ok(false)) {
-            event::tended("look_up", &seen.id, &settled);
+            event::worker_result("look_up", &seen.id, &settled);
         }
         if !matches!(settled, Ok(true)) {
             return Ok(Some(seen));

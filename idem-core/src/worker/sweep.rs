@@ -38,7 +38,7 @@ impl Worker {
         let store = &self.store;
         let swept = in_batches(|| store.sweep(AT_ONCE), event::swept).await;
         let answers = match self.keep_answers {
-            Some(span) => in_batches(|| store.drop_answers(span, AT_ONCE), event::answers_dropped).await,
+            Some(span) => in_batches(|| store.drop_answers(span, AT_ONCE), event::responses_dropped).await,
             None => Ok(0),
         };
         if let Some(span) = self.keep_decisions {

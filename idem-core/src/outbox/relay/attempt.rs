@@ -10,7 +10,7 @@ use crate::{
     error::Invalid,
     outbox::{
         ClaimedMessage, Outgoing, Publisher,
-        queued::{Miss, QueuedJob, is_job},
+        queued::{AttemptError, QueuedJob, is_job},
     },
     values::keyring::Unopened,
     worker::job_names::TWO_JOBS,
@@ -21,7 +21,7 @@ pub(super) enum Attempt {
     Publish(Arc<dyn Publisher>),
     Run(JobAttempt),
     /// The message fails or is deferred, without a call to the publisher or the job.
-    Reject(Miss),
+    Reject(AttemptError),
 }
 
 impl Attempt {
@@ -36,10 +36,10 @@ impl Attempt {
         // A message whose last claim ended without a result may itself have crashed its relays, so it becomes
         // a dead letter once its tries are used up. For a job, the state of its operation decides instead.
         let was_last_try_abandoned = claimed.was_abandoned && message.tries() >= relay.max_tries;
-        let is_decided_by_job =
-            is_job(message) && matches!(attempt, Ok(Self::Run(_) | Self::Reject(Miss::Early(_))) | Err(_));
+        let is_decided_by_job = is_job(message)
+            && matches!(attempt, Ok(Self::Run(_) | Self::Reject(AttemptError::Early(_))) | Err(_));
         if was_last_try_abandoned && !is_decided_by_job {
-            Ok(Self::Reject(Miss::abandoned(message)))
+            Ok(Self::Reject(AttemptError::abandoned(message)))
         } else {
             attempt
         }
@@ -54,7 +54,9 @@ impl Attempt {
         let publisher = relay.publisher.clone().filter(|_| !is_job(message));
         match (&claimed.unopened, publisher) {
             // Another relay, or the next deploy, may have the encryption key.
-            (Some(why @ Unopened::NoKey(_)), Some(_)) => Ok(Self::Reject(Miss::Failed(why.to_string()))),
+            (Some(why @ Unopened::NoKey(_)), Some(_)) => {
+                Ok(Self::Reject(AttemptError::Failed(why.to_string())))
+            }
             (Some(Unopened::NoKey(_)), None) => Err("this relay lacks the key of their encryption"),
             (Some(why), _) => Ok(dead_letter(why.to_string())),
             (None, Some(publisher)) => Ok(Self::Publish(publisher)),
@@ -71,7 +73,7 @@ impl Attempt {
             return Ok(dead_letter("it has the content type of a job, and another payload"));
         };
         if let Some(delay) = queued.remaining_delay(claimed) {
-            return Ok(Self::Reject(Miss::Early(delay)));
+            return Ok(Self::Reject(AttemptError::Early(delay)));
         }
         match relay.jobs.get(&queued.name) {
             Some(Some(job)) if job.is_draining() => Err("the engine of their job is draining"),
@@ -96,27 +98,31 @@ impl Attempt {
         }
     }
 
-    pub(super) async fn execute(self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
+    pub(super) async fn execute(self, relay: &Relay, message: &Outgoing) -> Result<(), AttemptError> {
         match self {
             Self::Publish(publisher) => publish(&*publisher, message, relay.attempt_timeout()).await,
             Self::Run(job) => job.execute(relay, message).await,
-            Self::Reject(miss) => Err(miss),
+            Self::Reject(failure) => Err(failure),
         }
     }
 }
 
 fn dead_letter(why: impl Into<String>) -> Attempt {
-    Attempt::Reject(Miss::Dead(why.into()))
+    Attempt::Reject(AttemptError::Dead(why.into()))
 }
 
-async fn publish(publisher: &dyn Publisher, message: &Outgoing, within: Duration) -> Result<(), Miss> {
+async fn publish(
+    publisher: &dyn Publisher,
+    message: &Outgoing,
+    within: Duration,
+) -> Result<(), AttemptError> {
     // The `async` block also catches a publisher that panics before it returns its future.
     let publishing = AssertUnwindSafe(async { publisher.publish(message).await }).catch_unwind();
     match timeout(within, publishing).await {
         Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(error))) if error.is::<Invalid>() => Err(Miss::Dead(error.to_string())),
-        Ok(Ok(Err(error))) => Err(Miss::Failed(error.to_string())),
-        Ok(Err(_)) => Err(Miss::Failed("the publisher panicked".to_owned())),
-        Err(_) => Err(Miss::Failed(format!("the broker did not acknowledge it within {within:?}"))),
+        Ok(Ok(Err(error))) if error.is::<Invalid>() => Err(AttemptError::Dead(error.to_string())),
+        Ok(Ok(Err(error))) => Err(AttemptError::Failed(error.to_string())),
+        Ok(Err(_)) => Err(AttemptError::Failed("the publisher panicked".to_owned())),
+        Err(_) => Err(AttemptError::Failed(format!("the broker did not acknowledge it within {within:?}"))),
     }
 }

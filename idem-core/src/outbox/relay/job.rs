@@ -12,7 +12,7 @@ use crate::{
     error::ErrorKind,
     outbox::{
         FailedMessage, Outgoing,
-        queued::{JobRunner, Miss, Permits, QueuedJob},
+        queued::{AttemptError, JobRunner, Permits, QueuedJob},
     },
     trace_context::TraceContext,
 };
@@ -56,16 +56,20 @@ impl JobAttempt {
 
     /// Runs the job. Once the tries are used up, the message stays in the outbox for as long as the operation
     /// is open, unless the relay skips dead letters.
-    pub(super) async fn execute(mut self, relay: &Relay, message: &Outgoing) -> Result<(), Miss> {
+    pub(super) async fn execute(mut self, relay: &Relay, message: &Outgoing) -> Result<(), AttemptError> {
         let is_spent = message.tries() >= relay.max_tries;
         let may_wait = !relay.skip_dead_letters;
         if is_spent {
             let state =
                 if may_wait { self.operation_state(relay).await } else { OperationState::FailedOrMissing };
             match state {
-                OperationState::Open => return Err(Miss::Open(self.job.named(&self.queued, STILL_OPEN))),
+                OperationState::Open => {
+                    return Err(AttemptError::Open(self.job.with_operation_name(&self.queued, STILL_OPEN)));
+                }
                 OperationState::FailedOrMissing if self.was_abandoned => {
-                    return Err(Miss::Dead(self.job.named(&self.queued, Miss::abandoned(message).cause())));
+                    return Err(AttemptError::Dead(
+                        self.job.with_operation_name(&self.queued, AttemptError::abandoned(message).cause()),
+                    ));
                 }
                 // For an ended job, the run below only compares the input, and executes nothing.
                 OperationState::FailedOrMissing | OperationState::Ended => {}
@@ -73,12 +77,14 @@ impl JobAttempt {
         }
         let permits = mem::take(&mut self.permits);
         match run(relay, &*self.job, &self.queued, permits).instrument(span_of(message)).await {
-            Err(Miss::Failed(cause)) if may_wait && message.tries().saturating_add(1) >= relay.max_tries => {
+            Err(AttemptError::Failed(cause))
+                if may_wait && message.tries().saturating_add(1) >= relay.max_tries =>
+            {
                 Err(match self.operation_state(relay).await {
-                    OperationState::Open => Miss::Open(cause),
+                    OperationState::Open => AttemptError::Open(cause),
                     // The operation may have ended just after this try failed.
-                    OperationState::Ended if !is_spent => Miss::Open(cause),
-                    OperationState::Ended | OperationState::FailedOrMissing => Miss::Failed(cause),
+                    OperationState::Ended if !is_spent => AttemptError::Open(cause),
+                    OperationState::Ended | OperationState::FailedOrMissing => AttemptError::Failed(cause),
                 })
             }
             result => result,
@@ -103,37 +109,49 @@ impl JobAttempt {
     }
 }
 
-async fn run(relay: &Relay, job: &dyn JobRunner, queued: &QueuedJob, permits: Permits) -> Result<(), Miss> {
+async fn run(
+    relay: &Relay,
+    job: &dyn JobRunner,
+    queued: &QueuedJob,
+    permits: Permits,
+) -> Result<(), AttemptError> {
     let within = relay.attempt_timeout();
-    let running = job.run_queued(queued, permits, Arc::clone(&relay.suspects));
+    let running = job.run_queued(queued, permits, Arc::clone(&relay.crash_lock));
     match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
         Ok(Ok(ended)) => ended,
         // The engine catches a panic of the work, so this panic comes from reading the input.
-        Ok(Err(_)) => Err(Miss::Failed(job.named(queued, "reading the job's input panicked"))),
+        Ok(Err(_)) => {
+            Err(AttemptError::Failed(job.with_operation_name(queued, "reading the job's input panicked")))
+        }
         Err(_) => {
             let cause = format!("the job did not end within {within:?}, and may still be running");
-            Err(Miss::Failed(job.named(queued, &cause)))
+            Err(AttemptError::Failed(job.with_operation_name(queued, &cause)))
         }
     }
 }
 
 /// Returns what the store records for a job that is not done. Every failure of a job counts as a try, so that
 /// the backoff grows until it leaves time for a reconciliation.
-pub(super) fn failure(relay: &Relay, message: &Outgoing, miss: &Miss, error: String) -> FailedMessage {
+pub(super) fn failure(
+    relay: &Relay,
+    message: &Outgoing,
+    failure: &AttemptError,
+    error: String,
+) -> FailedMessage {
     let id = message.id();
     let tries = message.tries().saturating_add(1);
-    if let Miss::Early(delay) = miss {
+    if let AttemptError::Early(delay) = failure {
         let retry_after = backoff::for_early_job(*delay);
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
-    if matches!(miss, Miss::Open(_)) {
+    if matches!(failure, AttemptError::Open(_)) {
         // Reading the status does not count as a try.
         let tries = message.tries().max(relay.max_tries);
         let retry_after = backoff::for_job(message.payload(), u32::MAX);
         return FailedMessage { id, error, tries, retry_after, is_dead: false };
     }
     let retry_after = backoff::for_job(message.payload(), message.tries());
-    FailedMessage { id, error, tries, retry_after, is_dead: tries >= relay.max_tries || miss.is_final() }
+    FailedMessage { id, error, tries, retry_after, is_dead: tries >= relay.max_tries || failure.is_final() }
 }
 
 /// Returns a span in the trace of the transaction that has queued the job.

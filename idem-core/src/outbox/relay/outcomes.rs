@@ -10,7 +10,7 @@ use crate::{
     error::StoreError,
     outbox::{
         FailedMessage, MessageId, Outgoing,
-        queued::{Miss, is_job},
+        queued::{AttemptError, is_job},
     },
 };
 
@@ -31,24 +31,30 @@ pub(super) struct Outcomes {
 /// An event that was not published, or a job that is not done.
 pub(super) struct Failure {
     message: Outgoing,
-    miss: Miss,
+    reason: AttemptError,
     is_slow: bool,
 }
 
 impl Failure {
     const fn is_early(&self) -> bool {
-        matches!(self.miss, Miss::Early(_))
+        matches!(self.reason, AttemptError::Early(_))
     }
 }
 
 impl Outcomes {
     /// Adds the result of an attempt, which lasted for `took`.
-    pub(super) fn add(&mut self, relay: &Relay, message: Outgoing, result: Result<(), Miss>, took: Duration) {
+    pub(super) fn add(
+        &mut self,
+        relay: &Relay,
+        message: Outgoing,
+        result: Result<(), AttemptError>,
+        took: Duration,
+    ) {
         match result {
             Ok(()) => self.published.push(message),
-            Err(miss) => self.failed.push(Failure {
+            Err(reason) => self.failed.push(Failure {
                 message,
-                miss,
+                reason,
                 is_slow: took >= SLOW_FAILURE.min(relay.attempt_timeout()),
             }),
         }
@@ -72,9 +78,9 @@ impl Outcomes {
     /// Logs the failures. An unreachable receiver would fill the log, so a failure is a warning only if its
     /// topic is not yet in `warned`, or if no retry can help.
     pub(super) fn log(&self, warned: &mut BTreeSet<String>) {
-        for Failure { message, miss, .. } in self.failed.iter().filter(|it| !it.is_early()) {
-            let should_warn = warned.insert(message.topic().to_owned()) || miss.is_final();
-            event::failed(message, &truncate_error(miss.cause()), should_warn);
+        for Failure { message, reason, .. } in self.failed.iter().filter(|it| !it.is_early()) {
+            let should_warn = warned.insert(message.topic().to_owned()) || reason.is_final();
+            event::failed(message, &truncate_error(reason.cause()), should_warn);
         }
     }
 
@@ -118,10 +124,10 @@ impl Outcomes {
         let published: Vec<_> = published_events.clone().map(Outgoing::id).collect();
         let failed: Vec<_> = events.iter().map(|it| it.message.id()).collect();
         let healthy: BTreeSet<_> = published_events.map(Outgoing::topic).collect();
-        for Failure { message, miss, is_slow } in &events {
+        for Failure { message, reason, is_slow } in &events {
             let topic = message.topic();
             let is_topic_failing = *is_slow || !health.fails_alone(message.id(), topic);
-            if !miss.is_final() && !healthy.contains(topic) && is_topic_failing {
+            if !reason.is_final() && !healthy.contains(topic) && is_topic_failing {
                 health.pause(topic, *is_slow);
             }
         }
@@ -129,18 +135,18 @@ impl Outcomes {
         for topic in healthy {
             health.note_success(topic);
         }
-        let event_failure = |(Failure { message, miss, .. }, counts_as_try): (&Failure, bool)| {
-            let tries = message.tries() + u32::from(counts_as_try || miss.is_final());
+        let event_failure = |(Failure { message, reason, .. }, counts_as_try): (&Failure, bool)| {
+            let tries = message.tries() + u32::from(counts_as_try || reason.is_final());
             FailedMessage {
                 id: message.id(),
-                error: truncate_error(miss.cause()),
+                error: truncate_error(reason.cause()),
                 tries,
                 retry_after: backoff::for_event(message.tries()),
-                is_dead: miss.is_final() || counts_as_try && tries >= relay.max_tries,
+                is_dead: reason.is_final() || counts_as_try && tries >= relay.max_tries,
             }
         };
         let job_failure =
-            |it: &Failure| job::failure(relay, &it.message, &it.miss, truncate_error(it.miss.cause()));
+            |it: &Failure| job::failure(relay, &it.message, &it.reason, truncate_error(it.reason.cause()));
         events
             .into_iter()
             .zip(counts_as_try)

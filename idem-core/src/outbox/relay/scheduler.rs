@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     error::StoreError,
-    outbox::{ClaimedMessage, Outgoing, queued::Miss},
+    outbox::{ClaimedMessage, Outgoing, queued::AttemptError},
     worker::Stop,
 };
 use queues::{PlannedClaim, Queues, Sequence};
@@ -61,7 +61,7 @@ struct ClaimResult {
 
 struct JobResult {
     message: Outgoing,
-    result: Result<(), Miss>,
+    result: Result<(), AttemptError>,
     took: Duration,
     /// The later messages with the same order key.
     rest: Sequence,

@@ -60,7 +60,7 @@ impl Run {
         progress: &mut Progress,
         unknown: StoreError,
     ) -> Result<Outcome, Error> {
-        event::unknown(unknown.operation());
+        event::outcome_unknown(unknown.operation());
         let within = self.policy.settle_within;
         let outcome = loop {
             match claim_until_known(&*self.store, &self.request, within, true).await {

@@ -118,8 +118,11 @@ impl Record {
     /// Lists the values that are [sealed](crate::encryption). A store with their keys has opened them
     /// already.
     pub fn sealed(&self) -> Vec<SealedValue> {
-        let response =
-            if let State::Completed { response, .. } = &self.state { response.sealed_answer() } else { None };
+        let response = if let State::Completed { response, .. } = &self.state {
+            response.sealed_response()
+        } else {
+            None
+        };
         let journal = self.point.as_ref().and_then(|point| encrypted::sealed(point.data()));
         [response, journal, self.request.as_ref().and_then(StoredRequest::sealed)]
             .into_iter()

@@ -26,7 +26,7 @@ impl StoredResponse {
     }
 
     /// Describes the response's encryption, if it is sealed.
-    pub(crate) fn sealed_answer(&self) -> Option<SealedValue> {
+    pub(crate) fn sealed_response(&self) -> Option<SealedValue> {
         self.envelope().map(|envelope| SealedValue::of(RESPONSE_FIELD, envelope))
     }
 
