@@ -1,41 +1,33 @@
 //! How a statement reaches the server, and what its failure means. Nothing here knows a table.
 
-mod bind;
-mod call;
-mod citus;
-mod columns;
-mod driver;
-mod error;
-mod foreign;
-mod gate;
-mod guest;
-mod hosts;
-mod kind;
-mod limit;
-mod opening;
-mod role;
+mod overload;
+mod pool;
 mod server;
-mod sessions;
-mod standby;
+mod statement;
 mod transaction;
 mod url;
 
-pub(crate) use bind::{Bind, Bound, Texts, column};
-pub(crate) use call::{ATTEMPTS, Call, delete};
-pub use citus::Distribution;
-pub(crate) use columns::{Columns, bigint, counted, micros, stamp};
-pub use driver::{DriverError, Transaction};
-pub(crate) use error::{Failure, after_sending, answered, code_of, connecting, in_time};
-pub(crate) use foreign::Foreign;
-pub(crate) use gate::Line;
-pub use hosts::Hosts;
-pub(crate) use kind::{Kind, Turn};
-pub(crate) use limit::refusal;
-pub(crate) use role::DENIED;
-pub(crate) use server::{Backend, Server};
-pub(crate) use sessions::{Session, Sessions};
-pub(crate) use standby::{MAY_CONFIRM, NEEDED, Origin};
-pub(crate) use transaction::Tx;
+pub(crate) use overload::Line;
+pub(crate) use pool::{
+    Sessions,
+    call::{ATTEMPTS, Call, delete},
+    checkout::Session,
+    server_limit::refusal,
+};
+pub(crate) use server::{
+    Backend, Server,
+    role::DENIED,
+    standby::{MAY_CONFIRM, NEEDED, Origin},
+};
+pub use server::{citus::Distribution, hosts::Hosts};
+pub(crate) use statement::{
+    bind::{Bind, Bound, Texts, column},
+    columns::{Columns, bigint, counted, micros, stamp},
+    error::{Failure, after_sending, answered, code_of, connecting, in_time},
+    kind::{Kind, Turn},
+};
+pub use transaction::adapter::{DriverError, Transaction};
+pub(crate) use transaction::{other_driver::Foreign, sqlx::Tx};
 
 /// Counts the savepoints of a connection.
 type Manager = <sqlx::Postgres as sqlx::Database>::TransactionManager;

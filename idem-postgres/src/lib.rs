@@ -35,12 +35,12 @@
 #[cfg(feature = "__test")]
 extern crate self as idem_postgres;
 
+mod batch;
 mod citus;
 mod connection;
 pub mod driver;
 #[cfg(test)]
 mod fuzz;
-mod group;
 #[cfg(feature = "__test")]
 mod hooks;
 mod inbox;

@@ -13,11 +13,11 @@ macro_rules! sql {
     )+};
 }
 
+mod batches;
 mod catalogue;
 mod citus;
 mod copy;
 mod fast;
-mod groups;
 mod inbox;
 mod keys;
 mod list;

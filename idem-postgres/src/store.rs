@@ -16,8 +16,8 @@ use idem_core::{encryption::Keyring, error::StoreError};
 use sqlx::postgres::PgPool;
 
 use crate::{
+    batch::{Scopes, WriteSets},
     connection::{Call, Kind, Sessions},
-    group::{Scopes, WriteSets},
     inbox::Inbox,
     outbox::Outbox,
     settings::Settings,

@@ -3,6 +3,11 @@
 //! A silent connection tells nothing: its server may be busy, or may have been replaced. Only a new connection
 //! can tell which.
 
+pub(super) mod citus;
+pub(super) mod hosts;
+pub(super) mod role;
+pub(super) mod standby;
+
 use std::{
     ops::DerefMut,
     sync::{
@@ -26,11 +31,9 @@ use tokio::{
 };
 use tracing::warn;
 
-use super::{
-    Failure,
-    role::Roles,
-    standby::{Origin, Sharing, Standby, Unconfirmed},
-};
+use crate::connection::Failure;
+use role::Roles;
+use standby::{Origin, Sharing, Standby, Unconfirmed};
 
 /// A login that has switched to another role cannot see what its own sessions do.
 const SIGHT: &str = "

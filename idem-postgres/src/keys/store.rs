@@ -14,8 +14,8 @@ use idem_core::{
 use tokio::time::Instant;
 
 use crate::{
+    batch::{End, Mark, Seek},
     connection::{Kind, Turn},
-    group::{End, Mark, Seek},
     keys::{claim, write::Write},
     row::claim::FirstMark,
     store::Unencrypted,

@@ -10,8 +10,8 @@ use idem_core::{
 use uuid::Uuid;
 
 use crate::{
+    batch::repetition,
     connection::{ATTEMPTS, Bind, Bound, Columns, Kind, bigint, micros},
-    group::repetition,
     keys::parts::Split,
     settings::Settings,
     sql::Statement,

@@ -16,7 +16,7 @@ use sqlx::{Execute, Postgres};
 
 use crate::{
     Message,
-    group::{
+    batch::{
         controls_transaction,
         writes::{COMMITTING, Query, Unsent, Writes, refusal},
     },

@@ -4,7 +4,7 @@
 //! runs each part of the `WITH` by itself, in their order and in one transaction. A setting or a clock then
 //! belongs to the worker only inside a part that reads the shard.
 
-mod groups;
+mod batches;
 
 use super::{
     BACKEND, Form, STANDBYS, Statement,
@@ -28,9 +28,9 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // The index of open operations makes flags needless.
         S::Flag => "SELECT false AS there_are_more".into(),
         S::Stuck => stuck(table).into(),
-        S::GroupOfSeeks => groups::seeks(table).into(),
-        S::GroupOfMarks => groups::marks(table).into(),
-        S::GroupOfEnds => groups::ends(table).into(),
+        S::GroupOfSeeks => batches::seeks(table).into(),
+        S::GroupOfMarks => batches::marks(table).into(),
+        S::GroupOfEnds => batches::ends(table).into(),
         S::InboxOnce => once(inbox, parameters),
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent

@@ -1,7 +1,7 @@
 //! How each statement is built. Those that take the form differ on Citus only in a few words.
 
 use super::{
-    Form, Statement, copy, fast, groups, inbox, keys, list, operators, outbox, parts, search, session,
+    Form, Statement, batches, copy, fast, inbox, keys, list, operators, outbox, parts, search, session,
     text::{Parameters, Tables, Text},
     tombstones, write_sets,
 };
@@ -24,9 +24,9 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::FastCheckpoint => fast::checkpoint(table).into(),
         S::FastComplete => fast::complete(table).into(),
         S::FastFence => fast::fence(table).into(),
-        S::GroupOfSeeks => groups::seeks(table).into(),
-        S::GroupOfMarks => groups::marks(table).into(),
-        S::GroupOfEnds => groups::ends(table).into(),
+        S::GroupOfSeeks => batches::seeks(table).into(),
+        S::GroupOfMarks => batches::marks(table).into(),
+        S::GroupOfEnds => batches::ends(table).into(),
         S::GroupOfWriteSets => write_sets::ends(table).into(),
         S::Sharable => write_sets::SHARABLE.into(),
         S::Resolve => operators::resolve(table, decision, None, form).into(),

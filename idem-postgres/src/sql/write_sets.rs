@@ -1,6 +1,6 @@
 //! The statements of write sets that share a transaction.
 
-use super::{BACKEND, STANDBYS, groups, rules, session::DURABLE};
+use super::{BACKEND, STANDBYS, batches, rules, session::DURABLE};
 
 /// The first statement. It writes each answer under its fence, so the records stay locked until the commit, and
 /// counts them. The limits bound what one write set, or a paused process, can cost the others.
@@ -8,9 +8,9 @@ use super::{BACKEND, STANDBYS, groups, rules, session::DURABLE};
 /// The connection is the application's, without the store's settings for the planner. The condition that is always
 /// true makes the planner expect one key, so it plans as for a single end, and only once.
 pub(super) fn ends(table: &str) -> String {
-    let set = rules::complete(groups::RESPONSE, "t.now", "t.now + r.retention * interval '1 microsecond'");
+    let set = rules::complete(batches::RESPONSE, "t.now", "t.now + r.retention * interval '1 microsecond'");
     let deferred = rules::deferred(["r.checkpoint", "r.point", "r.data"]);
-    let fence = groups::fence();
+    let fence = batches::fence();
     format!(
         "
 WITH t AS MATERIALIZED (

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Whether the session has another role than its login, or can take one.
-pub(super) const MAY_SWITCH: &str = "current_setting('role') <> 'none'
+pub(crate) const MAY_SWITCH: &str = "current_setting('role') <> 'none'
   OR EXISTS (SELECT FROM pg_auth_members WHERE pg_get_userbyid(member) = session_user)
   OR current_setting('is_superuser') = 'on' AND EXISTS (SELECT FROM pg_roles WHERE oid >= 16384 AND rolname <> session_user)";
 
@@ -19,7 +19,7 @@ pub(crate) struct Roles {
 }
 
 impl Roles {
-    pub(super) fn greeted(&self, may_switch: bool) {
+    pub(crate) fn greeted(&self, may_switch: bool) {
         self.is_only_one.store(!may_switch, Relaxed);
     }
 
@@ -28,7 +28,7 @@ impl Roles {
     }
 
     /// Whether a handler may have changed the role.
-    pub(super) fn may_differ(&self) -> bool {
+    pub(crate) fn may_differ(&self) -> bool {
         !self.is_only_one.load(Relaxed) || self.was_denied.load(Relaxed)
     }
 

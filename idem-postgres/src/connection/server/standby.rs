@@ -23,7 +23,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Failure, micros};
+use crate::connection::{Failure, micros};
 use queue::Queue;
 
 /// The number of standbys that a commit waits for.
@@ -71,7 +71,7 @@ const QUICK: i64 = 10_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Origin {
     /// The time of its start, which stands for it.
-    pub(super) started: i64,
+    pub(crate) started: i64,
     /// Whether it named standbys then. The store may have reached a primary without any since.
     had_standby: bool,
 }
@@ -99,7 +99,7 @@ impl From<Unconfirmed> for Failure {
 
 /// Whether a confirmation may wait for those of others, which then cover it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Sharing {
+pub(crate) enum Sharing {
     Shared,
     Alone,
 }
@@ -122,13 +122,13 @@ impl Standby {
     }
 
     /// Learns from a row that has the column [`STANDBYS`](crate::sql::STANDBYS).
-    pub(super) fn note(&self, row: &PgRow) {
+    pub(crate) fn note(&self, row: &PgRow) {
         if let Ok(names) = row.try_get::<&str, _>("standbys") {
             self.is_named.store(!names.is_empty(), Relaxed);
         }
     }
 
-    pub(super) fn set_awaited(&self, is_awaited: bool) {
+    pub(crate) fn set_awaited(&self, is_awaited: bool) {
         self.is_awaited.store(is_awaited, Relaxed);
     }
 
@@ -137,12 +137,12 @@ impl Standby {
     }
 
     /// Describes the server that has this start time, as it is known now.
-    pub(super) fn origin(&self, started: i64) -> Origin {
+    pub(crate) fn origin(&self, started: i64) -> Origin {
         Origin { started, had_standby: self.is_named.load(Relaxed) }
     }
 
     /// Sends nothing if there was and is no synchronous standby. After a failure the connection has to be closed.
-    pub(super) async fn confirm(
+    pub(crate) async fn confirm(
         &self,
         connection: &mut PgConnection,
         origin: Origin,

@@ -128,7 +128,7 @@ fn lateness(error: &sqlx::Error) -> Option<&io::Error> {
 }
 
 /// rustls reports a refused certificate as invalid data.
-pub(super) fn is_handshake(error: &sqlx::Error) -> bool {
+pub(crate) fn is_handshake(error: &sqlx::Error) -> bool {
     matches!(error, sqlx::Error::Tls(_))
         || matches!(error, sqlx::Error::Io(it) if it.kind() == io::ErrorKind::InvalidData)
 }

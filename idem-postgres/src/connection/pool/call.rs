@@ -6,8 +6,9 @@ use idem_core::{KeyId, error::StoreError};
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
+use super::Sessions;
 use crate::{
-    connection::{Bound, Failure, Kind, Sessions, Turn, counted},
+    connection::{Bound, Failure, Kind, Turn, counted},
     sql::{Sql, Statement},
 };
 

@@ -8,11 +8,10 @@ use sqlx::{
 use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
-use super::{
-    Bound, Failure, Manager, Sessions, Turn, after_sending,
-    role::{DENIED, Roles},
+use crate::{
+    connection::{Bound, DENIED, Failure, Manager, Sessions, Turn, after_sending, server::role::Roles},
+    sql::Statement,
 };
-use crate::sql::Statement;
 
 /// The role that has logged in may always end its own session.
 const END: &str = "BEGIN; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())";

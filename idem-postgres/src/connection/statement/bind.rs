@@ -26,7 +26,7 @@ impl Bind for Bound<'_> {
 
 /// The values for another driver. The statement casts them to their types.
 #[derive(Default)]
-pub(crate) struct Texts(pub(super) Vec<Option<String>>);
+pub(crate) struct Texts(pub(crate) Vec<Option<String>>);
 
 impl Bind for Texts {
     fn bind<'t, T: Encode<'t, Postgres> + Type<Postgres> + ToText>(mut self, value: T) -> Self {

@@ -23,11 +23,11 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{
-    Backend, Bind as _, Call, Columns, DriverError, Failure, Kind, Sessions, Texts, Transaction, Turn,
-    role::DENIED,
+use super::adapter::{DriverError, Transaction};
+use crate::{
+    connection::{Backend, Bind as _, Call, Columns, DENIED, Failure, Kind, Sessions, Texts, Turn},
+    sql::Statement,
 };
-use crate::sql::Statement;
 
 const BEGINNING: &str = "begin";
 const COMMITTING: &str = "commit";

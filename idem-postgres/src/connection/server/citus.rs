@@ -10,7 +10,7 @@ use std::sync::{
 use idem_core::error::StoreErrorKind::{Invalid, Unavailable, Unknown};
 use sqlx::{AssertSqlSafe, Executor as _, FromRow as _, postgres::PgConnection};
 
-use super::Failure;
+use crate::connection::Failure;
 
 /// The column by which Citus spreads the keys over its shards. See
 /// [`PostgresStore::distribute`](crate::PostgresStore::distribute).
@@ -86,7 +86,7 @@ impl Citus {
         self.is_distributed.store(ours.is_some(), Relaxed);
     }
 
-    pub(super) fn settle(&self, schema: &str) {
+    pub(crate) fn settle(&self, schema: &str) {
         self.schema.get_or_init(|| schema.to_owned());
         self.note(None);
     }

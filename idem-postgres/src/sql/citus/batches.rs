@@ -1,7 +1,7 @@
 //! The statements of groups for the calls of one scope, with the parameters and results of the local ones.
 
 use crate::sql::{
-    groups::{BEGIN, POINT, RESPONSE, fence},
+    batches::{BEGIN, POINT, RESPONSE, fence},
     rules::{self, BEGUN},
 };
 

@@ -6,7 +6,7 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::{Decode, Postgres, Row as _, Type, postgres::PgRow};
 use uuid::Uuid;
 
-use super::Kind;
+use super::kind::Kind;
 
 /// One row of an answer, read by name.
 pub(crate) struct Columns<'r> {

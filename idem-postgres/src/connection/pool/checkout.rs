@@ -8,12 +8,11 @@ use sqlx::{
 };
 use tokio::time::Instant;
 
-use super::Sessions;
+use super::{Sessions, opening::Own};
 use crate::{
     connection::{
-        Backend, Bound, Failure, Kind, after_sending, citus, in_time,
-        opening::Own,
-        standby::{Origin, Sharing},
+        Backend, Bound, Failure, Kind, Origin, after_sending, in_time,
+        server::{citus, standby::Sharing},
     },
     sql::Sql,
 };

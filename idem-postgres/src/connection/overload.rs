@@ -17,7 +17,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use super::Failure;
+use crate::connection::Failure;
 
 /// How often a new operation looks whether its line has moved.
 const LOOK_EVERY: Duration = Duration::from_millis(50);

@@ -6,8 +6,9 @@ use idem_core::error::StoreError;
 use sqlx::{Connection as _, PgConnection, Postgres, pool::PoolConnection, postgres::PgConnectOptions};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{
-    Call, Columns, Kind, Server, Sessions,
+use super::{Sessions, call::Call};
+use crate::connection::{
+    Columns, Kind, Server,
     server::{LOOK_WITHIN, REFUSAL_COUNTS_FOR},
 };
 

@@ -30,7 +30,7 @@ macro_rules! kinds {
                 match self { $(Self::$kind => Turn::$turn),+ }
             }
 
-            pub(super) fn needs_standby(self) -> bool {
+            pub(crate) fn needs_standby(self) -> bool {
                 match self { $(Self::$kind => $needs_standby),+ }
             }
         }

@@ -1,6 +1,9 @@
 //! The store's own connections, and the order in which calls get them.
 
-mod session;
+pub(super) mod call;
+pub(super) mod checkout;
+mod opening;
+pub(super) mod server_limit;
 
 use std::{
     collections::BTreeMap,
@@ -17,18 +20,13 @@ use tokio::{
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{
-    CONNECTIONS, Failure, Turn,
-    citus::Citus,
-    gate::{Gate, Line},
-    opening::{Opener, Own},
-    server::Server,
-};
 use crate::{
+    connection::{CONNECTIONS, Failure, Line, Server, Turn, overload::Gate, server::citus::Citus},
     settings::Settings,
     sql::{Catalogue, Form, Sql, Statement},
 };
-pub(crate) use session::Session;
+use checkout::Session;
+use opening::{Opener, Own};
 
 /// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
 const USUAL: usize = 2;

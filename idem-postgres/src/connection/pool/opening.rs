@@ -16,13 +16,14 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::{
-    Backend, Failure, MAY_CONFIRM,
-    citus::{Citus, INSTALLED},
-    role::{DENIED, MAY_SWITCH},
-    server::Server,
-};
 use crate::{
+    connection::{
+        Backend, DENIED, Failure, MAY_CONFIRM, Server,
+        server::{
+            citus::{Citus, INSTALLED},
+            role::MAY_SWITCH,
+        },
+    },
     settings::Settings,
     sql::{self, BACKEND_AS_TEXT, STANDBYS},
 };

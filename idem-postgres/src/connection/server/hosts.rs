@@ -10,12 +10,8 @@ use sqlx::{
 };
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::{
-    connecting,
-    error::is_handshake,
-    server::{LOOK_WITHIN, Server, Sight},
-    url::Url,
-};
+use super::{LOOK_WITHIN, Server, Sight};
+use crate::connection::{connecting, statement::error::is_handshake, url::Url};
 
 /// Between two questions to the primary.
 const EVERY: Duration = Duration::from_millis(500);
