@@ -7,7 +7,7 @@ mod statement;
 mod transaction;
 mod url;
 
-pub(crate) use overload::Line;
+pub(crate) use overload::backpressure::Queue;
 pub(crate) use pool::{
     Sessions,
     call::{ATTEMPTS, Call, delete},
@@ -15,7 +15,8 @@ pub(crate) use pool::{
     server_limit::refusal,
 };
 pub(crate) use server::{
-    Backend, Server,
+    Server,
+    primary::Backend,
     role::DENIED,
     standby::{MAY_CONFIRM, NEEDED, Origin},
 };

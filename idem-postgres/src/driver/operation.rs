@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use super::{Transaction, Tx};
 use crate::{
     PostgresStore,
-    connection::{Failure, Foreign, Line, Texts},
+    connection::{Failure, Foreign, Queue, Texts},
     keys::{
         transaction::{judge_fence, unless_hidden},
         write::{Write, Writer, fenced, is_written},
@@ -120,12 +120,13 @@ impl PostgresStore {
         step: &str,
         mut patience: Patience,
     ) -> Result<Tx<T>, StoreError> {
-        let (handler, gate) = (patience.request().handler, self.sessions.gate());
+        let (handler, overload) = (patience.request().handler, self.sessions.overload());
         let fenced = Box::pin(async {
-            let (mut begin, waiting) = (pin!(begin), gate.queue(Line::Handler(handler)));
+            let (mut begin, waiting) = (pin!(begin), overload.backpressure.enqueue(Queue::Route(handler)));
             let transaction = loop {
                 match patience.during(Foreign::awaited(&self.sessions, begin.as_mut())).await {
-                    Err(late) if patience.tries_again(&late, gate.has_transactions(true)).await => {}
+                    Err(late)
+                        if patience.tries_again(&late, overload.other_driver_transactions.any()).await => {}
                     waited => break waited??,
                 }
             };
@@ -134,14 +135,14 @@ impl PostgresStore {
         })
         .await;
         match &fenced {
-            Ok(_) => gate.set_broken(handler, false),
+            Ok(_) => overload.route_breakers.reset(handler),
             // The retries of one operation that can never begin must not close its route again and again.
             Err(error)
                 if error.kind() != StoreErrorKind::ClaimLost
                     && patience.is_owed()
                     && claim.fence().token == 1 =>
             {
-                gate.set_broken(handler, true);
+                overload.route_breakers.trip(handler);
             }
             Err(_) => {}
         }

@@ -73,14 +73,19 @@ pub(crate) async fn at_gate(
             // An operation that is resumed may have charged, and its transaction shows whether the line works.
             if !rows.first().is_some_and(is_resumed) {
                 let until = since + store.sessions.patience(Turn::Claim);
-                store.sessions.gate().pass(request, until).await.map_err(refused)?;
+                store.sessions.overload().admit(request, until).await.map_err(refused)?;
             }
-            store.sessions.gate().try_pool(Box::pin(Open::trial(store))).await.map(|()| None).map_err(
-                |failure| {
+            store
+                .sessions
+                .overload()
+                .store_breaker
+                .admit(Box::pin(Open::trial(store)))
+                .await
+                .map(|()| None)
+                .map_err(|failure| {
                     refused("no transaction can begin on the pool, so no operation is started")
                         .with_source(failure.into_error("begin"))
-                },
-            )
+                })
         }
     }
 }

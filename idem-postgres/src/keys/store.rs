@@ -26,7 +26,7 @@ impl KeyStore for Unencrypted {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         check_claim(request)?;
         let since = Instant::now();
-        if !self.sessions.gate().is_open(request)
+        if !self.sessions.overload().admits_at_once(request)
             && let Some(outcome) = Box::pin(claim::at_gate(self, request, since)).await?
         {
             return Ok(outcome);

@@ -17,7 +17,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Failure, Line, Sessions, Tx},
+    connection::{Bound, Columns, Failure, Queue, Sessions, Tx},
     keys::write::{Write, Writer, fenced, is_written},
     outbox,
     sql::{Form, Statement},
@@ -63,8 +63,10 @@ impl Open {
                     Ok(begun) => break (begun, permit),
                     Err(failure) => failed(failure),
                 };
-                line.get_or_insert_with(|| sessions.gate().queue(Line::Scope(claim.id().scope().clone())));
-                if !patience.tries_again(&error, sessions.gate().has_transactions(false)).await {
+                line.get_or_insert_with(|| {
+                    sessions.overload().backpressure.enqueue(Queue::Scope(claim.id().scope().clone()))
+                });
+                if !patience.tries_again(&error, sessions.overload().sqlx_transactions.any()).await {
                     return Err(error);
                 }
             }
@@ -194,7 +196,7 @@ async fn permit(
         }
         let late = StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
             .because("other transactions of this scope hold its share of the pool");
-        if !patience.tries_again(&late, sessions.gate().has_transactions(false)).await {
+        if !patience.tries_again(&late, sessions.overload().sqlx_transactions.any()).await {
             return Err(late);
         }
     }

@@ -8,7 +8,7 @@ use sqlx::{
 };
 use tokio::time::Instant;
 
-use super::{Sessions, opening::Own};
+use super::{Sessions, own::Own};
 use crate::{
     connection::{
         Backend, Bound, Failure, Kind, Origin, after_sending, in_time,

@@ -16,6 +16,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout};
 
+use super::own::Own;
 use crate::{
     connection::{
         Backend, DENIED, Failure, MAY_CONFIRM, Server,
@@ -43,22 +44,6 @@ const PLANS: [(&str, &str); 6] = [
     ("enable_mergejoin", "off"),
     ("jit", "off"),
 ];
-
-/// A connection of the store, in its place of the application's pool.
-pub(super) struct Own {
-    pub(super) place: PoolConnection<Postgres>,
-    pub(super) opened: Instant,
-    /// The primary that was known when it was opened.
-    pub(super) started: i64,
-    /// Whether a statement was sent that may still be at work.
-    pub(super) is_awaited: bool,
-    /// The moment at which the last statement was sent that it answered.
-    pub(super) used: Instant,
-    /// Whether its last statement was answered.
-    pub(super) is_ready: bool,
-    /// Whether it has sent no statement yet.
-    pub(super) is_new: bool,
-}
 
 pub(super) struct Opener {
     pub(super) server: Arc<Server>,

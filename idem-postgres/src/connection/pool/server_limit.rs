@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Sessions, call::Call};
 use crate::connection::{
     Columns, Kind, Server,
-    server::{LOOK_WITHIN, REFUSAL_COUNTS_FOR},
+    server::probe::{LOOK_WITHIN, REFUSAL_COUNTS_FOR},
 };
 
 /// A superuser may take the reserved connections, and has no other limit.

@@ -10,7 +10,10 @@ use sqlx::{
 };
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::{LOOK_WITHIN, Server, Sight};
+use super::{
+    Server,
+    probe::{LOOK_WITHIN, Sight},
+};
 use crate::connection::{connecting, statement::error::is_handshake, url::Url};
 
 /// Between two questions to the primary.

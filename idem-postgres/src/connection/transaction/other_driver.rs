@@ -75,13 +75,12 @@ impl<T: Transaction> Foreign<T> {
     }
 
     pub(crate) async fn begin(sessions: &Sessions, transaction: T) -> Result<Self, StoreError> {
-        let [_, open] = &sessions.gate().open;
         let mut tx = Self {
             transaction: Some(transaction),
             sessions: sessions.clone(),
             identity: Identity::default(),
             is_spoiled: false,
-            _open: Arc::clone(open),
+            _open: sessions.overload().other_driver_transactions.count_one(),
         };
         tx.identity = tx.row(BEGINNING, Statement::Identity, Texts::default()).await?;
         tx.identity.check_place(sessions).await?;

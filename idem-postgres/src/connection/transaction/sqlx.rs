@@ -20,7 +20,7 @@ use tokio::{
 use super::borrowed::end_session;
 use crate::{
     connection::{
-        BEGIN, Backend, Bound, CONNECTIONS, DENIED, Failure, Line, Manager, Origin, Server, Sessions,
+        BEGIN, Backend, Bound, CONNECTIONS, DENIED, Failure, Manager, Origin, Queue, Server, Sessions,
         after_sending, in_time, server::standby::Sharing,
     },
     sql::Statement,
@@ -62,7 +62,7 @@ impl Tx {
         loop {
             let failure = match Self::begun(sessions, first, &bind, since, (failed == 0, has_failed)).await {
                 begun @ (Ok(_) | Err(Failure::Locked(_))) => {
-                    sessions.gate().set_failed(false);
+                    sessions.overload().store_breaker.reset();
                     return begun;
                 }
                 Err(failure) => failure,
@@ -79,7 +79,7 @@ impl Tx {
                 || spoiled > server.pool.options().get_max_connections()
                 || since.elapsed() >= server.call_timeout * if server.is_busy() { CONNECTIONS } else { 1 }
             {
-                sessions.gate().set_failed(true);
+                sessions.overload().store_breaker.trip();
                 return Err(failure);
             }
         }
@@ -101,7 +101,8 @@ impl Tx {
         } else {
             Instant::now() + within
         };
-        let queued = (!has_failed || server.is_busy()).then(|| sessions.gate().queue(Line::Pool));
+        let queued =
+            (!has_failed || server.is_busy()).then(|| sessions.overload().backpressure.enqueue(Queue::Pool));
         let connection = timeout_at(until, server.acquire()).await;
         let connection = connection.unwrap_or(Err(sqlx::Error::PoolTimedOut)).map_err(Failure::unsent)?;
         let mut tx = Self::of(sessions, Held::Ours { connection, is_spoiled: false });
@@ -133,13 +134,12 @@ impl Tx {
     }
 
     fn of(sessions: &Sessions, held: Held) -> Self {
-        let [open, _] = &sessions.gate().open;
         Self {
             held,
             server: Arc::clone(sessions.server()),
             backend: Backend::default(),
             origin: Origin::default(),
-            _open: Arc::clone(open),
+            _open: sessions.overload().sqlx_transactions.count_one(),
         }
     }
 

@@ -1,0 +1,65 @@
+//! Ties the standbys' confirmation to the server that took the commit, and waits out a commit that hangs.
+
+use std::ops::DerefMut;
+
+use sqlx::{
+    Connection as _,
+    postgres::{PgConnection, PgRow},
+};
+use tokio::time::Instant;
+
+use super::{
+    Server,
+    primary::Backend,
+    probe::Look,
+    standby::{Origin, Sharing, Unconfirmed},
+};
+use crate::connection::Failure;
+
+impl Server {
+    /// The origin of a row that has the columns [`BACKEND`](crate::sql::BACKEND) and
+    /// [`STANDBYS`](crate::sql::STANDBYS).
+    pub(crate) fn origin_of(&self, row: &PgRow) -> Result<Origin, sqlx::Error> {
+        self.standby.note(row);
+        Ok(self.standby.origin(Backend::of(row)?.started))
+    }
+
+    /// Confirms that the synchronous standbys have everything that was visible on the `origin`.
+    pub(crate) async fn confirm(
+        &self,
+        connection: &mut PgConnection,
+        origin: Origin,
+        sharing: Sharing,
+        until: Instant,
+    ) -> Result<(), Failure> {
+        let confirmed = self.standby.confirm(connection, origin, sharing, until).await;
+        // Connections to a pooler outlive a server, so nothing else may tell of the new one.
+        if let Err(Unconfirmed::OtherServer { started }) = confirmed {
+            self.reached(started);
+        }
+        Ok(confirmed?)
+    }
+
+    /// Keeps a connection whose commit may wait for a standby, and so its place in the pool. Closing it would
+    /// not end its backend, and each replacement would add one.
+    pub(crate) async fn outwait(
+        &self,
+        held: &mut (impl DerefMut<Target = PgConnection> + Send),
+        started: i64,
+    ) {
+        let over = async {
+            loop {
+                if let Look::Primary(sight) = self.look_after(self.moment()).await
+                    && (sight.started != started || !sight.is_stalled)
+                {
+                    return;
+                }
+            }
+        };
+        tokio::select! {
+            _ = held.ping() => {}
+            () = over => {}
+            () = self.pool.close_event() => {}
+        }
+    }
+}
