@@ -1,7 +1,7 @@
-//! Groups: calls that wait for a connection together go to the server in one statement, with one commit.
+//! Batches: calls that wait for a connection together go to the server in one statement, with one commit.
 //!
-//! A group answers only what is certain and common. For every other call, the caller sends the single statement, which judges
-//! everything.
+//! A batch decides only the common cases. For every other call, the caller sends the single statement, which
+//! covers all cases.
 
 mod rows;
 mod scopes;
@@ -25,67 +25,67 @@ use tokio::{
 };
 
 use crate::{
-    connection::{Bound, Failure, Kind, Session, Sessions, Turn},
+    connection::{Bound, Checkout, Connections, Failure, Kind, Priority},
     sql::{Form, Statement},
 };
-pub(crate) use rows::{End, Mark, Seek, repetition};
-pub(crate) use scopes::Scopes;
+pub(crate) use rows::{CheckpointRow, ClaimRow, CompletionRow, repetition};
+pub(crate) use scopes::ScopeBatchers;
 pub(crate) use sharable::controls_transaction;
 use size::Size;
 pub(crate) use write_sets::WriteSets;
 
-/// The largest group, in bytes.
+/// The largest batch, in bytes.
 const MOST_BYTES: usize = 1 << 20;
 
-/// A call as one row of a group's statement.
+/// A call as one row of a batch's statement.
 pub(crate) trait Row: Sized + Send + Sync + 'static {
-    type Answer: Send;
+    type Output: Send;
 
     const STATEMENT: Statement;
 
     fn bytes(&self) -> usize;
 
-    /// The kind of a statement with these rows, if it is not that of their group.
+    /// The kind of a statement with these rows, if it differs from the kind of their batcher.
     fn kind(_rows: &[Self]) -> Option<Kind> {
         None
     }
 
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q>;
 
-    /// The answers in the order of the rows. `None` stands for a call that has to go alone.
-    fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Answer>>;
+    /// Returns the outputs in the order of the rows. `None` stands for a call that has to go alone.
+    fn outputs(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Output>>;
 }
 
-/// The groups for each kind of call.
-pub(crate) struct Groups {
-    pub(crate) ends: Arc<Group<End>>,
-    pub(crate) marks: Arc<Group<Mark>>,
-    pub(crate) claims: Arc<Group<Seek>>,
-    pub(crate) looks: Arc<Group<Seek>>,
+/// One batcher for each kind of call.
+pub(crate) struct Batchers {
+    pub(crate) completions: Arc<Batcher<CompletionRow>>,
+    pub(crate) checkpoints: Arc<Batcher<CheckpointRow>>,
+    pub(crate) claims: Arc<Batcher<ClaimRow>>,
+    pub(crate) looks: Arc<Batcher<ClaimRow>>,
 }
 
-impl Groups {
-    /// Groups in the form for Citus take only the calls of one scope.
-    pub(crate) fn new(sessions: &Sessions, form: Form) -> Self {
+impl Batchers {
+    /// Batchers in the form for Citus must get only the calls of one scope.
+    pub(crate) fn new(connections: &Connections, form: Form) -> Self {
         Self {
-            ends: Group::new(sessions, form, Kind::Complete, Turn::End),
-            marks: Group::new(sessions, form, Kind::Checkpoint, Turn::Mark),
-            claims: Group::new(sessions, form, Kind::Claim, Turn::Claim),
-            looks: Group::new(sessions, form, Kind::Look, Turn::Other),
+            completions: Batcher::new(connections, form, Kind::Complete, Priority::Completion),
+            checkpoints: Batcher::new(connections, form, Kind::Checkpoint, Priority::Checkpoint),
+            claims: Batcher::new(connections, form, Kind::Claim, Priority::NewClaim),
+            looks: Batcher::new(connections, form, Kind::Look, Priority::Normal),
         }
     }
 }
 
-/// The calls of one kind.
-pub(crate) struct Group<R: Row> {
-    sessions: Sessions,
-    /// Fixed, since the form for Citus would judge the keys of other scopes by the wrong records.
+/// Queues the calls of one kind, and sends them in batches.
+pub(crate) struct Batcher<R: Row> {
+    connections: Connections,
+    /// The form is fixed, since the form for Citus would judge the keys of other scopes by the wrong records.
     form: Form,
     kind: Kind,
-    turn: Turn,
+    priority: Priority,
     waiting: Mutex<Waiting<R>>,
-    /// The groups of one scope go one at a time, since free connections would keep them small.
-    lane: Option<Arc<Semaphore>>,
+    /// On Citus, the batches of a scope go one at a time, since free connections would keep them small.
+    one_at_a_time: Option<Arc<Semaphore>>,
 }
 
 struct Waiting<R: Row> {
@@ -101,7 +101,7 @@ struct Call<R: Row> {
     reply: ReplyTo<R>,
 }
 
-type ReplyTo<R> = oneshot::Sender<Reply<<R as Row>::Answer>>;
+type ReplyTo<R> = oneshot::Sender<Reply<<R as Row>::Output>>;
 
 enum Reply<T> {
     Done(T),
@@ -109,37 +109,40 @@ enum Reply<T> {
     Alone,
     /// The statement may have been done.
     Lost,
+    /// The batch got no connection, so nothing was done.
     Unsent(Failure),
 }
 
-impl<R: Row> Group<R> {
-    fn new(sessions: &Sessions, form: Form, kind: Kind, turn: Turn) -> Arc<Self> {
+impl<R: Row> Batcher<R> {
+    fn new(connections: &Connections, form: Form, kind: Kind, priority: Priority) -> Arc<Self> {
         let waiting = Mutex::new(Waiting { calls: VecDeque::new(), has_task: false, size: Size::new() });
-        let lane = (form == Form::Citus).then(|| Arc::new(Semaphore::new(1)));
-        Arc::new(Self { sessions: sessions.clone(), form, kind, turn, waiting, lane })
+        let one_at_a_time = (form == Form::Citus).then(|| Arc::new(Semaphore::new(1)));
+        Arc::new(Self { connections: connections.clone(), form, kind, priority, waiting, one_at_a_time })
     }
 
-    /// Sends the call in a group if it would have to wait for a connection. Otherwise, and if the group cannot answer it, sends it
-    /// alone.
+    /// Sends the call in a batch if it would have to wait for a connection. Otherwise, and if the batch
+    /// cannot decide the call, sends it alone.
     ///
     /// # Cancel safety
-    /// A claim that is dropped before its group is sent does nothing. An end and a mark are sent all the same.
-    pub(crate) async fn send<F: Future<Output = Result<R::Answer, StoreError>> + Send>(
+    /// A claim that is dropped before its batch is sent does nothing. A completion and a checkpoint are sent
+    /// all the same.
+    pub(crate) async fn send<F: Future<Output = Result<R::Output, StoreError>> + Send>(
         self: &Arc<Self>,
         row: impl FnOnce() -> R + Send,
         alone: impl FnOnce() -> F + Send,
-    ) -> Result<R::Answer, StoreError> {
-        // Its future is large, and a call that a group answers should not have to copy it.
+    ) -> Result<R::Output, StoreError> {
+        // A call that a batch decides should not have to copy the large future of the single statement.
         let alone = || Box::pin(alone());
-        if self.lane.is_none() && !self.sessions.prefer_groups() {
+        if self.one_at_a_time.is_none() && !self.connections.prefers_batches() {
             return alone().await;
         }
         let operation = self.kind.label();
         match self.join(row()).await {
-            Reply::Done(answer) => Ok(answer),
+            Reply::Done(output) => Ok(output),
             Reply::Alone => alone().await,
             Reply::Unsent(failure) => Err(failure.into_error(operation)),
-            // The single statement finds out. If it cannot be sent, the outcome stays unknown.
+            // The single statement finds out what the batch has done. If it cannot be sent, the outcome stays
+            // unknown.
             Reply::Lost => alone().await.map_err(|error| {
                 if error.kind() == StoreErrorKind::Unavailable {
                     StoreError::new(StoreErrorKind::Unknown, operation).with_source(error)
@@ -150,8 +153,8 @@ impl<R: Row> Group<R> {
         }
     }
 
-    async fn join(self: &Arc<Self>, row: R) -> Reply<R::Answer> {
-        let (reply, told) = oneshot::channel();
+    async fn join(self: &Arc<Self>, row: R) -> Reply<R::Output> {
+        let (reply, receiver) = oneshot::channel();
         let has_task = {
             let mut waiting = self.waiting();
             waiting.calls.push_back(Call { row, since: Instant::now(), reply });
@@ -160,66 +163,70 @@ impl<R: Row> Group<R> {
         if !has_task {
             self.start();
         }
-        told.await.unwrap_or(Reply::Lost)
+        receiver.await.unwrap_or(Reply::Lost)
     }
 
-    /// Starts the task that waits for a connection and sends the next group.
+    /// Starts the task that waits for a connection and sends the next batch.
     fn start(self: &Arc<Self>) {
         let since = self.waiting().calls.front().map_or_else(Instant::now, |first| first.since);
         let mut task = Task(Some(Arc::clone(self)));
-        self.sessions.runtime().spawn(async move {
-            let Some(group) = &task.0 else { return };
-            let _only = OptionFuture::from(group.lane.clone().map(Semaphore::acquire_owned)).await;
-            let session = group.sessions.enter(group.turn, since).await;
-            if let Some(group) = task.0.take() {
-                match session {
-                    Ok(session) => group.deliver(session).await,
+        self.connections.runtime().spawn(async move {
+            let Some(batcher) = &task.0 else { return };
+            let _permit =
+                OptionFuture::from(batcher.one_at_a_time.clone().map(Semaphore::acquire_owned)).await;
+            let checkout = batcher.connections.check_out(batcher.priority, since).await;
+            if let Some(batcher) = task.0.take() {
+                match checkout {
+                    Ok(checkout) => batcher.deliver(checkout).await,
                     // The first call has waited for too long, and the others may not have.
-                    Err(_) if since.elapsed() >= group.sessions.patience(group.turn) => {
-                        group.go_on(group.not_late());
+                    Err(_) if since.elapsed() >= batcher.connections.queue_timeout(batcher.priority) => {
+                        batcher.start_if_waiting(batcher.refuse_overdue());
                     }
-                    Err(failure) => group.dismiss(|| Reply::Unsent(failure.clone())),
+                    Err(failure) => batcher.reply_to_all(|| Reply::Unsent(failure.clone())),
                 }
             }
         });
     }
 
-    async fn deliver(self: &Arc<Self>, mut session: Session) {
-        // These calls came before a connection had told of the shards.
-        if self.lane.is_none() && self.sessions.citus().is_distributed() {
-            return self.dismiss(|| Reply::Alone);
+    async fn deliver(self: &Arc<Self>, mut checkout: Checkout) {
+        // These calls were queued before a connection found that the tables are distributed.
+        if self.one_at_a_time.is_none() && self.connections.citus().is_distributed() {
+            return self.reply_to_all(|| Reply::Alone);
         }
         let (rows, replies) = self.take();
         if rows.is_empty() {
             return;
         }
         let began = Instant::now();
-        let Self { sessions, form, kind, .. } = &**self;
-        let (sql, until) = (sessions.catalogue().sql(R::STATEMENT, *form), began + sessions.call_timeout());
-        let sent =
-            session.send(R::kind(&rows).unwrap_or(*kind), sql, |query| R::bind(&rows, query), until).await;
+        let Self { connections, form, kind, .. } = &**self;
+        let (sql, deadline) =
+            (connections.catalogue().sql(R::STATEMENT, *form), began + connections.call_timeout());
+        let sent = checkout
+            .send(R::kind(&rows).unwrap_or(*kind), sql, |query| R::bind(&rows, query), deadline)
+            .await;
         self.waiting().size.learn(rows.len(), began.elapsed(), sent.is_ok());
-        let answers = sent.as_ref().map_or_else(|_| Vec::new(), |found| R::answers(&rows, found));
-        let is_lost = matches!(sent, Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _)));
-        let mut answers = answers.into_iter();
+        let outputs = sent.as_ref().map_or_else(|_| Vec::new(), |found| R::outputs(&rows, found));
+        let is_lost =
+            matches!(sent, Err(Failure::Other(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _)));
+        let mut outputs = outputs.into_iter();
         for reply in replies {
-            drop(reply.send(match answers.next().flatten() {
-                Some(answer) => Reply::Done(answer),
+            drop(reply.send(match outputs.next().flatten() {
+                Some(output) => Reply::Done(output),
                 None if is_lost => Reply::Lost,
                 None => Reply::Alone,
             }));
         }
-        // Callers that go on at once are in the next group.
+        // Callers that go on at once are in the next batch.
         tokio::task::yield_now().await;
-        drop(session);
+        drop(checkout);
     }
 
-    /// Takes the next group.
+    /// Takes the next batch.
     fn take(self: &Arc<Self>) -> (Vec<R>, Vec<ReplyTo<R>>) {
         let (mut rows, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
-        let mut waiting = self.not_late();
+        let mut waiting = self.refuse_overdue();
         while let Some(call) = waiting.calls.pop_front() {
-            if self.turn >= Turn::Other && call.reply.is_closed() {
+            if self.priority >= Priority::Normal && call.reply.is_closed() {
                 continue;
             }
             bytes += call.row.bytes();
@@ -230,22 +237,22 @@ impl<R: Row> Group<R> {
             rows.push(call.row);
             replies.push(call.reply);
         }
-        self.go_on(waiting);
+        self.start_if_waiting(waiting);
         (rows, replies)
     }
 
     /// Refuses the calls that have waited for too long, and returns the others.
-    fn not_late(&self) -> MutexGuard<'_, Waiting<R>> {
-        let patience = self.sessions.patience(self.turn);
+    fn refuse_overdue(&self) -> MutexGuard<'_, Waiting<R>> {
+        let queue_timeout = self.connections.queue_timeout(self.priority);
         let mut waiting = self.waiting();
-        while let Some(late) = waiting.calls.pop_front_if(|call| call.since.elapsed() >= patience) {
-            drop(late.reply.send(Reply::Unsent(Failure::unsent(sqlx::Error::PoolTimedOut))));
+        while let Some(overdue) = waiting.calls.pop_front_if(|call| call.since.elapsed() >= queue_timeout) {
+            drop(overdue.reply.send(Reply::Unsent(Failure::unsent(sqlx::Error::PoolTimedOut))));
         }
         waiting
     }
 
     /// Starts a task for the calls that are left.
-    fn go_on(self: &Arc<Self>, mut waiting: MutexGuard<'_, Waiting<R>>) {
+    fn start_if_waiting(self: &Arc<Self>, mut waiting: MutexGuard<'_, Waiting<R>>) {
         waiting.has_task = !waiting.calls.is_empty();
         if waiting.has_task {
             drop(waiting);
@@ -254,7 +261,7 @@ impl<R: Row> Group<R> {
     }
 
     /// Gives all calls that wait the same reply.
-    fn dismiss(&self, reply: impl Fn() -> Reply<R::Answer>) {
+    fn reply_to_all(&self, reply: impl Fn() -> Reply<R::Output>) {
         let calls = {
             let mut waiting = self.waiting();
             waiting.has_task = false;
@@ -271,12 +278,12 @@ impl<R: Row> Group<R> {
 }
 
 /// A task that waits for a connection. If its runtime ends, each call goes alone.
-struct Task<R: Row>(Option<Arc<Group<R>>>);
+struct Task<R: Row>(Option<Arc<Batcher<R>>>);
 
 impl<R: Row> Drop for Task<R> {
     fn drop(&mut self) {
-        if let Some(group) = &self.0 {
-            group.dismiss(|| Reply::Alone);
+        if let Some(batcher) = &self.0 {
+            batcher.reply_to_all(|| Reply::Alone);
         }
     }
 }

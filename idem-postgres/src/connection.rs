@@ -9,9 +9,9 @@ mod url;
 
 pub(crate) use overload::backpressure::Queue;
 pub(crate) use pool::{
-    Sessions,
+    Connections,
     call::{ATTEMPTS, Call, delete},
-    checkout::Session,
+    checkout::Checkout,
     server_limit::refusal,
 };
 pub(crate) use server::{
@@ -24,17 +24,18 @@ pub use server::{citus::Distribution, hosts::Hosts};
 pub(crate) use statement::{
     bind::{Bind, Bound, Texts, column},
     columns::{Columns, bigint, counted, micros, stamp},
-    error::{Failure, after_sending, answered, code_of, connecting, in_time},
-    kind::{Kind, Turn},
+    error::{Failure, after_sending, by_deadline, classify_sqlstate, code_of, connecting},
+    kind::{Kind, Priority},
 };
 pub use transaction::adapter::{DriverError, Transaction};
-pub(crate) use transaction::{other_driver::Foreign, sqlx::Tx};
+pub(crate) use transaction::{other_driver::OtherDriverTx, sqlx::Tx};
 
-/// Counts the savepoints of a connection.
+/// The part of sqlx that begins and ends transactions, and counts a connection's savepoints.
 type Manager = <sqlx::Postgres as sqlx::Database>::TransactionManager;
 
 /// At a higher isolation level, a statement that waited for a row would not see its newest version.
 pub(crate) const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
-/// How many connections a transaction tries, besides those that other code has spoiled. Each has a call timeout.
-const CONNECTIONS: u32 = 4;
+/// How many connections a transaction tries to begin on, besides those that other code has spoiled. Each
+/// attempt has one call timeout.
+const BEGIN_ATTEMPTS: u32 = 4;

@@ -9,23 +9,23 @@ use crate::{
 impl PostgresStore {
     /// The name and the text of every statement, to measure and prepare them by hand.
     pub fn statements(&self) -> Vec<(&'static str, String)> {
-        let text = |it| self.sessions.catalogue().sql(it, Form::Local).text.as_str().to_owned();
+        let text = |it| self.connections.catalogue().sql(it, Form::Local).text.as_str().to_owned();
         Statement::ALL.iter().map(|&it| (&*it.name().leak(), text(it))).collect()
     }
 
-    /// Sends every call in a group that can go in one.
+    /// Sends every call in a batch that can go in one.
     pub fn always_group(&self) {
-        self.sessions.always_group();
+        self.connections.always_batch();
     }
 
     /// Sends every statement as behind a pooler that does not track names.
     pub fn without_names(&self) {
-        self.sessions.without_names();
+        self.connections.without_names();
     }
 
     /// Sends the statements for Citus to a database without it.
     pub fn as_if_distributed(&self, by: Distribution) {
         let schema = self.settings.schema.clone().unwrap_or_default();
-        self.sessions.citus().note(Some(vec![(schema, by == Distribution::Scope)]));
+        self.connections.citus().note(Some(vec![(schema, by == Distribution::Scope)]));
     }
 }

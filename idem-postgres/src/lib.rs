@@ -1,18 +1,19 @@
 //! The Postgres store for idempotency keys. Only the database decides whether a request has run and what its
 //! response was.
 //!
-//! Most calls send one SQL statement, which is its own transaction. A claim sends two statements if it takes over an operation,
-//! retries a failed one, replaces an expired record, or is sent again after a lost reply. Under load, many calls share one
-//! statement. The store supports Postgres 14 to 18, and tables that Citus has
-//! [distributed](PostgresStore::distribute).
+//! Most calls send one SQL statement, which is its own transaction. A claim sends two statements if it takes
+//! over an operation, retries a failed one, replaces an expired record, or is sent again after a lost reply.
+//! Under load, many calls share one statement. The store supports Postgres 14 to 18, and tables that Citus
+//! has [distributed](PostgresStore::distribute).
 //!
-//! The store keeps two connections of your pool for itself, or one if the pool has two or three, and takes more while calls wait
-//! for longer than 100 ms. Beside a pool of one connection it opens another one. Behind a pooler it keeps up to half of your pool,
-//! because calls cannot share a statement there.
+//! The store keeps two connections of your pool for itself, or one if the pool has two or three, and takes
+//! more while calls wait for longer than 100 ms. Beside a pool of one connection it opens another one. Behind
+//! a pooler it keeps up to half of your pool, because calls cannot share a statement there.
 //!
-//! Use [`PostgresStore::begin`] for the transaction that ends an operation, and [`PostgresStore::step`] for one in its middle.
-//! Both lock the operation's record and commit your rows together with it. Messages to other systems go into the [`Outbox`] in
-//! the same transaction. A [`Relay`] publishes them, and the [`Inbox`] of a consumer recognises duplicates.
+//! Use [`PostgresStore::begin`] for the transaction that ends an operation, and [`PostgresStore::step`] for
+//! one in its middle. Both lock the operation's record and commit your rows together with it. Messages to
+//! other systems go into the [`Outbox`] in the same transaction. A [`Relay`] publishes them, and the
+//! [`Inbox`] of a consumer recognises duplicates.
 //!
 //! ```no_run
 //! # async fn open() -> Result<(), Box<dyn std::error::Error>> {

@@ -13,29 +13,38 @@ use sqlx::{Postgres, Transaction, postgres::PgConnection};
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bind, Sessions, column, micros},
+    connection::{Bind, Connections, column, micros},
     settings::Settings,
     sql::Statement,
 };
 
 pub(crate) const ADD: &str = "add the message";
 
-/// Stores messages to other systems in a table beside the keys. Get one from [`PostgresStore::outbox`](crate::PostgresStore::outbox).
+/// Stores messages to other systems in a table beside the keys. Get one from
+/// [`PostgresStore::outbox`](crate::PostgresStore::outbox).
 ///
-/// A message is a row, and the transaction that changes your data also adds the message. So both are committed, or neither. A
-/// relay publishes each message at least once, always with the same id. The consumer's [`Inbox`](crate::Inbox) uses this id to
-/// ignore duplicates. Do not publish inside the transaction, since the broker cannot roll back.
+/// A message is a row, and the transaction that changes your data also adds the message. So both are
+/// committed, or neither. A relay publishes each message at least once, always with the same id. The
+/// consumer's [`Inbox`](crate::Inbox) uses this id to ignore duplicates. Do not publish inside the
+/// transaction, since the broker cannot roll back.
 ///
-/// In a keyed operation, use [`OperationTx::emit`](crate::OperationTx::emit) or [`StepTx::emit`](crate::StepTx::emit), which derive the ids
-/// from the operation. In a transaction without a key, use [`add`](Self::add):
+/// In a keyed operation, use [`OperationTx::emit`](crate::OperationTx::emit) or
+/// [`StepTx::emit`](crate::StepTx::emit), which derive the ids from the operation. In a transaction without a
+/// key, use [`add`](Self::add):
 ///
 /// ```no_run
 /// use idem_postgres::{Message, PostgresStore};
 ///
-/// async fn rename(store: &PostgresStore, customer: i64, name: &str) -> Result<(), Box<dyn std::error::Error>> {
+/// async fn rename(
+///     store: &PostgresStore,
+///     customer: i64,
+///     name: &str,
+/// ) -> Result<(), Box<dyn std::error::Error>> {
 ///     let mut tx = store.pool().begin().await?;
-///     sqlx::query("UPDATE customer SET name = $2 WHERE id = $1").bind(customer).bind(name).execute(&mut *tx).await?;
-///     store.outbox().add(&mut tx, Message::json("customer.renamed", name)?.ordered_by(customer.to_string())?).await?;
+///     let sql = "UPDATE customer SET name = $2 WHERE id = $1";
+///     sqlx::query(sql).bind(customer).bind(name).execute(&mut *tx).await?;
+///     let message = Message::json("customer.renamed", name)?.ordered_by(customer.to_string())?;
+///     store.outbox().add(&mut tx, message).await?;
 ///     Ok(tx.commit().await?)
 /// }
 /// ```
@@ -51,22 +60,23 @@ pub(crate) const ADD: &str = "add the message";
 #[derive(Clone)]
 pub struct Outbox {
     settings: Arc<Settings>,
-    /// For messages without an operation. The others get it from their claim.
+    /// Encrypts messages without an operation. The other messages get the keyring from their claim.
     keyring: Option<Keyring>,
-    /// A panic leaves them usable, and the public type is unwind safe.
-    sessions: Arc<AssertUnwindSafe<Sessions>>,
+    /// A panic leaves the connections usable, and the public type is unwind safe.
+    connections: Arc<AssertUnwindSafe<Connections>>,
 }
 
 impl Outbox {
-    pub(crate) fn of(settings: &Arc<Settings>, sessions: &Sessions, keyring: Option<Keyring>) -> Self {
-        let sessions = Arc::new(AssertUnwindSafe(sessions.clone()));
-        Self { settings: Arc::clone(settings), keyring, sessions }
+    pub(crate) fn of(settings: &Arc<Settings>, connections: &Connections, keyring: Option<Keyring>) -> Self {
+        let connections = Arc::new(AssertUnwindSafe(connections.clone()));
+        Self { settings: Arc::clone(settings), keyring, connections }
     }
 
     /// Adds a message in this transaction, and returns its id.
     ///
     /// # Errors
-    /// `Unavailable` if the statement failed. The transaction can no longer be committed, and nothing of it was done.
+    /// `Unavailable` if the statement failed. The transaction can no longer be committed, and nothing of it
+    /// was done.
     ///
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
@@ -76,8 +86,8 @@ impl Outbox {
         message: Message,
     ) -> Result<MessageId, Error> {
         let (id, message) = message.for_outbox(self.keyring.as_ref())?;
-        self.sessions.job_commits().note_added(&message);
-        insert(&self.sessions, tx, None, &[(id, message)]).await?;
+        self.connections.job_commits().note_added(&message);
+        insert(&self.connections, tx, None, &[(id, message)]).await?;
         Ok(id)
     }
 
@@ -96,16 +106,16 @@ impl Outbox {
         let messages: Vec<_> =
             messages.into_iter().map(|it| it.for_outbox(self.keyring.as_ref())).collect::<Result<_, _>>()?;
         if let Some((_, job)) = messages.iter().find(|(_, message)| message.is_job()) {
-            self.sessions.job_commits().note_added(job);
+            self.connections.job_commits().note_added(job);
         }
-        insert(&self.sessions, tx, None, &messages).await?;
+        insert(&self.connections, tx, None, &messages).await?;
         Ok(messages.iter().map(|(id, _)| *id).collect())
     }
 }
 
 /// Adds messages with these ids. A message whose id exists already is not changed.
 pub(crate) async fn insert(
-    sessions: &Sessions,
+    connections: &Connections,
     connection: &mut PgConnection,
     operation: Option<OperationId>,
     messages: &[(MessageId, Message)],
@@ -113,7 +123,8 @@ pub(crate) async fn insert(
     if messages.is_empty() {
         return Ok(());
     }
-    let added = sessions.send_in(connection, Statement::OutboxAdd, |query| added(query, operation, messages));
+    let added =
+        connections.send_in(connection, Statement::OutboxAdd, |query| added(query, operation, messages));
     added.await.map_err(|failure| failure.into_error(ADD)).map(drop)
 }
 

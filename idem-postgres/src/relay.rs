@@ -24,7 +24,7 @@ use crate::{
     sql::Statement,
     store::Unencrypted,
 };
-use claim::Place;
+use claim::PassCursor;
 
 const RELAY: &str = "relay";
 
@@ -36,7 +36,7 @@ impl OutboxStore for Unencrypted {
         cursor: &mut Cursor,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         let watermarks = cursor.watermarks();
-        cursor.state::<Place>().claim(self, request, &watermarks).await
+        cursor.state::<PassCursor>().claim(self, request, &watermarks).await
     }
 
     async fn mark_published(
@@ -46,9 +46,9 @@ impl OutboxStore for Unencrypted {
         keep: Duration,
     ) -> Result<u64, StoreError> {
         if keep.is_zero() {
-            return settle(self, Statement::OutboxRemove, token, ids, |query| query).await;
+            return update_claimed(self, Statement::OutboxRemove, token, ids, |query| query).await;
         }
-        settle(self, Statement::OutboxMark, token, ids, |query| query.bind(micros(keep))).await
+        update_claimed(self, Statement::OutboxMark, token, ids, |query| query.bind(micros(keep))).await
     }
 
     async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
@@ -60,12 +60,12 @@ impl OutboxStore for Unencrypted {
         let bind = |query: Bound<'static>| {
             query.bind(token).bind(&ids).bind(&errors).bind(&tries).bind(&pauses).bind(&dead)
         };
-        let rows = self.call(Kind::Relay).answer(Statement::OutboxFail, bind).await?;
+        let rows = self.call(Kind::Relay).fetch(Statement::OutboxFail, bind).await?;
         rows.iter().map(|row| Ok(Columns::of(row, RELAY).value::<Uuid>("id")?.into())).collect()
     }
 
     async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
-        settle(self, Statement::OutboxGiveBack, token, ids, |query| query).await
+        update_claimed(self, Statement::OutboxGiveBack, token, ids, |query| query).await
     }
 
     async fn wait_for_messages(&self, cursor: &mut Cursor) {
@@ -73,7 +73,7 @@ impl OutboxStore for Unencrypted {
     }
 
     async fn wait_for_jobs(&self, cursor: &mut Cursor) {
-        self.sessions.job_commits().wait(cursor).await;
+        self.connections.job_commits().wait(cursor).await;
     }
 
     async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError> {
@@ -88,7 +88,7 @@ impl OutboxStore for Unencrypted {
         discard_dead_letters);
 }
 
-async fn settle(
+async fn update_claimed(
     store: &PostgresStore,
     statement: Statement,
     token: Uuid,
@@ -96,6 +96,6 @@ async fn settle(
     bind: impl Fn(Bound<'static>) -> Bound<'static> + Send + Sync,
 ) -> Result<u64, StoreError> {
     let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
-    let rows = store.call(Kind::Relay).answer(statement, |query| bind(query.bind(token).bind(&ids))).await?;
+    let rows = store.call(Kind::Relay).fetch(statement, |query| bind(query.bind(token).bind(&ids))).await?;
     counted(&rows, Kind::Relay, "settled")
 }

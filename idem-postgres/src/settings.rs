@@ -17,7 +17,7 @@ use idem_core::{error::Invalid, store::MAX_SPAN};
 pub struct Settings {
     /// The store finds a schema that is not set here.
     pub(crate) schema: Option<String>,
-    /// Whether the store has found it.
+    /// Whether the store has found the schema itself.
     pub(crate) schema_found: bool,
     pub(crate) table: String,
     pub(crate) lock_timeout: Duration,
@@ -29,8 +29,9 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The defaults: the table `idempotency_key` in a schema of the search path, 1 s to wait for a lock, and 5 s for a
-    /// call. The inbox remembers an event for 35 days, and an event may be delivered again for 7 days.
+    /// The defaults: the table `idempotency_key` in a schema of the search path, 1 s to wait for a lock, and
+    /// 5 s for a call. The inbox remembers an event for 35 days, and an event may be delivered again for 7
+    /// days.
     pub fn new() -> Self {
         Self {
             schema: None,
@@ -49,7 +50,8 @@ impl Settings {
     /// [`PostgresStore::with`](crate::PostgresStore::with) says.
     ///
     /// # Errors
-    /// [`Invalid`] unless it is 1 to 63 bytes without NUL. Capital letters and spaces count, as in a quoted name.
+    /// [`Invalid`] unless it is 1 to 63 bytes without NUL. Capital letters and spaces count, as in a quoted
+    /// name.
     pub fn schema(mut self, schema: &str) -> Result<Self, Invalid> {
         if !(1..=63).contains(&schema.len()) || schema.contains('\0') {
             return Err(Invalid::new("schema", "1 to 63 bytes without NUL").seen(schema.len()));
@@ -73,8 +75,9 @@ impl Settings {
         Ok(self)
     }
 
-    /// Sets how long a statement waits for a row that another transaction has locked. Default: 1 s. Claims and renewals wait for
-    /// at most a tenth of their lease. After this time the statement has changed nothing, and the caller is told so.
+    /// Sets how long a statement waits for a row that another transaction has locked. Default: 1 s. Claims
+    /// and renewals wait for at most a tenth of their lease. After this time the statement has changed
+    /// nothing, and the caller is told so.
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 ms to 1 hour. Zero would disable the timeout.
@@ -83,10 +86,10 @@ impl Settings {
         Ok(self)
     }
 
-    /// Sets how long the server may take for a call. Default: 5 s. After this time the connection is closed, and the outcome is
-    /// unknown. Use a longer time than `lock_timeout`.
+    /// Sets how long the server may take for a call. Default: 5 s. After this time the connection is closed,
+    /// and the outcome is unknown. Use a longer time than `lock_timeout`.
     ///
-    /// If all connections are busy, a claim waits for its turn, at most 1.5 times as long. Then it was not
+    /// If all connections are busy, a claim waits in a queue, at most 1.5 times as long. Then it was not
     /// sent, and the client may try again. A call that records something done keeps its position in the
     /// queue.
     ///
@@ -97,8 +100,8 @@ impl Settings {
         Ok(self)
     }
 
-    /// Sets how long an [`Inbox`](crate::Inbox) remembers an event after its first delivery. Default: 35 days. Use a longer time
-    /// than [`redelivery_horizon`](Self::redelivery_horizon).
+    /// Sets how long an [`Inbox`](crate::Inbox) remembers an event after its first delivery. Default: 35
+    /// days. Use a longer time than [`redelivery_horizon`](Self::redelivery_horizon).
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 ms to 10 years.
@@ -107,9 +110,10 @@ impl Settings {
         Ok(self)
     }
 
-    /// Sets how long after its first delivery an event may be delivered again. Default: 7 days. Consider the broker's retention,
-    /// dead-letter queues that an operator empties by hand, and streams that are replayed.
-    /// [`PostgresStore::check`](crate::PostgresStore::check) warns if the inbox forgets an event sooner.
+    /// Sets how long after its first delivery an event may be delivered again. Default: 7 days. Consider the
+    /// broker's retention, dead-letter queues that an operator empties by hand, and streams that are
+    /// replayed. [`PostgresStore::check`](crate::PostgresStore::check) warns if the inbox forgets an event
+    /// sooner.
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 ms to 10 years.
@@ -118,22 +122,24 @@ impl Settings {
         Ok(self)
     }
 
-    /// Makes [`PostgresStore::check`](crate::PostgresStore::check) accept a server with `fsync = off`. Use this when the provider
-    /// of your database promises that its storage keeps every commit in another way. Neon does.
+    /// Makes [`PostgresStore::check`](crate::PostgresStore::check) accept a server with `fsync = off`. Use
+    /// this when the provider of your database promises that its storage keeps every commit in another way.
+    /// Neon does.
     ///
-    /// Nothing can verify this promise. On an ordinary server with `fsync = off`, a power failure loses keys that were committed,
-    /// and their requests run twice.
+    /// Nothing can verify this promise. On an ordinary server with `fsync = off`, a power failure loses keys
+    /// that were committed, and their requests run twice.
     #[must_use]
     pub fn durable_without_fsync(mut self) -> Self {
         self.durable_without_fsync = true;
         self
     }
 
-    /// Makes [`PostgresStore::check`](crate::PostgresStore::check) accept a table that Citus does not know, beside
-    /// distributed keys. Write its name as the refusal does, such as `public._sqlx_migrations`. Default: none.
+    /// Makes [`PostgresStore::check`](crate::PostgresStore::check) accept a table that Citus does not know,
+    /// beside distributed keys. Write its name as the refusal does, such as `public._sqlx_migrations`.
+    /// Default: none.
     ///
-    /// Name only tables that are never written together with an operation, the inbox or the outbox. A crash can
-    /// lose such a row although the rest of its transaction is committed.
+    /// Name only tables that are never written together with an operation, the inbox or the outbox. A crash
+    /// can lose such a row although the rest of its transaction is committed.
     #[must_use]
     pub fn unrelated_table(mut self, table: &str) -> Self {
         self.unrelated_tables.push(table.to_owned());

@@ -1,7 +1,9 @@
-//! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`].
+//! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`]. The
+//! statements of batches begin with `GroupOf`: `Seeks` are claims and reads, `Marks` are checkpoints, and
+//! `Ends` are completions.
 //!
-//! `rules.rs` has each rule once. `texts.rs` and `citus.rs` say how each statement is built from the rules, and
-//! no finished text is edited. `tests/statements.sql` shows the results.
+//! `rules.rs` has each rule once. `texts.rs` and `citus.rs` say how each statement is built from the rules,
+//! and no finished text is edited. `tests/statements.sql` shows the results.
 
 /// Defines statements whose only operands are the names of tables.
 macro_rules! sql {

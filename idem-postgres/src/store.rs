@@ -16,8 +16,8 @@ use idem_core::{encryption::Keyring, error::StoreError};
 use sqlx::postgres::PgPool;
 
 use crate::{
-    batch::{Scopes, WriteSets},
-    connection::{Call, Kind, Sessions},
+    batch::{ScopeBatchers, WriteSets},
+    connection::{Call, Connections, Kind},
     inbox::Inbox,
     outbox::Outbox,
     settings::Settings,
@@ -28,12 +28,13 @@ use crate::{
 ///
 /// # Cancel safety
 ///
-/// A dropped call may still take effect. Its connection is closed and not reused, so that it cannot delay another call.
+/// A dropped call may still take effect. Its connection is closed and not reused, so that it cannot delay
+/// another call.
 #[derive(Clone)]
 pub struct PostgresStore {
     pub(crate) settings: Arc<Settings>,
-    pub(crate) sessions: Sessions,
-    pub(crate) groups: Arc<Scopes>,
+    pub(crate) connections: Connections,
+    pub(crate) batchers: Arc<ScopeBatchers>,
     pub(crate) parts: Arc<Parts>,
     pub(crate) write_sets: Arc<WriteSets>,
     /// Counts the sweeps; selects the table that the next one begins with.
@@ -60,29 +61,30 @@ impl PostgresStore {
 
     /// Creates a store over your pool, and finds the schema of its tables.
     ///
-    /// This is the schema that [`Settings::schema`] names; then the call does not ask the server. Otherwise it is the schema of the
-    /// search path that has the tables already, or, without tables, the first schema of the search path. Every statement names
-    /// this schema, so a search path that changes later cannot lead to other tables.
+    /// This is the schema that [`Settings::schema`] names; then the call does not ask the server. Otherwise
+    /// it is the schema of the search path that has the tables already, or, without tables, the first schema
+    /// of the search path. Every statement names this schema, so a search path that changes later cannot lead
+    /// to other tables.
     ///
     /// # Errors
     /// `Invalid` if several schemas have such tables, or one outside the search path: name the right one with
     /// [`Settings::schema`]. Also if the search path has no schema. `Unavailable`, `Unknown`: call it again.
     pub async fn with(pool: PgPool, settings: Settings) -> Result<Self, StoreError> {
-        let sessions = Sessions::new(&pool, &settings);
-        let settings = schema::settled(&sessions, settings).await?;
+        let connections = Connections::new(&pool, &settings);
+        let settings = schema::resolve(&connections, settings).await?;
         let schema = settings.schema.clone().unwrap_or_default();
-        Ok(Self::of(sessions.settled(&schema, Catalogue::of(&settings)), settings))
+        Ok(Self::of(connections.with_schema(&schema, Catalogue::of(&settings)), settings))
     }
 
-    pub(crate) fn of(sessions: Sessions, settings: Settings) -> Self {
+    pub(crate) fn of(connections: Connections, settings: Settings) -> Self {
         Self {
             settings: Arc::new(settings),
-            groups: Arc::new(Scopes::new(&sessions)),
+            batchers: Arc::new(ScopeBatchers::new(&connections)),
             parts: Arc::default(),
-            write_sets: Arc::new(WriteSets::new(&sessions)),
+            write_sets: Arc::new(WriteSets::new(&connections)),
             next_table: Arc::default(),
             keyring: None,
-            sessions,
+            connections,
         }
     }
 
@@ -97,22 +99,22 @@ impl PostgresStore {
 
     /// The connection pool, for your own statements.
     pub fn pool(&self) -> &PgPool {
-        &self.sessions.server().pool
+        &self.connections.server().pool
     }
 
     /// The outbox of this store. Its table has the name of the keys' table with the suffix `_outbox`.
     pub fn outbox(&self) -> Outbox {
-        Outbox::of(&self.settings, &self.sessions, self.keyring.clone())
+        Outbox::of(&self.settings, &self.connections, self.keyring.clone())
     }
 
-    /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works in your own
-    /// transactions, from any pool that connects to this database.
+    /// The inbox of this store. Its table has the name of the keys' table with the suffix `_inbox`. It works
+    /// in your own transactions, from any pool that connects to this database.
     pub fn inbox(&self) -> Inbox {
-        Inbox::of(&self.settings, &self.sessions)
+        Inbox::of(&self.settings, &self.connections)
     }
 
     pub(crate) fn call(&self, kind: Kind) -> Call<'_> {
-        Call::start(&self.sessions, kind)
+        Call::start(&self.connections, kind)
     }
 }
 

@@ -1,4 +1,5 @@
-//! The kinds of calls that go to the server in groups.
+//! The kinds of calls that go to the server in batches: completions, checkpoints, and claims or reads. Their
+//! statements are `GroupOfEnds`, `GroupOfMarks` and `GroupOfSeeks`.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -12,34 +13,34 @@ use uuid::Uuid;
 use super::Row;
 use crate::{
     connection::{Bound, Columns, Kind, bigint, column, micros},
-    row::claim::{FirstMark, Found, judge},
+    row::claim::{Found, StartRecord, judge},
     sql::Statement,
 };
 
 /// The size of a row without its texts and bytes.
-const ROW: usize = 300;
+const ROW_OVERHEAD: usize = 300;
 
-/// An end with an answer.
-pub(crate) struct End {
+/// A completion, which stores the response.
+pub(crate) struct CompletionRow {
     id: KeyId,
     fence: Fence,
     response: StoredResponse,
     retention: Duration,
 }
 
-impl End {
+impl CompletionRow {
     pub(crate) fn new(claim: &Claim, response: &StoredResponse, retention: Duration) -> Self {
         Self { id: claim.id().clone(), fence: claim.fence(), response: response.clone(), retention }
     }
 }
 
-impl Row for End {
-    type Answer = ();
+impl Row for CompletionRow {
+    type Output = ();
 
     const STATEMENT: Statement = Statement::GroupOfEnds;
 
     fn bytes(&self) -> usize {
-        ROW + self.response.body().len()
+        ROW_OVERHEAD + self.response.body().len()
     }
 
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q> {
@@ -50,32 +51,32 @@ impl Row for End {
             .bind(column(rows, |row| micros(row.retention)))
     }
 
-    fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<()>> {
+    fn outputs(rows: &[Self], found: &[PgRow]) -> Vec<Option<()>> {
         written(rows.len(), found)
     }
 }
 
-/// A mark: a checkpoint that judges no time.
-pub(crate) struct Mark {
+/// A checkpoint that need not check whether an effect's window has passed.
+pub(crate) struct CheckpointRow {
     id: KeyId,
     fence: Fence,
     point: RecoveryPoint,
     repeat: Repeat,
 }
 
-impl Mark {
+impl CheckpointRow {
     pub(crate) fn new(claim: &Claim, point: &RecoveryPoint, repeat: Repeat) -> Self {
         Self { id: claim.id().clone(), fence: claim.fence(), point: point.clone(), repeat }
     }
 }
 
-impl Row for Mark {
-    type Answer = ();
+impl Row for CheckpointRow {
+    type Output = ();
 
     const STATEMENT: Statement = Statement::GroupOfMarks;
 
     fn bytes(&self) -> usize {
-        ROW + self.point.data().len()
+        ROW_OVERHEAD + self.point.data().len()
     }
 
     fn kind(rows: &[Self]) -> Option<Kind> {
@@ -92,85 +93,85 @@ impl Row for Mark {
             .bind(needs_sync(rows))
     }
 
-    fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<()>> {
+    fn outputs(rows: &[Self], found: &[PgRow]) -> Vec<Option<()>> {
         written(rows.len(), found)
     }
 }
 
-fn needs_sync(marks: &[Mark]) -> bool {
-    marks.iter().any(|mark| mark.point.needs_sync())
+fn needs_sync(rows: &[CheckpointRow]) -> bool {
+    rows.iter().any(|row| row.point.needs_sync())
 }
 
-/// A claim, or a look, which gets the answer of a claim and writes nothing.
-pub(crate) struct Seek {
-    asked: ClaimRequest,
-    mark: FirstMark,
+/// A claim, or a look: a read that gets the outcome which a claim would get, and writes nothing.
+pub(crate) struct ClaimRow {
+    claim: ClaimRequest,
+    start_record: StartRecord,
     is_claim: bool,
 }
 
-impl Seek {
-    pub(crate) fn new(request: &ClaimRequest, is_claim: bool, mark: FirstMark) -> Self {
-        let mut asked = request.again();
-        asked.attempt = request.attempt;
-        Self { asked, mark, is_claim }
+impl ClaimRow {
+    pub(crate) fn new(request: &ClaimRequest, is_claim: bool, start_record: StartRecord) -> Self {
+        let mut claim = request.again();
+        claim.attempt = request.attempt;
+        Self { claim, start_record, is_claim }
     }
 
-    fn answer(&self, row: &PgRow) -> Option<<Self as Row>::Answer> {
-        // A group compares with the current fingerprint only.
-        let has_older = self.asked.fingerprints.iter().nth(1).is_some();
-        match judge(row, &self.asked.id, self.mark.point.as_ref()) {
-            Ok(Found::Answer(ClaimOutcome::Mismatch)) if has_older => None,
-            Ok(Found::Answer(outcome)) => Some(Some(outcome)),
+    fn outcome(&self, row: &PgRow) -> Option<<Self as Row>::Output> {
+        // A batch compares with the current fingerprint only.
+        let has_older = self.claim.fingerprints.iter().nth(1).is_some();
+        match judge(row, &self.claim.id, self.start_record.point.as_ref()) {
+            Ok(Found::Outcome(ClaimOutcome::Mismatch)) if has_older => None,
+            Ok(Found::Outcome(outcome)) => Some(Some(outcome)),
             Ok(Found::Write(..)) if !self.is_claim => Some(None),
             Ok(Found::Write(..) | Found::Again) | Err(_) => None,
         }
     }
 }
 
-impl Row for Seek {
+impl Row for ClaimRow {
     /// `None` if the call is a look, and a claim would write.
-    type Answer = Option<ClaimOutcome>;
+    type Output = Option<ClaimOutcome>;
 
     const STATEMENT: Statement = Statement::GroupOfSeeks;
 
     fn bytes(&self) -> usize {
-        ROW + self.asked.request.as_ref().map_or(0, |request| request.data().len())
+        ROW_OVERHEAD + self.claim.request.as_ref().map_or(0, |request| request.data().len())
     }
 
     fn bind<'q>(rows: &'q [Self], query: Bound<'q>) -> Bound<'q> {
         query
-            .bind(column(rows, |row| row.asked.id.scope().as_str()))
-            .bind(column(rows, |row| row.asked.id.key().as_str()))
+            .bind(column(rows, |row| row.claim.id.scope().as_str()))
+            .bind(column(rows, |row| row.claim.id.key().as_str()))
             .bind(column(rows, |_| Uuid::new_v4()))
-            .bind(column(rows, |row| Uuid::from_bytes(row.asked.attempt.to_bytes())))
-            .bind(column(rows, |row| row.asked.fingerprints.current().to_bytes()))
-            .bind(column(rows, |row| micros(row.asked.lease)))
-            .bind(column(rows, |row| micros(row.asked.retention)))
-            .bind(column(rows, |row| row.asked.request.as_ref().map(StoredRequest::route)))
-            .bind(column(rows, |row| row.asked.request.as_ref().map(|request| &request.data()[..])))
+            .bind(column(rows, |row| Uuid::from_bytes(row.claim.attempt.to_bytes())))
+            .bind(column(rows, |row| row.claim.fingerprints.current().to_bytes()))
+            .bind(column(rows, |row| micros(row.claim.lease)))
+            .bind(column(rows, |row| micros(row.claim.retention)))
+            .bind(column(rows, |row| row.claim.request.as_ref().map(StoredRequest::route)))
+            .bind(column(rows, |row| row.claim.request.as_ref().map(|request| &request.data()[..])))
             .bind(column(rows, |row| row.is_claim))
-            .bind(column(rows, |row| row.asked.id.name()))
-            .bind(column(rows, |row| row.mark.name()))
-            .bind(column(rows, |row| row.mark.data()))
-            .bind(column(rows, |row| row.mark.window))
+            .bind(column(rows, |row| row.claim.id.name()))
+            .bind(column(rows, |row| row.start_record.name()))
+            .bind(column(rows, |row| row.start_record.data()))
+            .bind(column(rows, |row| row.start_record.window))
     }
 
-    fn answers(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Answer>> {
+    fn outputs(rows: &[Self], found: &[PgRow]) -> Vec<Option<Self::Output>> {
         // A look finds no row where a claim would insert one.
-        let mut answers = column(rows, |row| (!row.is_claim).then_some(None));
+        let mut outputs = column(rows, |row| (!row.is_claim).then_some(None));
         let attempts: HashMap<Uuid, usize> =
-            rows.iter().map(|row| Uuid::from_bytes(row.asked.attempt.to_bytes())).zip(0..).collect();
+            rows.iter().map(|row| Uuid::from_bytes(row.claim.attempt.to_bytes())).zip(0..).collect();
         for row in found {
             let columns = Columns::of(row, "claim");
             let number =
-                place(row).or_else(|| attempts.get::<Uuid>(&columns.value("attempt").ok()?).copied());
+                index_of(row).or_else(|| attempts.get::<Uuid>(&columns.value("attempt").ok()?).copied());
             if let Some(number) = number
-                && let (Some(asked), Some(answer)) = (rows.get(number), answers.get_mut(number))
+                && let (Some(call), Some(output)) = (rows.get(number), outputs.get_mut(number))
             {
-                *answer = asked.answer(row);
+                *output = call.outcome(row);
             }
         }
-        answers
+        outputs
     }
 }
 
@@ -183,24 +184,24 @@ fn fenced<'q>(query: Bound<'q>, rows: impl Iterator<Item = (&'q KeyId, Fence)> +
         .bind(rows.map(|(_, fence)| bigint(fence.token)).collect::<Vec<_>>())
 }
 
-/// The index of the call that a row answers. The statements count from 1.
-fn place(row: &PgRow) -> Option<usize> {
+/// The index of the call that a returned row belongs to. The statements count from 1.
+fn index_of(row: &PgRow) -> Option<usize> {
     let number: Option<i64> = Columns::of(row, "group").value("n").ok()?;
     usize::try_from(number? - 1).ok()
 }
 
 /// Reads the numbers of the rows that were written.
 fn written(rows: usize, found: &[PgRow]) -> Vec<Option<()>> {
-    let mut answers = vec![None; rows];
+    let mut outputs = vec![None; rows];
     for row in found {
-        if let Some(answer) = place(row).and_then(|number| answers.get_mut(number)) {
-            *answer = Some(());
+        if let Some(output) = index_of(row).and_then(|number| outputs.get_mut(number)) {
+            *output = Some(());
         }
     }
-    answers
+    outputs
 }
 
-/// The name and the window of an instruction, as the statements take them.
+/// The name and the window of a [`Repeat`], as the statements take them.
 pub(crate) fn repetition(repeat: Repeat) -> (&'static str, Duration) {
     match repeat {
         Repeat::Always => ("always", Duration::ZERO),

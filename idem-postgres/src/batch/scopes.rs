@@ -1,6 +1,7 @@
-//! Groups on tables that are distributed by scope. Each has the calls of one scope, and so stays on one shard.
+//! Batches on tables that are distributed by scope. Each batch has the calls of one scope, and so stays on
+//! one shard.
 //!
-//! A group costs Citus several times as much as a single call, so only a busy scope gets them.
+//! A batch costs Citus several times as much as a single call, so only a busy scope gets batches.
 
 use std::{
     collections::HashMap,
@@ -10,37 +11,37 @@ use std::{
 
 use idem_core::KeyId;
 
-use super::Groups;
-use crate::{Distribution, connection::Sessions, sql::Form};
+use super::Batchers;
+use crate::{Distribution, connection::Connections, sql::Form};
 
 /// A scope with more calls in flight is busy.
 const BUSY: usize = 8;
 
-/// The groups of a store: those that all scopes share, and those of the scopes that have calls in flight.
-pub(crate) struct Scopes {
-    sessions: Sessions,
-    shared: Groups,
+/// The batchers of a store: those that all scopes share, and those of the scopes that have calls in flight.
+pub(crate) struct ScopeBatchers {
+    connections: Connections,
+    shared: Batchers,
     in_flight: Mutex<HashMap<String, InFlight>>,
 }
 
 #[derive(Default)]
 struct InFlight {
     calls: usize,
-    groups: Option<Arc<Groups>>,
+    batchers: Option<Arc<Batchers>>,
 }
 
-/// The groups that one call may join. It counts as in flight until this is dropped.
+/// The batchers that one call may use. The call counts as in flight until this value is dropped.
 pub(crate) struct Membership<'a> {
-    scopes: &'a Scopes,
+    scopes: &'a ScopeBatchers,
     scope: Option<&'a str>,
-    groups: Option<Arc<Groups>>,
+    batchers: Option<Arc<Batchers>>,
 }
 
-impl Scopes {
-    pub(crate) fn new(sessions: &Sessions) -> Self {
+impl ScopeBatchers {
+    pub(crate) fn new(connections: &Connections) -> Self {
         Self {
-            sessions: sessions.clone(),
-            shared: Groups::new(sessions, Form::Local),
+            connections: connections.clone(),
+            shared: Batchers::new(connections, Form::Local),
             in_flight: Mutex::default(),
         }
     }
@@ -50,26 +51,28 @@ impl Scopes {
     }
 
     pub(crate) fn of<'a>(&'a self, id: &'a KeyId) -> Membership<'a> {
-        if self.sessions.citus().distribution() != Some(Distribution::Scope) || !self.sessions.is_direct() {
-            return Membership { scopes: self, scope: None, groups: None };
+        if self.connections.citus().distribution() != Some(Distribution::Scope)
+            || !self.connections.is_direct()
+        {
+            return Membership { scopes: self, scope: None, batchers: None };
         }
         let (mut scopes, scope) = (self.lock(), id.scope().as_str());
         let it = scopes.entry(scope.to_owned()).or_default();
         it.calls += 1;
         let is_busy = it.calls > BUSY;
         #[cfg(feature = "__test")]
-        let is_busy = is_busy || self.sessions.is_always_grouped();
-        let own = || Arc::new(Groups::new(&self.sessions, Form::Citus));
-        let groups = is_busy.then(|| Arc::clone(it.groups.get_or_insert_with(own)));
-        Membership { scopes: self, scope: Some(scope), groups }
+        let is_busy = is_busy || self.connections.is_always_batched();
+        let own = || Arc::new(Batchers::new(&self.connections, Form::Citus));
+        let batchers = is_busy.then(|| Arc::clone(it.batchers.get_or_insert_with(own)));
+        Membership { scopes: self, scope: Some(scope), batchers }
     }
 }
 
 impl Deref for Membership<'_> {
-    type Target = Groups;
+    type Target = Batchers;
 
-    fn deref(&self) -> &Groups {
-        self.groups.as_deref().unwrap_or(&self.scopes.shared)
+    fn deref(&self) -> &Batchers {
+        self.batchers.as_deref().unwrap_or(&self.scopes.shared)
     }
 }
 

@@ -12,67 +12,69 @@ use std::{
 use sqlx::{Connection as _, Row as _};
 use tokio::time::{Instant, timeout};
 
-use crate::{connection::Sessions, sql::Statement};
+use crate::{connection::Connections, sql::Statement};
 
 /// A new trigger or function is noticed within this time. After half of it, the server is asked again.
 const VALID_FOR: Duration = Duration::from_secs(5);
-/// Further texts go alone, so that texts with values in them do not each cost a question.
+/// Further texts go alone, so that texts with values in them do not each cost a query.
 const MOST_TEXTS: usize = 256;
 
-/// The members of a shared transaction get the same value from these.
+/// The members of a shared transaction would get the same value from these functions and from [`IDS`].
 const TIMES: [&str; 6] =
     ["now", "current_timestamp", "current_time", "localtimestamp", "localtime", "transaction_timestamp"];
 const IDS: [&str; 3] = ["pg_current_xact_id", "txid_current", "xmin"];
-/// These read what a hook of the pool may have set for the handler's task.
+/// These functions read what a hook of the pool may have set for the handler's task.
 const SETTINGS: [&str; 3] = ["current_setting", "current_schema", "current_schemas"];
 
+/// Remembers for each SQL text whether it may share a transaction.
 #[derive(Default)]
-pub(crate) struct Verdicts {
-    known: Mutex<HashMap<String, Verdict>>,
+pub(crate) struct SharableCache {
+    known: Mutex<HashMap<String, Entry>>,
     /// The store has made the pool, so all its connections have the same session.
     has_no_hooks: AtomicBool,
 }
 
 #[derive(Clone, Copy)]
-struct Verdict {
+struct Entry {
     asked: Instant,
     sharable_until: Instant,
 }
 
-impl Verdicts {
+impl SharableCache {
     pub(crate) fn note_no_hooks(&self) {
         self.has_no_hooks.store(true, Relaxed);
     }
 
-    /// One caller asks the server. The others do not wait for it.
-    pub(super) async fn allow(&self, sessions: &Sessions, sql: &str) -> bool {
+    /// Returns whether the text may share a transaction. One caller asks the server, and the others do not
+    /// wait for the reply.
+    pub(super) async fn allow(&self, connections: &Connections, sql: &str) -> bool {
         let asked = {
             let (mut known, now) = (self.known(), Instant::now());
             let last = known.get(sql).copied();
             if let Some(last) = last.filter(|last| now < last.asked + VALID_FOR / 2) {
                 return now < last.sharable_until;
             }
-            known.retain(|_, verdict| now < verdict.asked + VALID_FOR);
+            known.retain(|_, entry| now < entry.asked + VALID_FOR);
             if last.is_none() && known.len() >= MOST_TEXTS {
                 return false;
             }
             let sharable_until = last.map_or(now, |last| last.sharable_until);
-            known.insert(sql.to_owned(), Verdict { asked: now, sharable_until });
+            known.insert(sql.to_owned(), Entry { asked: now, sharable_until });
             now
         };
-        let is_sharable = Box::pin(ask(sessions, sql, self.has_no_hooks.load(Relaxed))).await;
+        let is_sharable = Box::pin(ask(connections, sql, self.has_no_hooks.load(Relaxed))).await;
         let sharable_until = if is_sharable { asked + VALID_FOR } else { asked };
-        self.known().insert(sql.to_owned(), Verdict { asked, sharable_until });
+        self.known().insert(sql.to_owned(), Entry { asked, sharable_until });
         is_sharable
     }
 
-    fn known(&self) -> MutexGuard<'_, HashMap<String, Verdict>> {
+    fn known(&self) -> MutexGuard<'_, HashMap<String, Entry>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Asks on a connection of the pool, which shows the role that a hook gives to this task.
-async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
+async fn ask(connections: &Connections, sql: &str, has_no_hooks: bool) -> bool {
     let lower = sql.to_ascii_lowercase();
     // `WITH … SELECT … INTO` creates a table, and names with escapes are not read.
     let is_simple = starts_with(sql, &["insert", "update", "delete", "merge", "with"])
@@ -92,7 +94,8 @@ async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
     let on_path: Vec<_> = on_path.iter().copied().filter(|name| !qualified.contains(name)).collect();
     let only_inserts = !words(&lower).any(|word| matches!(word, "update" | "delete" | "merge"));
     let refused = [&IDS[..], if has_no_hooks { &[] } else { &SETTINGS }].concat();
-    let query = sqlx::query(sessions.sql(Statement::Sharable).text.clone()).persistent(sessions.has_names());
+    let query = sqlx::query(connections.sql(Statement::Sharable).text.clone())
+        .persistent(connections.has_named_statements());
     let query = query
         .bind([&*qualified, &bare].concat())
         .bind(on_path)
@@ -100,10 +103,10 @@ async fn ask(sessions: &Sessions, sql: &str, has_no_hooks: bool) -> bool {
         .bind(only_inserts)
         .bind(refused);
     // In a transaction, since a pooler may divide a statement without a name.
-    let asking = async { query.fetch_one(&mut *sessions.server().acquire().await?.begin().await?).await };
-    let Ok(Ok(row)) = timeout(sessions.call_timeout(), asking).await else { return false };
+    let asking = async { query.fetch_one(&mut *connections.server().acquire().await?.begin().await?).await };
+    let Ok(Ok(row)) = timeout(connections.call_timeout(), asking).await else { return false };
     if !has_no_hooks && row.try_get("has_role").unwrap_or(true) {
-        sessions.roles().note_set_by_pool();
+        connections.roles().note_set_by_pool();
     }
     row.try_get("is_sharable").unwrap_or(false)
 }

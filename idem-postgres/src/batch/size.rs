@@ -1,22 +1,23 @@
-//! The largest size of a group, learned from the time that groups take.
+//! The largest size of a batch, learned from the time that batches take.
 
 use std::time::Duration;
 
-/// The largest group, in rows. More rows make each wait longer and save little.
+/// The largest batch, in rows. More rows make each wait longer and save little.
 const MOST: u16 = 256;
 
-/// The rows of a group may take this long, or as long as the statement takes without them.
+/// The rows of a batch may take this long, or as long as the statement takes without them.
 const LONGEST: Duration = Duration::from_millis(250);
 
-/// The largest number of rows of the next group.
+/// The largest number of rows of the next batch.
 ///
-/// Slow rows call for smaller groups, because each row makes the others wait. A slow commit calls for larger ones, because the rows
-/// share it. So a slow group is followed by a smaller one, and the difference tells which of them is slow.
+/// Slow rows call for smaller batches, because each row makes the others wait. A slow commit calls for larger
+/// ones, because the rows share it. So a slow batch is followed by a smaller one, and the difference tells
+/// which of them is slow.
 pub(super) struct Size {
     rows: u16,
     /// The time of a statement without rows.
     statement: Duration,
-    /// The last group that was too slow.
+    /// The last batch that was too slow.
     slow: Option<(u16, Duration)>,
 }
 
@@ -29,10 +30,10 @@ impl Size {
         self.rows.into()
     }
 
-    /// Learns from a group that was answered, or that ended without an answer after this time.
-    pub(super) fn learn(&mut self, rows: usize, took: Duration, is_answered: bool) {
+    /// Learns from a batch that got its reply after this time, or ended without a reply.
+    pub(super) fn learn(&mut self, rows: usize, took: Duration, has_reply: bool) {
         let rows = u16::try_from(rows).unwrap_or(MOST);
-        if !is_answered {
+        if !has_reply {
             if took > LONGEST {
                 *self = Self { rows: 1, ..Self::new() };
             }
@@ -62,7 +63,7 @@ mod tests {
 
     const TIMEOUT: Duration = Duration::from_secs(5);
 
-    /// The sizes of groups while many calls wait.
+    /// The sizes of batches while many calls wait.
     fn sizes(size: &mut Size, statement: u64, row: u64) -> Vec<usize> {
         let next = |_| {
             let rows = size.rows();

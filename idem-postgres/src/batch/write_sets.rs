@@ -1,6 +1,7 @@
 //! Write sets that wait together share a transaction.
 //!
-//! A group settles only the common case. If anything goes wrong before its commit, each member goes alone.
+//! A shared transaction handles only the common case. If anything goes wrong before its commit, each member
+//! goes alone.
 
 use std::{
     mem,
@@ -16,17 +17,18 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{End, Row as _, sharable::Verdicts, writes::Writes};
+use super::{CompletionRow, Row as _, sharable::SharableCache, writes::Writes};
 use crate::{
-    connection::{Bound, Failure, Sessions, Tx, bigint, column},
+    connection::{Bound, Connections, Failure, Tx, bigint, column},
     sql::Statement,
 };
 
-/// One group sends its statements while the other waits for its commit.
+/// The usual number of shared transactions. One sends its statements while the other waits for its commit.
 const USUAL: usize = 2;
-/// A further group starts when it has so many round trips to make, or when a member has waited for this long.
+/// A further transaction starts when it has so many round trips to make, or when a member has waited for
+/// [`MAX_WAIT`].
 const FULL: usize = 32;
-const PATIENCE: Duration = Duration::from_millis(5);
+const MAX_WAIT: Duration = Duration::from_millis(5);
 /// The time for the statements of all members.
 const LONGEST: Duration = Duration::from_secs(1);
 
@@ -35,8 +37,8 @@ type Outcome = Option<Result<(), Failure>>;
 
 /// What the write sets of one store share.
 pub(crate) struct WriteSets {
-    sessions: Sessions,
-    pub(crate) verdicts: Verdicts,
+    connections: Connections,
+    pub(crate) sharable: SharableCache,
     queue: Mutex<Queue>,
 }
 
@@ -44,13 +46,13 @@ pub(crate) struct WriteSets {
 struct Queue {
     waiting: Vec<(Arc<Writes>, oneshot::Sender<Outcome>)>,
     running: usize,
-    /// The number of the group that gathers.
+    /// The number of the transaction that the waiting write sets will share.
     number: u64,
 }
 
 impl WriteSets {
-    pub(crate) fn new(sessions: &Sessions) -> Self {
-        Self { sessions: sessions.clone(), verdicts: Verdicts::default(), queue: Mutex::default() }
+    pub(crate) fn new(connections: &Connections) -> Self {
+        Self { connections: connections.clone(), sharable: SharableCache::default(), queue: Mutex::default() }
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -61,15 +63,15 @@ impl WriteSets {
         let trips = |writes: &Writes| (writes.statements.len() + writes.messages.len().min(1)).max(1);
         let count = |ran: &'static str| counter!("idem_write_sets_total", "ran" => ran).increment(1);
         // On Citus the members would be on different shards.
-        let mut is_sharable = trips(writes) < FULL && !self.sessions.citus().is_distributed();
+        let mut is_sharable = trips(writes) < FULL && !self.connections.citus().is_distributed();
         for statement in &writes.statements {
-            is_sharable = is_sharable && self.verdicts.allow(&self.sessions, statement.sql.as_str()).await;
+            is_sharable = is_sharable && self.sharable.allow(&self.connections, statement.sql.as_str()).await;
         }
-        if !is_sharable || self.sessions.roles().is_set_by_pool() {
+        if !is_sharable || self.connections.roles().is_set_by_pool() {
             count("alone");
             return None;
         }
-        let (reply, mut told) = oneshot::channel();
+        let (reply, mut receiver) = oneshot::channel();
         let number = {
             let mut queue = self.queue();
             queue.waiting.push((Arc::clone(writes), reply));
@@ -79,11 +81,11 @@ impl WriteSets {
             queue.running < USUAL
                 || queue.waiting.iter().map(|(writes, _)| trips(writes)).sum::<usize>() >= FULL
         });
-        let outcome = if let Ok(outcome) = timeout(PATIENCE, &mut told).await {
+        let outcome = if let Ok(outcome) = timeout(MAX_WAIT, &mut receiver).await {
             outcome
         } else {
             self.start_if(&|queue| queue.number == number);
-            told.await
+            receiver.await
         };
         // The task has ended with its runtime, perhaps during the commit.
         let outcome = outcome.unwrap_or_else(|_| Some(Err(Failure::timed_out())));
@@ -101,7 +103,7 @@ impl WriteSets {
         let (members, replies): (Vec<_>, Vec<_>) = mem::take(&mut queue.waiting).into_iter().unzip();
         drop(queue);
         let shared = Arc::clone(self);
-        self.sessions.runtime().spawn(async move {
+        self.connections.runtime().spawn(async move {
             let outcome = shared.deliver(&members).await;
             shared.queue().running -= 1;
             shared.start_if(&|queue| queue.running < USUAL);
@@ -112,29 +114,29 @@ impl WriteSets {
     }
 
     async fn deliver(&self, members: &[Arc<Writes>]) -> Outcome {
-        let ends = column(members, |it| End::new(&it.claim, &it.response, it.retention));
-        let bind = |query| with_deferred(End::bind(&ends, query), members);
-        let (mut tx, row) = match Tx::begin(&self.sessions, Statement::GroupOfWriteSets, false, bind).await {
+        let completions = column(members, |it| CompletionRow::new(&it.claim, &it.response, it.retention));
+        let bind = |query| with_deferred(CompletionRow::bind(&completions, query), members);
+        let (mut tx, row) = match Tx::begin(&self.connections, Statement::GroupOfWriteSets, false, bind).await
+        {
             Ok(begun) => begun,
             Err(failure) => return failure.is_timeout().then(|| Err(failure.not_done())),
         };
         let send = async {
-            // Otherwise one of them has lost its key.
+            // If fewer records were completed, a member has lost its key.
             row.try_get("ended").ok().filter(|ended: &i64| usize::try_from(*ended) == Ok(members.len()))?;
             for writes in members {
-                writes.send(&self.sessions, &mut tx).await.ok()?;
+                writes.send(&self.connections, &mut tx).await.ok()?;
             }
             Some(())
         };
         if timeout(LONGEST, send).await != Ok(Some(())) {
-            // The members wait for their records until this is over.
+            // The members' records stay locked until the rollback is over.
             tx.roll_back().await;
             return None;
         }
-        match tx.commit(Instant::now() + self.sessions.call_timeout()).await.map_err(Failure::of_handler) {
-            committed @ (Ok(()) | Err(Failure::Is(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _))) => {
-                Some(committed)
-            }
+        match tx.commit(Instant::now() + self.connections.call_timeout()).await.map_err(Failure::of_handler) {
+            committed @ (Ok(())
+            | Err(Failure::Other(StoreErrorKind::Unknown | StoreErrorKind::Corrupt, _))) => Some(committed),
             Err(_) => None,
         }
     }

@@ -1,4 +1,4 @@
-//! What the end of one operation writes, and how it is sent in a shared transaction or alone.
+//! What the completion of one operation writes, and how it is sent in a shared transaction or alone.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +14,7 @@ use sqlx::{
 
 use crate::{
     Message, MessageId,
-    connection::{Failure, Sessions, after_sending, code_of},
+    connection::{Connections, Failure, after_sending, code_of},
     outbox,
 };
 
@@ -39,39 +39,43 @@ pub(crate) struct Writes {
 }
 
 /// Why the statements were not all done.
-pub(crate) enum Unsent {
-    /// Such as a deadlock or a lost connection.
-    Passing(StoreError),
-    Lasting(StoreError),
+pub(crate) enum WriteError {
+    /// A repeat may succeed, as after a deadlock or a lost connection.
+    Transient(StoreError),
+    Permanent(StoreError),
 }
 
 impl Writes {
     /// Sends the statements and the messages.
-    pub(crate) async fn send(&self, sessions: &Sessions, tx: &mut PgConnection) -> Result<(), Unsent> {
+    pub(crate) async fn send(
+        &self,
+        connections: &Connections,
+        tx: &mut PgConnection,
+    ) -> Result<(), WriteError> {
         for (index, statement) in self.statements.iter().enumerate() {
             let failed = |why: &str| refusal(StoreErrorKind::Unavailable, index, why);
             let query = sqlx::query_with(statement.sql.clone(), statement.arguments.clone());
-            let query = query.persistent(statement.is_persistent && sessions.has_names());
+            let query = query.persistent(statement.is_persistent && connections.has_named_statements());
             let done = query.execute(&mut *tx).await.map_err(|error| {
                 let why =
                     code_of(&error).map_or("got no answer".to_owned(), |code| format!("failed with {code}"));
                 let failure = after_sending(error);
-                let is_passing = matches!(
+                let is_transient = matches!(
                     failure,
-                    Failure::Again(_) | Failure::Locked(_) | Failure::Is(StoreErrorKind::Unknown, _)
+                    Failure::Conflict(_) | Failure::Locked(_) | Failure::Other(StoreErrorKind::Unknown, _)
                 );
                 let error = failed(&why).with_source(failure.not_done().into_error(COMMITTING));
-                if is_passing { Unsent::Passing(error) } else { Unsent::Lasting(error) }
+                if is_transient { WriteError::Transient(error) } else { WriteError::Permanent(error) }
             })?;
             if statement.needs_one_row && done.rows_affected() != 1 {
-                return Err(Unsent::Lasting(failed(&format!(
+                return Err(WriteError::Permanent(failed(&format!(
                     "affected {} rows instead of 1",
                     done.rows_affected()
                 ))));
             }
         }
-        let added = outbox::insert(sessions, tx, Some(self.claim.fence().operation), &self.messages);
-        added.await.map_err(Unsent::Lasting)
+        let added = outbox::insert(connections, tx, Some(self.claim.fence().operation), &self.messages);
+        added.await.map_err(WriteError::Permanent)
     }
 }
 

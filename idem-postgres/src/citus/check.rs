@@ -9,8 +9,8 @@ use crate::{
     connection::{Columns, Kind},
 };
 
-/// `unknown`: the tables that this role can write and Citus does not know, except those named in `$1`, those of
-/// extensions, and the `_late` of any store. Citus would commit the worker first and them afterwards.
+/// `unknown`: the tables that this role can write and Citus does not know, except those named in `$1`, those
+/// of extensions, and the `_late` of any store. Citus would commit the worker first and them afterwards.
 ///
 /// `lossy`: the workers that may forget a commit. One that is down is no reason to refuse a start.
 const CLUSTER: &str = "
@@ -47,9 +47,9 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
             "Citus has some of the tables, but not {missing}: run `idem migrate --distribute {by}`"
         )));
     }
-    if store.sessions.citus().distribution() != Some(by) {
+    if store.connections.citus().distribution() != Some(by) {
         // A new connection tells the store.
-        drop(store.sessions.connect().await.map_err(|failure| failure.into_error("check"))?.close().await);
+        drop(store.connections.connect().await.map_err(|failure| failure.into_error("check"))?.close().await);
     }
     let rows = store
         .call(Kind::Check)

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until};
 use super::layout::Layout;
 use crate::{
     Distribution, PostgresStore,
-    connection::{BEGIN, Backend, Failure, Kind, after_sending, in_time},
+    connection::{BEGIN, Backend, Failure, Kind, after_sending, by_deadline},
     sql::BACKEND_AS_TEXT,
 };
 
@@ -21,14 +21,15 @@ const ATTEMPTS: usize = 120;
 impl PostgresStore {
     /// [Migrates](Self::migrate) the tables, and has Citus spread them over its workers with all their rows.
     ///
-    /// The keys get `citus.shard_count` shards, and inbox and outbox one each. All tables move in one transaction,
-    /// and are locked while their rows are copied. Call it on the coordinator, as the owner of the tables. If
-    /// they are distributed already, it only reads. Stores recognise such tables by themselves.
+    /// The keys get `citus.shard_count` shards, and inbox and outbox one each. All tables move in one
+    /// transaction, and are locked while their rows are copied. Call it on the coordinator, as the owner of
+    /// the tables. If they are distributed already, it only reads. Stores recognise such tables by
+    /// themselves.
     ///
     /// # Errors
-    /// `Invalid` without Citus 12 or later, or if Citus has a table in another way; the message has the remedy.
-    /// `Unavailable` if other sessions used the tables for a whole minute. `Unknown`: call it again. Also as for
-    /// [`migrate`](Self::migrate).
+    /// `Invalid` without Citus 12 or later, or if Citus has a table in another way; the message has the
+    /// remedy. `Unavailable` if other sessions used the tables for a whole minute. `Unknown`: call it again.
+    /// Also as for [`migrate`](Self::migrate).
     ///
     /// # Cancel safety
     /// A dropped call has distributed all tables or none.
@@ -39,8 +40,8 @@ impl PostgresStore {
         self.migrate().await?;
         for _ in 0..ATTEMPTS {
             let Some(script) = self.pending(by).await? else {
-                // A new connection tells the store.
-                drop(self.sessions.connect().await.map_err(failed)?.close().await);
+                // The store learns of the distribution from a new connection.
+                drop(self.connections.connect().await.map_err(failed)?.close().await);
                 return Ok(());
             };
             if !self.migration().await?.is_empty() {
@@ -48,7 +49,7 @@ impl PostgresStore {
                     .because("a migration has to be applied first; the log says why it was not"));
             }
             match self.run_script(script).await {
-                Err(Failure::Locked(_) | Failure::Again(_)) => sleep_until(Instant::now() + PAUSE).await,
+                Err(Failure::Locked(_) | Failure::Conflict(_)) => sleep_until(Instant::now() + PAUSE).await,
                 done => done.map_err(failed)?,
             }
         }
@@ -56,8 +57,8 @@ impl PostgresStore {
             .because("another session, such as a backup, uses the tables: end it, or wait for it"))
     }
 
-    /// Returns the SQL that [`distribute`](Self::distribute) would run now, as one transaction, for a person who
-    /// applies it. It is empty if there is nothing to do.
+    /// Returns the SQL that [`distribute`](Self::distribute) would run now, as one transaction, for a person
+    /// who applies it. It is empty if there is nothing to do.
     ///
     /// # Errors
     /// `Invalid` as for [`distribute`](Self::distribute). `Unavailable` if there is no connection.
@@ -102,13 +103,13 @@ impl PostgresStore {
 
     /// The copy may take any time, as long as the server shows its session.
     async fn run_script(&self, script: String) -> Result<(), Failure> {
-        let mut connection = self.sessions.connect().await?;
+        let mut connection = self.connections.connect().await?;
         let begin = connection.fetch_one(AssertSqlSafe(format!("{BEGIN}; SELECT {BACKEND_AS_TEXT}")));
-        let row = in_time(Instant::now() + self.settings.call_timeout, begin).await?;
+        let row = by_deadline(Instant::now() + self.settings.call_timeout, begin).await?;
         let backend = Backend::of(&row).map_err(after_sending)?;
         tokio::select! {
             done = connection.execute(AssertSqlSafe(script + "COMMIT")) => done.map_err(after_sending)?,
-            () = Box::pin(self.sessions.server().gone(backend, true)) => return Err(Failure::timed_out()),
+            () = Box::pin(self.connections.server().until_gone(backend, true)) => return Err(Failure::timed_out()),
         };
         drop(connection.close().await);
         Ok(())

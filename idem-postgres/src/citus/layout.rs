@@ -1,4 +1,4 @@
-//! Where each table belongs, and where it is.
+//! The placement that each table needs on Citus, and the placement that it has.
 
 use idem_core::error::StoreError;
 
@@ -7,7 +7,8 @@ use crate::{
     connection::{Columns, Kind},
 };
 
-/// The tables of the schema `$1` that begin with `$2`, with their place in the words of [`Place::name`].
+/// The tables of the schema `$1` that begin with `$2`, with their placement in the words of
+/// [`Placement::name`].
 const TABLES: &str = "
 SELECT substr(c.relname, length($2) + 2) AS suffix, p.colocationid,
   CASE WHEN p.partmethod IS NULL THEN NULL
@@ -25,27 +26,27 @@ WHERE n.nspname = $1 AND (c.relname = $2 OR starts_with(c.relname, $2 || '_'))
 const OPEN: &str = "open";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Placement {
     Keys,
-    /// Written together with the record.
+    /// The table is written together with the record.
     WithKeys,
-    /// Its statements lock rows in one order.
+    /// The table's statements lock rows in one order.
     OneShard,
-    /// Read by `migrate` and `check`, on whichever node they run.
+    /// The table is read by `migrate` and `check`, on whichever node they run.
     Everywhere,
 }
 
-/// By suffix. The table `_late` is not used on Citus, and may be anywhere.
-const PLACES: [(&str, Place); 6] = [
-    ("", Place::Keys),
-    ("decision", Place::WithKeys),
-    ("part", Place::WithKeys),
-    ("inbox", Place::OneShard),
-    ("outbox", Place::OneShard),
-    ("migration", Place::Everywhere),
+/// The placement of each table, by suffix. The table `_late` is not used on Citus, and may be anywhere.
+const PLACEMENTS: [(&str, Placement); 6] = [
+    ("", Placement::Keys),
+    ("decision", Placement::WithKeys),
+    ("part", Placement::WithKeys),
+    ("inbox", Placement::OneShard),
+    ("outbox", Placement::OneShard),
+    ("migration", Placement::Everywhere),
 ];
 
-impl Place {
+impl Placement {
     fn name(self, by: Distribution) -> String {
         match self {
             Self::Keys | Self::WithKeys => format!("distributed by {}", by.column()),
@@ -57,7 +58,7 @@ impl Place {
 
 struct Relation {
     suffix: String,
-    place: Option<String>,
+    placement: Option<String>,
     colocation: Option<i32>,
 }
 
@@ -77,7 +78,7 @@ impl<'a> Layout<'a> {
             let row = Columns::of(row, kind.label());
             Ok(Relation {
                 suffix: row.value("suffix")?,
-                place: row.value("place")?,
+                placement: row.value("place")?,
                 colocation: row.value("colocationid")?,
             })
         });
@@ -88,8 +89,8 @@ impl<'a> Layout<'a> {
         self.relations.iter().find(|it| it.suffix == suffix)
     }
 
-    fn place(&self, suffix: &str) -> Option<&str> {
-        self.get(suffix)?.place.as_deref()
+    fn placement(&self, suffix: &str) -> Option<&str> {
+        self.get(suffix)?.placement.as_deref()
     }
 
     fn name(&self, suffix: &str) -> String {
@@ -98,17 +99,17 @@ impl<'a> Layout<'a> {
 
     /// The column of the keys, or the usual one if they have none.
     pub(super) fn distribution(&self) -> Distribution {
-        let is_by_key = self.place("") == Some(&Place::Keys.name(Distribution::Key));
+        let is_by_key = self.placement("") == Some(&Placement::Keys.name(Distribution::Key));
         if is_by_key { Distribution::Key } else { Distribution::Scope }
     }
 
-    /// Describes a table that Citus has in a wrong place, with the remedy.
+    /// Describes a table that Citus has in a wrong placement, with the remedy.
     pub(super) fn misplaced(&self, by: Distribution) -> Option<String> {
         let colocation = |suffix| self.get(suffix).and_then(|it| it.colocation);
-        PLACES.into_iter().find_map(|(suffix, place)| {
-            let (is, name, mut wanted) = (self.place(suffix)?, self.name(suffix), place.name(by));
+        PLACEMENTS.into_iter().find_map(|(suffix, placement)| {
+            let (is, name, mut wanted) = (self.placement(suffix)?, self.name(suffix), placement.name(by));
             if is == wanted {
-                if place != Place::WithKeys || colocation(suffix) == colocation("") {
+                if placement != Placement::WithKeys || colocation(suffix) == colocation("") {
                     return None;
                 }
                 "colocated with the keys".clone_into(&mut wanted);
@@ -127,24 +128,29 @@ impl<'a> Layout<'a> {
 
     /// The names of the tables that Citus does not have yet, and of the index if it is missing.
     pub(super) fn missing(&self) -> Vec<String> {
-        let tables = PLACES.into_iter().map(|(suffix, _)| suffix).filter(|it| self.place(it).is_none());
+        let tables =
+            PLACEMENTS.into_iter().map(|(suffix, _)| suffix).filter(|it| self.placement(it).is_none());
         tables.chain(self.get(OPEN).is_none().then_some(OPEN)).map(|it| self.name(it)).collect()
     }
 
-    /// The statements that complete the layout, for one transaction. They judge again under their locks, since
-    /// another process may do the same.
+    /// The statements that complete the layout, for one transaction. They judge again under their locks,
+    /// since another process may do the same.
     pub(super) fn script(&self, by: Distribution) -> String {
         let (keys, column) = (self.name(""), by.column());
-        let all = PLACES.map(|(suffix, _)| self.name(suffix)).join(", ");
-        let steps = PLACES.map(|(suffix, place)| {
+        let all = PLACEMENTS.map(|(suffix, _)| self.name(suffix)).join(", ");
+        let steps = PLACEMENTS.map(|(suffix, placement)| {
             let table = literal(&self.name(suffix));
-            let call = match place {
-                Place::Keys => format!("create_distributed_table(t, '{column}', colocate_with => 'none')"),
-                Place::WithKeys => {
+            let call = match placement {
+                Placement::Keys => {
+                    format!("create_distributed_table(t, '{column}', colocate_with => 'none')")
+                }
+                Placement::WithKeys => {
                     format!("create_distributed_table(t, '{column}', colocate_with => {})", literal(&keys))
                 }
-                Place::OneShard => "create_distributed_table(t, NULL, colocate_with => 'none')".to_owned(),
-                Place::Everywhere => "create_reference_table(t)".to_owned(),
+                Placement::OneShard => {
+                    "create_distributed_table(t, NULL, colocate_with => 'none')".to_owned()
+                }
+                Placement::Everywhere => "create_reference_table(t)".to_owned(),
             };
             // Citus leaves a copy of the rows on the coordinator, which no sweep would ever reach.
             format!(
@@ -152,8 +158,9 @@ impl<'a> Layout<'a> {
                  FROM to_regclass({table}) t WHERE t NOT IN (SELECT logicalrelid FROM pg_dist_partition);\n"
             )
         });
-        // The index has a condition that only `stuck` names, so that the planner never takes it to find a key.
-        // The block keeps Citus from sending the whole script to the workers as the text of this statement.
+        // The index has a condition that only `stuck` names, so that the planner never takes it to find a
+        // key. The block keeps Citus from sending the whole script to the workers as the text of this
+        // statement.
         let index = literal(&format!(
             "BEGIN CREATE INDEX IF NOT EXISTS {}_{OPEN} ON {keys} (created_at) WHERE ended_at IS NULL; END",
             self.settings.table

@@ -47,7 +47,8 @@ impl Overload {
         !is_tripped && !self.backpressure.is_on(&Queue::Pool) && !self.has_backpressure_for(request)
     }
 
-    /// Waits until the claim's scope and route have no backpressure, and then asks the route's circuit breaker.
+    /// Waits until the claim's scope and route have no backpressure, and then asks the route's circuit
+    /// breaker.
     ///
     /// # Errors
     /// The reason why no operation may start: the deadline has passed, or the circuit breaker has tripped.

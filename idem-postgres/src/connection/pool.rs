@@ -1,4 +1,4 @@
-//! The store's own connections, and the order in which calls get them.
+//! The pool of the store's own connections, which occupy slots of the application's pool.
 
 pub(super) mod call;
 mod catalogue;
@@ -26,98 +26,104 @@ use tokio::{
 
 use crate::{
     connection::{
-        CONNECTIONS, Failure, Server, Turn,
+        BEGIN_ATTEMPTS, Failure, Priority, Server,
         overload::{Overload, bulkhead::Bulkhead},
         server::citus::Citus,
     },
     settings::Settings,
     sql::Catalogue,
 };
-use checkout::Session;
+use checkout::Checkout;
 use opening::Opener;
-use own::Own;
+use own::OwnConnection;
 use size::usual;
 
-/// The connections that only this store uses. Each takes a place of the application's pool.
+/// The connections that only this store uses, and the statements that it sends. Each connection takes a slot
+/// of the application's pool.
 ///
-/// A connection of the application may carry an open transaction, a setting or another role. A claim must not meet them.
+/// A connection that the application has used may carry an open transaction, a setting or another role, and a
+/// claim must not run with any of them.
 #[derive(Clone)]
-pub(crate) struct Sessions(Arc<Shared>, Arc<Catalogue>);
+pub(crate) struct Connections(Arc<Shared>, Arc<Catalogue>);
 
 struct Shared {
     opener: Opener,
     /// Closes the connections of a store that is dropped outside a runtime.
     runtime: Handle,
-    /// The size of the pool.
-    most: usize,
+    /// The maximum size of the application's pool.
+    pool_size: usize,
     overload: Overload,
     job_commits: JobCommits,
     #[cfg(feature = "__test")]
-    always_grouped: std::sync::atomic::AtomicBool,
+    always_batched: std::sync::atomic::AtomicBool,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    idle: Vec<Own>,
-    /// The connections that exist or are being opened.
+    idle: Vec<OwnConnection>,
+    /// The number of connections that exist or are being opened.
     open: usize,
     opening: usize,
-    /// The connections whose callers have given up, and whose backends may wait for a standby.
+    /// The number of connections whose callers have given up, and whose backends may wait for a standby.
     abandoned: usize,
-    /// The moment at which an additional connection last gave its place back.
-    returned: Option<Instant>,
-    /// The moment at which a call last waited long. While it is set, a task closes the additional connections in time.
-    strained: Option<Instant>,
+    /// The moment at which an additional connection last gave its slot back.
+    last_returned: Option<Instant>,
+    /// The moment at which a call last waited long. While this field is set, a task closes the additional
+    /// connections in time.
+    last_long_wait: Option<Instant>,
     /// The moment at which a connection last broke. The others may have broken with it.
-    broken: Option<Instant>,
+    last_broken: Option<Instant>,
     is_closed: bool,
-    waiting: BTreeMap<(Turn, u64), oneshot::Sender<Result<Session, Failure>>>,
+    /// The priority queue: the waiting calls by priority, and then by the number of their arrival.
+    waiting: BTreeMap<(Priority, u64), oneshot::Sender<Result<Checkout, Failure>>>,
+    /// The number of calls that have entered the queue so far.
     arrivals: u64,
 }
 
-impl Sessions {
-    /// Opens no connection yet. Call it within a runtime, and [`settled`](Self::settled) once the schema is known.
+impl Connections {
+    /// Opens no connection yet. Call it within a runtime, and [`with_schema`](Self::with_schema) once the
+    /// schema is known.
     pub(crate) fn new(pool: &PgPool, settings: &Settings) -> Self {
         let opener = Opener::new(pool, settings);
-        let late_after = opener.server.moment().min(Duration::from_secs(1));
-        let most = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
-        let slots_for_transactions = |has_groups| most.saturating_sub(usual(most, has_groups));
+        let backpressure_after = opener.server.reply_timeout().min(Duration::from_secs(1));
+        let pool_size = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
+        let slots_for_transactions = |has_batches| pool_size.saturating_sub(usual(pool_size, has_batches));
         let bulkhead = Bulkhead::new(slots_for_transactions(true), slots_for_transactions(false));
         let shared = Arc::new(Shared {
             job_commits: JobCommits::default(),
-            overload: Overload::new(late_after, settings.call_timeout, bulkhead),
+            overload: Overload::new(backpressure_after, settings.call_timeout, bulkhead),
             opener,
             runtime: Handle::current(),
-            most,
+            pool_size,
             #[cfg(feature = "__test")]
-            always_grouped: false.into(),
+            always_batched: false.into(),
             state: Mutex::default(),
         });
-        let sessions = Self(shared, Arc::new(Catalogue::of(settings)));
-        // The application's pool closes when all places are returned.
-        let (closed, shared) = (pool.close_event(), Arc::downgrade(&sessions.0));
+        let connections = Self(shared, Arc::new(Catalogue::of(settings)));
+        // The application's pool finishes closing only when the store has returned all its slots.
+        let (closed, shared) = (pool.close_event(), Arc::downgrade(&connections.0));
         Handle::current().spawn(async move {
             closed.await;
             if let Some(shared) = shared.upgrade() {
                 let mut state = shared.state();
                 state.is_closed = true;
-                // The calls that wait are told by the loss of their sender.
+                // The waiting calls learn of the closing when their senders are dropped.
                 drop((mem::take(&mut state.idle), mem::take(&mut state.waiting)));
             }
         });
-        sessions
+        connections
     }
 
-    /// Whether a call that can go to the server in a group should do so. Alone it is faster if it gets a connection at once, or if no
-    /// other call waits for the connection that is being opened.
-    pub(crate) fn prefer_groups(&self) -> bool {
+    /// Whether a call that can join a batch should do so. A call is faster alone if it gets a connection at
+    /// once, or if no other call waits for the connection that is being opened.
+    pub(crate) fn prefers_batches(&self) -> bool {
         let shared = &self.0;
-        if !shared.has_groups() {
+        if !shared.has_batches() {
             return false;
         }
         #[cfg(feature = "__test")]
-        if self.is_always_grouped() {
+        if self.is_always_batched() {
             return true;
         }
         let state = shared.state();
@@ -130,15 +136,16 @@ impl Sessions {
     }
 
     #[cfg(feature = "__test")]
-    pub(crate) fn always_group(&self) {
-        self.0.always_grouped.store(true, Ordering::Relaxed);
+    pub(crate) fn always_batch(&self) {
+        self.0.always_batched.store(true, Ordering::Relaxed);
     }
 
     #[cfg(feature = "__test")]
-    pub(crate) fn is_always_grouped(&self) -> bool {
-        self.0.always_grouped.load(Ordering::Relaxed)
+    pub(crate) fn is_always_batched(&self) -> bool {
+        self.0.always_batched.load(Ordering::Relaxed)
     }
 
+    /// Whether the connections lead to the server and not to a pooler.
     pub(crate) fn is_direct(&self) -> bool {
         self.0.opener.is_direct()
     }
@@ -150,12 +157,12 @@ impl Sessions {
     #[cfg(feature = "__test")]
     pub(crate) fn without_names(&self) {
         self.0.opener.is_pooled.store(true, Ordering::Relaxed);
-        self.0.opener.has_names.store(false, Ordering::Relaxed);
+        self.0.opener.has_named_statements.store(false, Ordering::Relaxed);
     }
 
     /// Whether prepared statements may have names. They may not behind a pooler that does not track them.
-    pub(crate) fn has_names(&self) -> bool {
-        self.0.opener.has_names.load(Ordering::Relaxed)
+    pub(crate) fn has_named_statements(&self) -> bool {
+        self.0.opener.has_named_statements.load(Ordering::Relaxed)
     }
 
     pub(crate) fn server(&self) -> &Arc<Server> {
@@ -175,19 +182,20 @@ impl Sessions {
         &self.0.overload
     }
 
-    /// Waits until a transaction of this scope may take a connection of the pool.
+    /// Waits until the bulkhead lets a transaction of this scope take a connection of the application's pool.
     pub(crate) async fn permit(&self, scope: &Scope) -> Option<OwnedSemaphorePermit> {
         let Overload { bulkhead, backpressure, .. } = self.overload();
-        bulkhead.permit(scope, self.0.has_groups(), backpressure).await
+        bulkhead.permit(scope, self.0.has_batches(), backpressure).await
     }
 
     /// How long one attempt waits for a connection of a full pool.
     pub(crate) fn pool_timeout(&self) -> Duration {
-        self.call_timeout() * CONNECTIONS
+        self.call_timeout() * BEGIN_ATTEMPTS
     }
 
-    /// Opens a first connection if only that can tell whether commits have to be confirmed.
-    pub(crate) async fn greet(&self) -> Result<(), Failure> {
+    /// Opens a connection to learn which server is the primary, if commits need the confirmation of a standby
+    /// and no primary is known yet.
+    pub(crate) async fn learn_primary(&self) -> Result<(), Failure> {
         if self.server().standby.is_synchronous() && self.server().started() == 0 {
             drop(self.connect().await?);
         }
@@ -201,8 +209,8 @@ impl Sessions {
 }
 
 impl Shared {
-    /// Whether any calls can share a statement. On Citus only those of one scope can.
-    fn has_groups(&self) -> bool {
+    /// Whether calls of any scopes can share a batch. On Citus only the calls of one scope can.
+    fn has_batches(&self) -> bool {
         self.opener.is_direct() && !self.opener.citus.is_distributed()
     }
 

@@ -17,11 +17,11 @@ use idem_core::store::home::Home;
 use sqlx::postgres::{PgConnectOptions, PgPool};
 use tokio::{sync::Mutex, time::Instant};
 
-use probe::Look;
+use probe::Probe;
 use role::Roles;
 use standby::Standby;
 
-/// When something has last happened.
+/// The last time at which an event happened.
 #[derive(Default)]
 pub(super) struct LastTime(std::sync::Mutex<Option<Instant>>);
 
@@ -30,7 +30,7 @@ impl LastTime {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|last| last.elapsed() < span)
     }
 
-    /// Sets it to now if this span has passed, and returns whether it did.
+    /// Records the current time if the event was not within this span, and returns whether it was recorded.
     pub(super) fn renew_after(&self, span: Duration) -> bool {
         let is_due = !self.is_within(span);
         if is_due {
@@ -40,23 +40,27 @@ impl LastTime {
     }
 }
 
+/// The server behind the application's pool, as the store's connections and probes have seen it.
 pub(crate) struct Server {
     /// The application's pool.
     pub(crate) pool: PgPool,
+    /// Chooses the runtime on which connections are opened and shared tasks run.
     pub(crate) home: Home,
     pub(super) call_timeout: Duration,
     pub(crate) standby: Standby,
     pub(super) roles: Roles,
-    /// The real name of the database, once it was asked for. A pooler may give it another.
+    /// The real name of the database, once it was asked for. A pooler may give the database another name.
     pub(super) database: OnceLock<String>,
-    /// The primary that a new connection has last reached, or 0.
+    /// The start time of the primary that a new connection has last reached, or 0.
     started: AtomicI64,
-    /// The last look, with its beginning and its end. All who wait share it.
-    last: Mutex<Option<(Look, Instant, Instant)>>,
-    pub(super) probed: LastTime,
-    asked: LastTime,
-    /// A look has met the limit of connections.
-    pub(super) refused: LastTime,
+    /// The last probe, with the moments of its beginning and its end. All waiting callers share it.
+    last_probe: Mutex<Option<(Probe, Instant, Instant)>>,
+    /// The last probe that was started to find out whether the server refuses connections.
+    pub(super) last_limit_probe: LastTime,
+    /// The last probe that was started because a transaction ran on an unexpected server.
+    last_primary_probe: LastTime,
+    /// The last probe that the server refused because of its limit of connections.
+    pub(super) last_refusal: LastTime,
 }
 
 impl Server {
@@ -70,15 +74,15 @@ impl Server {
             roles: Roles::default(),
             database: OnceLock::new(),
             started: 0.into(),
-            last: Mutex::default(),
-            probed: LastTime::default(),
-            asked: LastTime::default(),
-            refused: LastTime::default(),
+            last_probe: Mutex::default(),
+            last_limit_probe: LastTime::default(),
+            last_primary_probe: LastTime::default(),
+            last_refusal: LastTime::default(),
         }
     }
 
-    /// The time for an answer that takes the server no work.
-    pub(super) fn moment(&self) -> Duration {
+    /// The time limit for a reply that takes the server no work.
+    pub(super) fn reply_timeout(&self) -> Duration {
         (self.call_timeout / 5).max(self.call_timeout.min(Duration::from_millis(250)))
     }
 

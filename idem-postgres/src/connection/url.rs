@@ -8,11 +8,11 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode
 use sqlx::postgres::PgConnectOptions;
 use tracing::warn;
 
-/// Passed on. The names with a hyphen are those of sqlx.
+/// The options that are passed on to sqlx. The names with a hyphen are sqlx's own.
 const OBEYED: &str = "host hostaddr port dbname user password application_name options sslmode sslrootcert sslcert \
     sslkey statement-cache-capacity target_session_attrs";
 
-/// Left out, because no promise of the URL rests on them.
+/// The options that are left out, because no promise of the URL rests on them.
 const HARMLESS: &str = "connect_timeout keepalives keepalives_idle keepalives_interval keepalives_count \
     tcp_user_timeout client_encoding fallback_application_name load_balance_hosts sslcompression sslsni \
     sslkeylogfile ssl_max_protocol_version max_protocol_version krbsrvname gsslib gssdelegation";
@@ -39,17 +39,18 @@ const LACKING: [(&str, &str, &[&str]); 15] = [
 /// A URL in parts. The values of its options are decoded.
 pub(super) struct Url<'a> {
     scheme: &'a str,
-    /// Empty, or with its `@`.
+    /// The user and the password with their `@`, or an empty text.
     user: String,
     pub(super) addresses: &'a str,
     path: &'a str,
     options: Vec<(String, String)>,
-    /// The driver trusts them anyway, and would take the word `system` for a file.
+    /// Whether the URL has `sslrootcert=system`. The driver trusts the system's roots anyway, and would take
+    /// the word `system` for a file.
     pub(super) has_system_roots: bool,
 }
 
 impl<'a> Url<'a> {
-    /// The error names an option, and never a value.
+    /// Parses a URL. The error names an option, and never a value.
     pub(super) fn parse(url: &'a str) -> Result<Self, String> {
         let (scheme, rest) = url
             .split_once("://")
@@ -64,7 +65,7 @@ impl<'a> Url<'a> {
         let (user, rest) = rest.split_at(at.map_or(0, |at| at + 1));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (addresses, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        // The server would quote it as the name of a database.
+        // The server would quote the password as part of the name of a database.
         if path.contains("password=") {
             return Err("the options of a URL begin with `?`".to_owned());
         }
@@ -83,7 +84,7 @@ impl<'a> Url<'a> {
             return Err("the driver sqlx cannot read PGSERVICE, which may ask for TLS; write its options and sslmode into the URL".to_owned());
         }
         url.refuse_lacking()?;
-        url.settle_tls()?;
+        url.choose_tls()?;
         if addresses.is_empty() {
             for (name, variable) in [("host", "PGHOST"), ("port", "PGPORT")] {
                 let list = env::var(variable).ok().filter(|it| it.contains(',') && url.get(name).is_none());
@@ -149,7 +150,7 @@ impl<'a> Url<'a> {
     }
 
     /// Writes libpq's rules for TLS as options.
-    fn settle_tls(&mut self) -> Result<(), String> {
+    fn choose_tls(&mut self) -> Result<(), String> {
         let given = |name, variable| {
             self.get(name).map(Into::into).or(env::var(variable).ok().filter(|it| !it.is_empty()))
         };
@@ -236,7 +237,8 @@ fn encode(text: &str) -> String {
     utf8_percent_encode(text, NON_ALPHANUMERIC).to_string()
 }
 
-/// A text that is no option may be the rest of a password.
+/// Returns the name to show in a message. A text that is no option may be the rest of a password, and is
+/// hidden.
 fn shown<'a>(name: &'a str, pair: &str) -> &'a str {
     let is_name = name.len() <= 40 && name.bytes().all(|it| it.is_ascii_alphabetic() || b"_-".contains(&it));
     if is_name && pair.contains('=') { name } else { "(not shown)" }

@@ -24,7 +24,7 @@ use tokio::task::JoinSet;
 use super::{Transaction, Tx};
 use crate::{
     PostgresStore,
-    connection::{Failure, Foreign, Queue, Texts},
+    connection::{Failure, OtherDriverTx, Queue, Texts},
     keys::{
         transaction::{judge_fence, unless_hidden},
         write::{Write, Writer, fenced, is_written},
@@ -57,8 +57,8 @@ impl PostgresStore {
     /// Like [`begin`](Self::begin), in the transaction of another driver that `begin` returns.
     ///
     /// `begin` gets four times [`Settings::call_timeout`](crate::Settings::call_timeout), and more after an
-    /// effect, as for [`begin`](Self::begin). So let it take the connection from your pool too. It should lock
-    /// no rows, as for [`begin_in`](Self::begin_in).
+    /// effect, as for [`begin`](Self::begin). So let it take the connection from your pool too. It should
+    /// lock no rows, as for [`begin_in`](Self::begin_in).
     ///
     /// While it is slow, or after it has failed, new operations of the same route are refused before their
     /// effects.
@@ -79,7 +79,7 @@ impl PostgresStore {
         match self.fence_with(begin, operation.claim(), "", operation.patience()).await {
             Ok(tx) => {
                 let mut watch = JoinSet::new();
-                watch.spawn(operation.stop_when(tx.foreign.lost()));
+                watch.spawn(operation.stop_when(tx.other_driver.lost()));
                 Ok(OperationTx { watch, tx, operation })
             }
             Err(error) => Err(operation.failed(error)),
@@ -120,11 +120,11 @@ impl PostgresStore {
         step: &str,
         mut patience: Patience,
     ) -> Result<Tx<T>, StoreError> {
-        let (handler, overload) = (patience.request().handler, self.sessions.overload());
+        let (handler, overload) = (patience.request().handler, self.connections.overload());
         let fenced = Box::pin(async {
             let (mut begin, waiting) = (pin!(begin), overload.backpressure.enqueue(Queue::Route(handler)));
             let transaction = loop {
-                match patience.during(Foreign::awaited(&self.sessions, begin.as_mut())).await {
+                match patience.during(OtherDriverTx::await_begin(&self.connections, begin.as_mut())).await {
                     Err(late)
                         if patience.tries_again(&late, overload.other_driver_transactions.any()).await => {}
                     waited => break waited??,
@@ -136,7 +136,8 @@ impl PostgresStore {
         .await;
         match &fenced {
             Ok(_) => overload.route_breakers.reset(handler),
-            // The retries of one operation that can never begin must not close its route again and again.
+            // The retries of one operation that can never begin must not trip its route's circuit breaker
+            // again and again.
             Err(error)
                 if error.kind() != StoreErrorKind::ClaimLost
                     && patience.is_owed()
@@ -158,7 +159,7 @@ impl PostgresStore {
         let mut tx = self.adopt(transaction).await?;
         let wait = self.settings.lock_timeout_for(None);
         let values = fenced(Texts::default(), claim.id(), claim.fence(), &wait);
-        let fence: Fence = tx.foreign.row("begin", Statement::Fence, values).await?;
+        let fence: Fence = tx.other_driver.row("begin", Statement::Fence, values).await?;
         if let Err(error) = judge_fence(fence.read_committed, fence.held) {
             return Err(unless_hidden(self, claim, error).await);
         }
@@ -179,8 +180,8 @@ impl<T: Transaction> OperationTx<T> {
         let Self { watch, tx, operation } = self;
         drop(watch);
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
-        let commit = |kept: StoredResponse| async move {
-            commit(tx, &claim, &[Write::Complete(&kept, retention)]).await
+        let commit = |stored: StoredResponse| async move {
+            commit(tx, &claim, &[Write::Complete(&stored, retention)]).await
         };
         Box::pin(operation.complete(response, commit)).await
     }
@@ -204,14 +205,14 @@ impl<T: Transaction> OperationTx<T> {
     pub async fn rollback(self) -> Operation {
         let Self { watch, tx, operation } = self;
         drop(watch);
-        tx.foreign.roll_back().await;
+        tx.other_driver.roll_back().await;
         operation.rolled_back()
     }
 }
 
 impl<T: Transaction> StepTransaction for Tx<T> {
     fn lost(&self) -> impl Future<Output = StoreError> + Send + use<T> {
-        self.foreign.lost()
+        self.other_driver.lost()
     }
 
     async fn commit_step(
@@ -225,7 +226,7 @@ impl<T: Transaction> StepTransaction for Tx<T> {
     }
 
     async fn roll_back_step(self) {
-        self.foreign.roll_back().await;
+        self.other_driver.roll_back().await;
     }
 }
 
@@ -235,7 +236,7 @@ async fn commit<T: Transaction>(
     claim: &Claim,
     writes: &[Write<'_>],
 ) -> Result<(), StoreError> {
-    tx.foreign.check_open().await?;
+    tx.other_driver.check_open().await?;
     (&mut tx, claim).write_first(writes).await?;
     tx.commit_open(Failure::of_handler).await
 }
@@ -244,7 +245,7 @@ impl<T: Transaction> Writer for (&mut Tx<T>, &Claim) {
     async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
         let (tx, claim) = self;
         let sent =
-            tx.foreign.send(write.statement(), write.bind(Texts::default(), claim, &tx.store.settings));
+            tx.other_driver.send(write.statement(), write.bind(Texts::default(), claim, &tx.store.settings));
         let row: Option<Written> = sent.await.map_err(|failure| failure.into_error("commit"))?;
         is_written(row.as_ref().map(|row| row.verdict.as_str()))
     }

@@ -24,9 +24,9 @@ pub struct TokioPostgres<C> {
 impl<C: Send> TokioPostgres<C> {
     /// Waits for a connection, and begins a READ COMMITTED transaction on it.
     ///
-    /// `client` finds the client in the connection. `|it| it` fits a `Client` and whatever dereferences to one:
-    /// `TokioPostgres::begin(pool.get(), |it| it)`. The reference is exclusive, because the statements of other
-    /// tasks on a shared client would become a part of the transaction.
+    /// `client` finds the client in the connection. `|it| it` fits a `Client` and whatever dereferences to
+    /// one: `TokioPostgres::begin(pool.get(), |it| it)`. The reference is exclusive, because the statements
+    /// of other tasks on a shared client would become a part of the transaction.
     ///
     /// # Errors
     /// Those of `connection` and of the driver. Also if other code has left uncommitted writes on the
@@ -41,8 +41,8 @@ impl<C: Send> TokioPostgres<C> {
         let mut tx = Self { connection: connection.await.map_err(Into::into)?, client, is_open: true };
         let begin =
             format!("{BEGIN} READ WRITE; SELECT 1 WHERE pg_current_xact_id_if_assigned() IS NOT NULL");
-        let answers = tx.client().simple_query(&begin).await?;
-        if answers.iter().any(|answer| matches!(answer, SimpleQueryMessage::Row(_))) {
+        let replies = tx.client().simple_query(&begin).await?;
+        if replies.iter().any(|reply| matches!(reply, SimpleQueryMessage::Row(_))) {
             return Err("other code has left a transaction open on this connection".into());
         }
         Ok(tx)
@@ -83,7 +83,7 @@ impl<C: Send + 'static> Transaction for TokioPostgres<C> {
 
 fn failed(error: &tokio_postgres::Error) -> DriverError {
     match error.as_db_error() {
-        Some(answer) => DriverError::new(answer.message(), Some(answer.code().code())),
+        Some(reply) => DriverError::new(reply.message(), Some(reply.code().code())),
         None => DriverError::new(error, None),
     }
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, de::IgnoredAny};
 use super::Transaction;
 use crate::{
     PostgresStore,
-    connection::{Failure, Foreign, Texts},
+    connection::{Failure, OtherDriverTx, Texts},
     inbox, outbox,
     sql::Statement,
 };
@@ -26,7 +26,7 @@ use crate::{
 /// After one of its calls was dropped, or its statement has failed, it can only be rolled back.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct Tx<T: Transaction> {
-    pub(super) foreign: Foreign<T>,
+    pub(super) other_driver: OtherDriverTx<T>,
     pub(super) store: PostgresStore,
     /// `None` without an operation.
     pub(super) messages: Option<MessageCounter>,
@@ -54,12 +54,12 @@ impl PostgresStore {
         &self,
         begin: impl Future<Output = Result<T, E>> + Send,
     ) -> Result<Tx<T>, StoreError> {
-        self.adopt(Foreign::awaited(&self.sessions, begin).await??).await
+        self.adopt(OtherDriverTx::await_begin(&self.connections, begin).await??).await
     }
 
     pub(super) async fn adopt<T: Transaction>(&self, transaction: T) -> Result<Tx<T>, StoreError> {
-        let foreign = Box::pin(Foreign::begin(&self.sessions, transaction)).await?;
-        Ok(Tx { foreign, store: self.clone(), messages: None, has_job: false })
+        let other_driver = Box::pin(OtherDriverTx::begin(&self.connections, transaction)).await?;
+        Ok(Tx { other_driver, store: self.clone(), messages: None, has_job: false })
     }
 }
 
@@ -99,7 +99,7 @@ impl<T: Transaction> Tx<T> {
         self.has_job |= messages.iter().any(|(_, message)| message.is_job());
         let operation = self.messages.as_ref().map(MessageCounter::operation);
         let values = outbox::added(Texts::default(), operation, messages);
-        let added = self.foreign.send_batch::<IgnoredAny>(Statement::OutboxAdd, values).await;
+        let added = self.other_driver.send_long::<IgnoredAny>(Statement::OutboxAdd, values).await;
         added.map(drop).map_err(|failure| failure.into_error(outbox::ADD))
     }
 
@@ -119,11 +119,12 @@ impl<T: Transaction> Tx<T> {
         check_delivery(consumer, events)?;
         let sorted: BTreeSet<_> = events.iter().copied().collect();
         let values = self.store.inbox().marked(Texts::default(), consumer, &sorted);
-        let marked = self.foreign.send_batch(Statement::InboxOnce, values).await.map_err(inbox::explained)?;
+        let marked =
+            self.other_driver.send_long(Statement::InboxOnce, values).await.map_err(inbox::explained)?;
         let Marked { fresh } = marked.ok_or(StoreError::new(StoreErrorKind::Corrupt, inbox::MARK))?;
         // The caller acknowledges a duplicate, perhaps without a commit.
         if fresh.len() < sorted.len() {
-            self.foreign.confirm_seen(inbox::MARK).await?;
+            self.other_driver.confirm_seen(inbox::MARK).await?;
         }
         Ok(inbox::firsts(events, &fresh))
     }
@@ -131,21 +132,21 @@ impl<T: Transaction> Tx<T> {
     /// Commits, with the checks of [`PostgresStore::commit`].
     ///
     /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error this
-    /// call has committed nothing. `Invalid` if other code has ended the transaction.
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error
+    /// this call has committed nothing. `Invalid` if other code has ended the transaction.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.
     pub async fn commit(mut self) -> Result<(), StoreError> {
-        self.foreign.check_open().await?;
+        self.other_driver.check_open().await?;
         self.commit_open(|failure| failure).await
     }
 
     /// Commits, and wakes the store's relays for a job.
-    pub(super) async fn commit_open(self, judge: fn(Failure) -> Failure) -> Result<(), StoreError> {
-        self.foreign.commit(judge).await?;
+    pub(super) async fn commit_open(self, reclassify: fn(Failure) -> Failure) -> Result<(), StoreError> {
+        self.other_driver.commit(reclassify).await?;
         if self.has_job {
-            self.store.sessions.job_commits().wake();
+            self.store.connections.job_commits().wake();
         }
         Ok(())
     }
@@ -155,13 +156,13 @@ impl<T: Transaction> Deref for Tx<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        &self.foreign
+        &self.other_driver
     }
 }
 
 impl<T: Transaction> DerefMut for Tx<T> {
     fn deref_mut(&mut self) -> &mut T {
-        &mut self.foreign
+        &mut self.other_driver
     }
 }
 

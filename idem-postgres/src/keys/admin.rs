@@ -26,7 +26,8 @@ use crate::{
     store::{PostgresStore, Unencrypted},
 };
 
-/// A sweep flags the operations that are in progress for longer than this. Most operations end before, without a further write.
+/// A sweep flags the operations that are in progress for longer than this. Most operations end before,
+/// without a further write.
 const LATE_AFTER: Duration = Duration::from_mins(1);
 /// The records that one statement reads to find them, and the number of statements in one sweep.
 const STEP: i64 = 10_000;
@@ -34,11 +35,11 @@ const STEPS: usize = 1000;
 
 #[async_trait]
 impl Admin for Unencrypted {
-    /// Deletes ended records, markers of the [`Inbox`](crate::Inbox) and published messages of the [`Outbox`](crate::Outbox)
-    /// after their retention. `limit` applies to all tables together.
+    /// Deletes ended records, markers of the [`Inbox`](crate::Inbox) and published messages of the
+    /// [`Outbox`](crate::Outbox) after their retention. `limit` applies to all tables together.
     ///
-    /// Each call begins with another table, so that many rows in one table do not keep the others from being swept. It also flags
-    /// the operations that take long, for [`stuck`](Admin::stuck).
+    /// Each call begins with another table, so that many rows in one table do not keep the others from being
+    /// swept. It also flags the operations that take long, for [`stuck`](Admin::stuck).
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
         let limit = u64::from(limit);
         let mut tables = [Statement::Sweep, Statement::InboxSweep, Statement::OutboxSweep];
@@ -48,25 +49,26 @@ impl Admin for Unencrypted {
         for table in tables {
             let left = limit.saturating_sub(swept);
             if left > 0 {
-                swept += delete(&self.sessions, table, left).await?;
+                swept += delete(&self.connections, table, left).await?;
                 if table == Statement::Sweep {
                     flag_late(self).await?;
                 }
             }
         }
         swept += self.sweep_parts(limit.saturating_sub(swept)).await?;
-        // Once for each pass of a worker, which ends with a batch that is not full.
+        // The outbox is measured once for each pass of a worker, which ends with a batch that is not full.
         if swept < limit {
             idem_core::outbox::measure(self).await;
         }
         Ok(swept)
     }
 
-    /// Reads the operations that took longer than a minute when they were last swept, and all that began after this minute. So it
-    /// is fast while a [`Worker`](idem_core::worker::Worker) runs, and reads the whole table without one.
+    /// Reads the operations that took longer than a minute when they were last swept, and all that began
+    /// after this minute. So it is fast while a [`Worker`](idem_core::worker::Worker) runs, and reads the
+    /// whole table without one.
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
         let rows =
-            self.call(Kind::Stuck).answer(Statement::Stuck, |query| query.bind(i64::from(limit))).await?;
+            self.call(Kind::Stuck).fetch(Statement::Stuck, |query| query.bind(i64::from(limit))).await?;
         let stuck = |row| {
             let columns = Columns::of(row, "stuck");
             Ok::<_, StoreError>(Stuck {
@@ -88,7 +90,7 @@ impl Admin for Unencrypted {
     }
 
     async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = self.call(Kind::Find).about(Statement::Find, id).await?;
+        let rows = self.call(Kind::Find).fetch_for_key(Statement::Find, id).await?;
         let Some(row) = rows.first() else { return Ok(None) };
         self.whole_record(Kind::Find, Columns::of(row, "find").record()?).await
     }
@@ -138,7 +140,7 @@ impl Admin for Unencrypted {
     }
 
     async fn decisions(&self, id: &KeyId) -> Result<Vec<LoggedDecision>, StoreError> {
-        let rows = self.call(Kind::Decisions).about(Statement::Decisions, id).await?;
+        let rows = self.call(Kind::Decisions).fetch_for_key(Statement::Decisions, id).await?;
         rows.iter().map(|row| Columns::of(row, "decisions").decision()).collect()
     }
 
@@ -152,7 +154,7 @@ impl Admin for Unencrypted {
         check_span("sweep_decisions", "age", older_than)?;
         let call = self.call(Kind::SweepDecisions);
         let rows = call
-            .answer(Statement::SweepDecisions, |query| query.bind(micros(older_than)).bind(i64::from(limit)))
+            .fetch(Statement::SweepDecisions, |query| query.bind(micros(older_than)).bind(i64::from(limit)))
             .await?;
         counted(&rows, Kind::SweepDecisions, "swept")
     }
@@ -173,12 +175,13 @@ impl Admin for Unencrypted {
     }
 }
 
-/// Flags the operations that take long. Several steps may be needed after a rush, or after a time without sweeps.
+/// Flags the operations that take long. Several steps may be needed after a rush, or after a time without
+/// sweeps.
 async fn flag_late(store: &PostgresStore) -> Result<(), StoreError> {
     let late_after = LATE_AFTER + store.settings.lock_timeout;
     for _ in 0..STEPS {
         let call = store.call(Kind::Sweep);
-        let rows = call.answer(Statement::Flag, |query| query.bind(STEP).bind(micros(late_after))).await?;
+        let rows = call.fetch(Statement::Flag, |query| query.bind(STEP).bind(micros(late_after))).await?;
         let there_are_more = rows.first().map(|row| Columns::of(row, "sweep").value("there_are_more"));
         if there_are_more.transpose()? != Some(true) {
             break;

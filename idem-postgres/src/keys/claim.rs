@@ -1,4 +1,5 @@
-//! The claim. One statement answers most callers. For the others, a second one writes the row that the first one found.
+//! The claim. One statement decides most claims. For the others, a second statement writes the row that the
+//! first one found.
 
 use std::time::Duration;
 
@@ -12,9 +13,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::{
-    connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Turn, bigint, micros},
-    keys::transaction::Open,
-    row::claim::{FirstMark, Found, Write, is_resumed, judge},
+    connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Priority, bigint, micros},
+    keys::transaction::FencedTx,
+    row::claim::{Found, StartRecord, Write, is_resumed, judge},
     sql::Statement,
     store::PostgresStore,
 };
@@ -22,31 +23,37 @@ use crate::{
 /// The retry delay for a caller while another caller takes the key over.
 const TAKEN_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// Sends a claim without a group.
+/// Sends a claim without a batch.
 pub(crate) async fn claim(
     store: &PostgresStore,
     request: &ClaimRequest,
-    turn: Turn,
+    priority: Priority,
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let (call, bound) = (store.call(Kind::Claim).in_turn(turn, since), Values::of(store, request));
-    let (name, mark) = (request.id.name(), FirstMark::of(&store.sessions, request));
+    let (call, bound) = (store.call(Kind::Claim).with_priority(priority, since), Values::of(store, request));
+    let (name, start_record) = (request.id.name(), StartRecord::of(&store.connections, request));
     let bind = |query| {
-        bound.asked(bound.first(query)).bind(&name).bind(mark.name()).bind(mark.data()).bind(mark.window)
+        bound
+            .stored_request(bound.first(query))
+            .bind(&name)
+            .bind(start_record.name())
+            .bind(start_record.data())
+            .bind(start_record.window)
     };
     for _ in 0..ATTEMPTS {
         let judged = match call.send(Statement::Claim, bind).await {
             Ok(rows) => first(&rows, request)?,
-            Err(failure) if failure.is_passing() => Found::Again,
-            // Another insert of this key or a long transaction on its row is under way. Read the row without waiting.
+            Err(failure) if failure.is_transient() => Found::Again,
+            // Another insert of this key or a long transaction on its row is under way. Read the row without
+            // waiting.
             Err(Failure::Locked(error)) => match first(&bound.look(&call).await?, request)? {
-                Found::Answer(outcome) => Found::Answer(outcome),
+                Found::Outcome(outcome) => Found::Outcome(outcome),
                 Found::Write(..) | Found::Again => return Err(Failure::Locked(error).into_error("claim")),
             },
             Err(failure) => return Err(failure.into_error("claim")),
         };
         let outcome = match judged {
-            Found::Answer(outcome) => Some(outcome),
+            Found::Outcome(outcome) => Some(outcome),
             Found::Write(write, seen) => bound.write(store, &call, write, seen).await?,
             Found::Again => None,
         };
@@ -58,28 +65,32 @@ pub(crate) async fn claim(
     Err(StoreError::new(StoreErrorKind::Unavailable, "claim").because("the record changed in every attempt"))
 }
 
-/// While transactions cannot begin, answers a claim that starts no run. Returns `None` if a run may start.
-pub(crate) async fn at_gate(
+/// Handles a claim while backpressure or a circuit breaker holds claims back. Returns the outcome of a claim
+/// that starts no run, such as a replay, or `None` once a run may start.
+pub(crate) async fn under_overload(
     store: &PostgresStore,
     request: &ClaimRequest,
     since: Instant,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
     let rows = Values::of(store, request).look(&store.call(Kind::Claim)).await?;
     match first(&rows, request)? {
-        Found::Answer(outcome) => Ok(Some(outcome)),
-        Found::Write(Write::Reissue, _) => claim(store, request, Turn::End, Instant::now()).await.map(Some),
+        Found::Outcome(outcome) => Ok(Some(outcome)),
+        Found::Write(Write::Reissue, _) => {
+            claim(store, request, Priority::Completion, Instant::now()).await.map(Some)
+        }
         Found::Write(..) | Found::Again => {
             let refused = |why| StoreError::new(StoreErrorKind::Unavailable, "claim").because(why);
-            // An operation that is resumed may have charged, and its transaction shows whether the line works.
+            // An operation that is resumed may have charged, and its transaction shows whether its scope and
+            // route work again.
             if !rows.first().is_some_and(is_resumed) {
-                let until = since + store.sessions.patience(Turn::Claim);
-                store.sessions.overload().admit(request, until).await.map_err(refused)?;
+                let deadline = since + store.connections.queue_timeout(Priority::NewClaim);
+                store.connections.overload().admit(request, deadline).await.map_err(refused)?;
             }
             store
-                .sessions
+                .connections
                 .overload()
                 .store_breaker
-                .admit(Box::pin(Open::trial(store)))
+                .admit(Box::pin(FencedTx::trial(store)))
                 .await
                 .map(|()| None)
                 .map_err(|failure| {
@@ -90,14 +101,15 @@ pub(crate) async fn at_gate(
     }
 }
 
-/// Returns the answer that a claim would get, or `None` if the claim would write. Sends a look without a group.
+/// Returns the outcome that a claim would get, or `None` if the claim would write. The read is sent without a
+/// batch.
 pub(crate) async fn look(
     store: &PostgresStore,
     request: &ClaimRequest,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
     let rows = Values::of(store, request).look(&store.call(Kind::Look)).await?;
     Ok(match first(&rows, request)? {
-        Found::Answer(outcome) => Some(outcome),
+        Found::Outcome(outcome) => Some(outcome),
         Found::Write(..) | Found::Again => None,
     })
 }
@@ -132,13 +144,15 @@ impl<'a> Values<'a> {
     }
 
     /// Binds the stored request, for statements that begin an operation.
-    fn asked<'q>(&self, query: Bound<'q>) -> Bound<'q> {
-        let asked = self.request.request.as_ref();
-        query.bind(asked.map(StoredRequest::route)).bind(asked.map(|asked| &asked.data()[..]))
+    fn stored_request<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+        let stored_request = self.request.request.as_ref();
+        query
+            .bind(stored_request.map(StoredRequest::route))
+            .bind(stored_request.map(|stored_request| &stored_request.data()[..]))
     }
 
     async fn look(&self, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
-        call.answer(Statement::Look, |query| self.first(query)).await
+        call.fetch(Statement::Look, |query| self.first(query)).await
     }
 
     /// Writes the row if it still has the fence that was seen. Returns `None` if the row has changed.
@@ -170,14 +184,14 @@ impl<'a> Values<'a> {
                     .bind(Uuid::from_bytes(seen.operation.to_bytes()))
                     .bind(bigint(seen.token));
                 match write {
-                    Write::Wipe => self.asked(query),
+                    Write::Wipe => self.stored_request(query),
                     Write::Reissue | Write::Take => query,
                 }
             })
             .await;
         let rows = match (sent, write) {
             (Ok(rows), _) => rows,
-            (Err(failure), _) if failure.is_passing() => return Ok(None),
+            (Err(failure), _) if failure.is_transient() => return Ok(None),
             (Err(Failure::Locked(_)), Write::Take) => {
                 return Ok(Some(ClaimOutcome::InProgress { retry_after: TAKEN_RETRY_AFTER }));
             }

@@ -33,20 +33,18 @@ impl PostgresStore {
             (self.call(kind), [Row::PAGE, Row::PAGE_BYTES].map(|it| bigint(it as u64)));
         let by_key = |query: Bound<'static>| query.bind(one).bind(two).bind(limit);
         let rows = match table {
-            Table::Records => {
-                call.answer(Statement::ExportRecords, |query| by_key(query).bind(bytes)).await?
-            }
-            Table::Decisions => call.answer(Statement::ExportDecided, by_key).await?,
-            Table::Inbox => call.answer(Statement::ExportEvents, by_key).await?,
+            Table::Records => call.fetch(Statement::ExportRecords, |query| by_key(query).bind(bytes)).await?,
+            Table::Decisions => call.fetch(Statement::ExportDecided, by_key).await?,
+            Table::Inbox => call.fetch(Statement::ExportEvents, by_key).await?,
             Table::Queues => {
                 let key = last.and_then(|it| it.order_key.as_deref()).unwrap_or_default();
                 let (seq, id) = last.map(|it| (it.position, it.id)).unwrap_or_default();
                 let bind = |query: Bound<'static>| query.bind(key).bind(seq).bind(id).bind(limit).bind(bytes);
-                call.answer(Statement::ExportQueues, bind).await?
+                call.fetch(Statement::ExportQueues, bind).await?
             }
             Table::Outbox => {
                 let next = last.map_or(Some(0), |it| it.id.as_u128().checked_add(1)).map(Uuid::from_u128);
-                call.answer(Statement::ExportMessages, |query| query.bind(next).bind(limit).bind(bytes))
+                call.fetch(Statement::ExportMessages, |query| query.bind(next).bind(limit).bind(bytes))
                     .await?
             }
             _ => return Err(no_table(kind)),
@@ -86,7 +84,7 @@ impl PostgresStore {
                 }
                 Row::Decisions(id, entries) if self.decisions(id).await?.is_empty() => {
                     call()
-                        .answer(Statement::ImportDecisions, |query| with_decisions(query, id, entries))
+                        .fetch(Statement::ImportDecisions, |query| with_decisions(query, id, entries))
                         .await?;
                 }
                 Row::Decisions(..) => {}
@@ -98,13 +96,13 @@ impl PostgresStore {
             }
         }
         if !records.is_empty() {
-            call().answer(Statement::ImportRecords, |query| with_records(query, &records)).await?;
+            call().fetch(Statement::ImportRecords, |query| with_records(query, &records)).await?;
         }
         if !events.is_empty() {
-            call().answer(Statement::ImportEvents, |query| with_events(query, &events)).await?;
+            call().fetch(Statement::ImportEvents, |query| with_events(query, &events)).await?;
         }
         if !messages.is_empty() {
-            call().answer(Statement::ImportMessages, |query| with_messages(query, &messages)).await?;
+            call().fetch(Statement::ImportMessages, |query| with_messages(query, &messages)).await?;
         }
         Ok(())
     }
@@ -156,15 +154,15 @@ fn with_records<'q>(query: Bound<'q>, rows: &[(&Record, Option<Split>)]) -> Boun
         split.as_ref().map(|split| &*split.head).or(it.point.as_ref().map(|point| &**point.data())),
     );
     let query = arrays!(query, (_, split) in rows: split.as_ref().map(|split| &*split.part));
-    let answers = rows.iter().map(|(it, _)| match &it.state {
+    let responses = rows.iter().map(|(it, _)| match &it.state {
         State::Completed { response, .. } => Some(response),
         State::InProgress | State::Failed { .. } => None,
     });
-    let answers: Vec<_> = answers.collect();
+    let responses: Vec<_> = responses.collect();
     let query = arrays!(query, (it, _) in rows:
         it.request.as_ref().map(StoredRequest::route), it.request.as_ref().map(|request| &**request.data()),
     );
-    arrays!(query, it in answers:
+    arrays!(query, it in responses:
         it.map(|it| it.status().cast_signed()), it.map(|it| it.encode_headers().to_vec()), it.map(|it| &**it.body()),
     )
 }

@@ -26,7 +26,7 @@ fn columns(row: &PgRow) -> Columns<'_> {
 
 impl PostgresStore {
     pub(super) async fn list(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        let (statement, window) = self.way_to(filter).await?;
+        let (statement, window) = self.choose_statement(filter).await?;
         let (before, operation) = filter.before;
         let bind = |query: Bound<'static>| {
             query
@@ -40,7 +40,7 @@ impl PostgresStore {
                 .bind(filter.route.as_deref().map(|route| Value::from(route).to_string()))
                 .bind(i64::from(filter.limit))
         };
-        let rows = self.call(Kind::Search).answer(statement, bind).await?;
+        let rows = self.call(Kind::Search).fetch(statement, bind).await?;
         let mut listing = Listing::default();
         listing.next = match rows.last().filter(|_| rows.len() >= filter.limit as usize) {
             Some(last) => Some((columns(last).time("created_at")?, columns(last).operation_id()?)),
@@ -54,14 +54,14 @@ impl PostgresStore {
     }
 
     /// Chooses the index, and the time at which the statement has to stop.
-    async fn way_to(&self, filter: &Filter) -> Result<(Statement, Option<SystemTime>), StoreError> {
+    async fn choose_statement(&self, filter: &Filter) -> Result<(Statement, Option<SystemTime>), StoreError> {
         let call = || self.call(Kind::Search);
         if filter.state == Some("in_progress") {
             return Ok((Statement::ListInProgress, None));
         }
         if let Some(scope) = &filter.scope {
             let bind = |query: Bound<'static>| query.bind(scope.as_str().to_owned()).bind(SMALL_SCOPE);
-            let rows = call().answer(Statement::CountScope, bind).await?;
+            let rows = call().fetch(Statement::CountScope, bind).await?;
             if counted(&rows, Kind::Search, "records")? < SMALL_SCOPE.unsigned_abs() {
                 return Ok((Statement::ListInScope, None));
             }
@@ -71,7 +71,7 @@ impl PostgresStore {
         let bind = |query: Bound<'static>| {
             query.bind(stamp(filter.since)).bind(stamp(filter.before.0)).bind(i64::from(records))
         };
-        let rows = call().answer(Statement::ListWindow, bind).await?;
+        let rows = call().fetch(Statement::ListWindow, bind).await?;
         Ok((Statement::ListNewest, rows.first().map(|row| columns(row).time("created_at")).transpose()?))
     }
 }

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     Message, MessageId,
-    keys::{transaction::Open, write::Write},
+    keys::{transaction::FencedTx, write::Write},
     store::PostgresStore,
 };
 
@@ -27,12 +27,13 @@ use crate::{
 /// transaction is committed together with the response, or not at all. Pass `&mut tx` where your code takes
 /// `&mut PgConnection`. Do not write through the pool meanwhile: such a write may happen twice.
 ///
-/// The isolation level is READ COMMITTED. You may use savepoints, and set a role or a search path. Do not send a `COMMIT` yourself, since later statements would
-/// be committed alone. A dropped transaction is rolled back. The handler may then still end the operation with a refusal, such as
-/// 409, but not with a success, since its rows are gone: the client gets a 503, and the log gives the reason.
+/// The isolation level is READ COMMITTED. You may use savepoints, and set a role or a search path. Do not
+/// send a `COMMIT` yourself, since later statements would be committed alone. A dropped transaction is rolled
+/// back. The handler may then still end the operation with a refusal, such as 409, but not with a success,
+/// since its rows are gone: the client gets a 503, and the log gives the reason.
 ///
-/// Your statements may take any time. If the server is restarted or replaced while the transaction is open, the
-/// handler is dropped, since its statement might wait for ever. A retry resumes the operation.
+/// Your statements may take any time. If the server is restarted or replaced while the transaction is open,
+/// the handler is dropped, since its statement might wait for ever. A retry resumes the operation.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
@@ -59,7 +60,7 @@ pub struct OperationTx {
     /// Stops the handler if the transaction is lost. Dropping it ends its task.
     watch: JoinSet<()>,
     // Dropped before the operation, so that the rollback has started when the run goes on.
-    open: Open,
+    fenced_tx: FencedTx,
     operation: InTransaction,
     deferred: Option<RecoveryPoint>,
 }
@@ -68,29 +69,33 @@ impl OperationTx {
     async fn begin(
         store: &PostgresStore,
         operation: Operation,
-        theirs: Option<Transaction<'static, Postgres>>,
+        application_tx: Option<Transaction<'static, Postgres>>,
     ) -> Result<Self, Error> {
         let (operation, deferred) = operation.join_transaction_with_results().await?;
-        let open = match Open::begin(store, operation.claim(), "", theirs, &mut operation.patience()).await {
-            Ok(open) => open,
-            Err(error) => return Err(operation.failed(error)),
-        };
+        let fenced_tx =
+            match FencedTx::begin(store, operation.claim(), "", application_tx, &mut operation.patience())
+                .await
+            {
+                Ok(fenced_tx) => fenced_tx,
+                Err(error) => return Err(operation.failed(error)),
+            };
         let mut watch = JoinSet::new();
-        watch.spawn(operation.stop_when(open.tx.lost()));
-        Ok(Self { watch, open, operation, deferred })
+        watch.spawn(operation.stop_when(fenced_tx.tx.lost()));
+        Ok(Self { watch, fenced_tx, operation, deferred })
     }
 }
 
 impl PostgresStore {
     /// Begins the transaction that ends the operation, on a connection of the store's pool.
     ///
-    /// It waits for a renewal that is under way, and stops further renewals. Then it sends `BEGIN ISOLATION LEVEL READ COMMITTED`
-    /// and the fence. The server ends the transaction if it is idle for longer than the rest of the lease, at the earliest
-    /// after a second. A shorter limit of the server, or of a transaction that you have begun, stays.
+    /// It waits for a renewal that is under way, and stops further renewals. Then it sends
+    /// `BEGIN ISOLATION LEVEL READ COMMITTED` and the fence. The server ends the transaction if it is idle
+    /// for longer than the rest of the lease, at the earliest after a second. A shorter limit of the server,
+    /// or of a transaction that you have begun, stays.
     ///
-    /// After an effect or a step, it waits for a connection until the policy's `max_execution`, and renews the
-    /// lease meanwhile. It gives up sooner if no transaction of the store has been open for a whole lease. So do
-    /// not hold another connection of the pool during this call.
+    /// After an effect or a step, it waits for a connection until the policy's `max_execution`, and renews
+    /// the lease meanwhile. It gives up sooner if no transaction of the store has been open for a whole
+    /// lease. So do not hold another connection of the pool during this call.
     ///
     /// # Errors
     /// `ClaimLost` if another owner has the key, the run has ended, or the record is not in this store.
@@ -98,18 +103,22 @@ impl PostgresStore {
     /// `Invalid` if the run has not reached every recorded effect and step.
     ///
     /// # Cancel safety
-    /// A dropped call has done nothing. As after a dropped transaction, a success can no longer end the operation.
+    /// A dropped call has done nothing. As after a dropped transaction, a success can no longer end the
+    /// operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
         OperationTx::begin(self, operation, None).await
     }
 
-    /// Like [`begin`](Self::begin), but in a transaction that you have begun. The fence is our first statement in it.
+    /// Like [`begin`](Self::begin), but in a transaction that you have begun. The fence is our first
+    /// statement in it.
     ///
-    /// Use a transaction that has locked nothing yet. If it has locked rows before the operation's record, and another owner
-    /// locks them in the opposite order, there is a deadlock, and the server rolls one of the two back.
+    /// Use a transaction that has locked nothing yet. If it has locked rows before the operation's record,
+    /// and another owner locks them in the opposite order, there is a deadlock, and the server rolls one of
+    /// the two back.
     ///
     /// # Errors
-    /// As for [`begin`](Self::begin). `Invalid` if its isolation level is not READ COMMITTED: it is then rolled back.
+    /// As for [`begin`](Self::begin). `Invalid` if its isolation level is not READ COMMITTED: it is then
+    /// rolled back.
     ///
     /// # Cancel safety
     /// As for [`begin`](Self::begin).
@@ -126,8 +135,8 @@ impl OperationTx {
     /// Adds a message to the outbox and returns its id. The message is committed together with the response,
     /// or not at all.
     ///
-    /// The id is derived from the operation, the topic, and the message's number among those with its topic. So a repeated
-    /// transaction that emits its messages in the same order gives them the same ids.
+    /// The id is derived from the operation, the topic, and the message's number among those with its topic.
+    /// So a repeated transaction that emits its messages in the same order gives them the same ids.
     ///
     /// # Errors
     /// `Unavailable` if the statement failed. The transaction can then only be rolled back.
@@ -135,7 +144,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.open.emit(message).await
+        self.fenced_tx.emit(message).await
     }
 
     /// Adds messages in the order given, in one statement.
@@ -149,14 +158,14 @@ impl OperationTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.open.emit_all(Vec::from_iter(messages)).await
+        self.fenced_tx.emit_all(Vec::from_iter(messages)).await
     }
 
     /// Writes the response and commits. The client then gets this response, even if the handler returns
     /// another one.
     ///
-    /// If the commit gets no reply, the same attempt claims the key again. This claim waits for the end of the transaction and
-    /// finds out its outcome.
+    /// If the commit gets no reply, the same attempt claims the key again. This claim waits for the end of
+    /// the transaction and finds out its outcome.
     ///
     /// # Errors
     /// `RolledBack` if nothing of the transaction was committed: a retry with the same key resumes after the
@@ -166,11 +175,12 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { open, operation, watch, deferred } = self;
+        let Self { fenced_tx, operation, watch, deferred } = self;
         drop(watch);
         let retention = operation.retention();
-        let commit =
-            |kept| async move { open.complete(deferred.as_ref(), Write::Complete(&kept, retention)).await };
+        let commit = |stored| async move {
+            fenced_tx.complete(deferred.as_ref(), Write::Complete(&stored, retention)).await
+        };
         operation.complete(response, commit).await
     }
 
@@ -191,9 +201,9 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call rolls the transaction back too.
     pub async fn rollback(self) -> Operation {
-        let Self { open, operation, watch, .. } = self;
+        let Self { fenced_tx, operation, watch, .. } = self;
         drop(watch);
-        open.tx.roll_back().await;
+        fenced_tx.tx.roll_back().await;
         operation.rolled_back()
     }
 }
@@ -202,13 +212,13 @@ impl Deref for OperationTx {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
-        &self.open.tx
+        &self.fenced_tx.tx
     }
 }
 
 impl DerefMut for OperationTx {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        &mut self.open.tx
+        &mut self.fenced_tx.tx
     }
 }
 

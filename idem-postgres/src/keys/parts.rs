@@ -1,4 +1,5 @@
-//! Long recovery points. Their start is appended to a table of parts, so a checkpoint writes only what is new.
+//! Long recovery points. Their start is appended to a table of parts, so a checkpoint writes only what is
+//! new.
 //!
 //! The record's `recovery_data` then has a header and the rest. The header is [`MAGIC`], the fencing token of
 //! the writer, and the length of all parts, as big-endian `u64`s. Code that knows no parts finds it corrupt,
@@ -26,7 +27,7 @@ const HEADER: usize = MAGIC.len() + 16;
 
 /// One write of a long point.
 pub(crate) struct Split {
-    /// For the record.
+    /// The header and the remaining bytes, which go into the record.
     pub(crate) head: Vec<u8>,
     pub(crate) part: Bytes,
     /// The header that the record must have. `None` for a first part.
@@ -50,8 +51,8 @@ impl Split {
         needs_parts(point).then(|| Self::whole(point))
     }
 
-    /// Puts all data into one part. A digest stands for the token: so nothing is appended to the part, and two
-    /// writes have the same head only if they have the same data.
+    /// Puts all data into one part. A digest stands for the token: so nothing is appended to the part, and
+    /// two writes have the same head only if they have the same data.
     pub(crate) fn whole(point: &RecoveryPoint) -> Self {
         let digest = Sha256::digest(point.data()).first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         Self { head: header(digest | (1 << 63), point.data().len()), part: point.data().clone(), after: None }
@@ -77,7 +78,7 @@ impl PostgresStore {
     pub(crate) async fn parts_allow(&self, kind: Kind, rights: &[&str]) -> Result<bool, StoreError> {
         let table = self.settings.beside("part");
         let rows =
-            self.call(kind).answer(Statement::Privileges, |query| query.bind(&table).bind(rights)).await?;
+            self.call(kind).fetch(Statement::Privileges, |query| query.bind(&table).bind(rights)).await?;
         rows.first().map_or(Ok(false), |row| Columns::of(row, kind.label()).value("allowed"))
     }
 
@@ -135,7 +136,7 @@ impl PostgresStore {
     }
 
     async fn find_whole(&self, kind: Kind, id: &KeyId) -> Result<Option<Record>, StoreError> {
-        let rows = self.call(kind).about(Statement::FindParts, id).await?;
+        let rows = self.call(kind).fetch_for_key(Statement::FindParts, id).await?;
         let Some(columns) = rows.first().map(|row| Columns::of(row, kind.label())) else { return Ok(None) };
         let mut record = columns.record()?;
         if let (Some(point), Some((length, rest))) = (&record.point, head(record.point.as_ref())) {
@@ -152,6 +153,6 @@ impl PostgresStore {
         if limit == 0 || !self.has_parts(Kind::Sweep).await? {
             return Ok(0);
         }
-        delete(&self.sessions, Statement::SweepParts, limit).await
+        delete(&self.connections, Statement::SweepParts, limit).await
     }
 }

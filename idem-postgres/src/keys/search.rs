@@ -1,4 +1,4 @@
-//! What a person on call asks of the tables. These reads may take long, and no request needs them.
+//! The searches of operators. These reads may take long, and no request needs them.
 
 use std::{ops::Range, time::SystemTime};
 
@@ -30,24 +30,24 @@ impl Search for Unencrypted {
         let rows = match wanted {
             Wanted::Any { names, operations, keys } => {
                 let uuids: Vec<_> = operations.iter().map(|it| Uuid::from_bytes(it.to_bytes())).collect();
-                call.answer(Statement::SearchAny, |query| query.bind(names).bind(&uuids).bind(keys)).await?
+                call.fetch(Statement::SearchAny, |query| query.bind(names).bind(&uuids).bind(keys)).await?
             }
             Wanted::SameRequest(record) => {
                 let (scope, same) = (record.id.scope().as_str(), record.fingerprint.to_bytes());
                 let began = record.created_at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
                 let bind = |query: Bound<'static>| query.bind(scope).bind(&same[..]).bind(micros(began));
-                call.answer(Statement::SearchSameRequest, bind).await?
+                call.fetch(Statement::SearchSameRequest, bind).await?
             }
             Wanted::Content(_) => {
                 let statement =
                     if has_parts().await? { Statement::SearchContentParts } else { Statement::SearchContent };
-                call.answer(statement, |query| query.bind(wanted.text())).await?
+                call.fetch(statement, |query| query.bind(wanted.text())).await?
             }
             Wanted::With { .. } => {
                 let statement =
                     if has_parts().await? { Statement::SearchEffectParts } else { Statement::SearchEffect };
                 let [one, two] = &wanted.routes();
-                call.answer(statement, |query| query.bind(wanted.text()).bind(one).bind(two)).await?
+                call.fetch(statement, |query| query.bind(wanted.text()).bind(one).bind(two)).await?
             }
         };
         self.with_parts(readable(&rows, |row| Columns::of(row, "search").record())?).await
@@ -61,12 +61,12 @@ impl Search for Unencrypted {
 
     async fn count_begun(&self, span: Range<SystemTime>) -> Result<u64, StoreError> {
         let bind = |query: Bound<'static>| query.bind(stamp(span.start)).bind(stamp(span.end));
-        counted(&self.call(Kind::Search).answer(Statement::CountBegun, bind).await?, Kind::Search, "records")
+        counted(&self.call(Kind::Search).fetch(Statement::CountBegun, bind).await?, Kind::Search, "records")
     }
 
     async fn count_states(&self, newest: u32) -> Result<Counts, StoreError> {
         let call = self.call(Kind::Search);
-        let rows = call.answer(Statement::CountStates, |query| query.bind(i64::from(newest))).await?;
+        let rows = call.fetch(Statement::CountStates, |query| query.bind(i64::from(newest))).await?;
         let number = |name| counted(&rows, Kind::Search, name);
         let mut counts = Counts::default();
         (counts.running, counts.newest) = (number("running")?, number("newest")?);
@@ -77,7 +77,7 @@ impl Search for Unencrypted {
     async fn messages_of(&self, operation: OperationId) -> Result<Vec<StoredMessage>, StoreError> {
         let operation = Uuid::from_bytes(operation.to_bytes());
         let bind = |query: Bound<'static>| query.bind(operation).bind(i64::from(Filter::WINDOW));
-        let rows = self.call(Kind::Search).answer(Statement::MessagesOf, bind).await?;
+        let rows = self.call(Kind::Search).fetch(Statement::MessagesOf, bind).await?;
         rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
     }
 
@@ -88,7 +88,7 @@ impl Search for Unencrypted {
             let query = query.bind(stamp(time)).bind(position).bind(id).bind(filter.topic.clone());
             query.bind(i64::from(JobFilter::WINDOW)).bind(i64::from(filter.limit))
         };
-        let rows = self.call(Kind::Search).answer(statement, bind).await?;
+        let rows = self.call(Kind::Search).fetch(statement, bind).await?;
         let is_full = rows.len() >= filter.limit as usize;
         let mut listing = JobListing::default();
         for row in &rows {
@@ -102,7 +102,7 @@ impl Search for Unencrypted {
 
     async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
         let rows =
-            self.call(Kind::Search).answer(Statement::FindMessages, |query| query.bind(ids.to_vec())).await?;
+            self.call(Kind::Search).fetch(Statement::FindMessages, |query| query.bind(ids.to_vec())).await?;
         rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
     }
 }
@@ -111,8 +111,8 @@ impl PostgresStore {
     /// Finds records for a person.
     ///
     /// # Errors
-    /// The errors of [`Admin::find`](idem_core::admin::Admin::find). `Unavailable` if a large table takes longer than
-    /// [`Settings::call_timeout`](crate::Settings::call_timeout).
+    /// The errors of [`Admin::find`](idem_core::admin::Admin::find). `Unavailable` if a large table takes
+    /// longer than [`Settings::call_timeout`](crate::Settings::call_timeout).
     pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
         Search::search(self, wanted).await
     }
@@ -121,7 +121,7 @@ impl PostgresStore {
         let mut records = Vec::new();
         for record in found {
             match self.whole_record(Kind::Search, record.clone()).await {
-                // It is shown as a record whose effects cannot be read, and hides no other.
+                // A damaged record is shown as one whose effects cannot be read, and hides no other.
                 Err(error) if error.kind() == StoreErrorKind::Corrupt => records.push(record),
                 whole => records.extend(whole?),
             }
@@ -134,7 +134,7 @@ impl PostgresStore {
     /// # Errors
     /// The errors of [`Admin::decisions`](idem_core::admin::Admin::decisions).
     pub async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        let rows = self.call(Kind::Search).answer(Statement::LatestDecisions, |query| query).await?;
+        let rows = self.call(Kind::Search).fetch(Statement::LatestDecisions, |query| query).await?;
         readable(&rows, |row| {
             let columns = Columns::of(row, "search");
             Ok((columns.id()?, columns.decision()?))
@@ -146,7 +146,7 @@ impl PostgresStore {
     /// # Errors
     /// The errors of every read.
     pub async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        let rows = self.call(Kind::Search).answer(Statement::Place, |query| query).await?;
+        let rows = self.call(Kind::Search).fetch(Statement::Place, |query| query).await?;
         let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "search"))?;
         let columns = Columns::of(row, "search");
         let host = self.pool().connect_options().get_host().to_owned();
@@ -154,7 +154,7 @@ impl PostgresStore {
     }
 }
 
-/// Reads the rows. A damaged one hides no other, and is the error if there is no other.
+/// Reads the rows, and logs and skips the damaged ones. If all are damaged, the last one is the error.
 fn readable<T>(rows: &[PgRow], read: impl Fn(&PgRow) -> Result<T, StoreError>) -> Result<Vec<T>, StoreError> {
     let (mut all, mut damaged) = (Vec::new(), Vec::new());
     for row in rows {

@@ -18,19 +18,20 @@ use idem_core::{
 use serde::{Serialize, de::DeserializeOwned};
 use sqlx::postgres::PgConnection;
 
-use crate::{Message, MessageId, keys::transaction::Open, store::PostgresStore};
+use crate::{Message, MessageId, keys::transaction::FencedTx, store::PostgresStore};
 
 /// The open transaction of a step. It is a connection that cannot commit and cannot end the operation.
 ///
-/// Pass it where your code takes `&mut PgConnection`. Everything that you write through it is committed together with the step's
-/// result, or not at all. Its isolation level is READ COMMITTED.
+/// Pass it where your code takes `&mut PgConnection`. Everything that you write through it is committed
+/// together with the step's result, or not at all. Its isolation level is READ COMMITTED.
 pub struct StepTx {
-    open: Open,
+    fenced_tx: FencedTx,
 }
 
 impl StepTx {
-    /// Adds a message to the outbox and returns its id. The message is committed together with the step's result, or not at all.
-    /// The id is derived as for [`OperationTx::emit`](crate::OperationTx::emit), and also from the step's name.
+    /// Adds a message to the outbox and returns its id. The message is committed together with the step's
+    /// result, or not at all. The id is derived as for [`OperationTx::emit`](crate::OperationTx::emit), and
+    /// also from the step's name.
     ///
     /// # Errors
     /// As for [`OperationTx::emit`](crate::OperationTx::emit).
@@ -38,7 +39,7 @@ impl StepTx {
     /// # Cancel safety
     /// As for [`OperationTx::emit`](crate::OperationTx::emit).
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.open.emit(message).await
+        self.fenced_tx.emit(message).await
     }
 
     /// Adds messages in the order given, in one statement.
@@ -52,18 +53,20 @@ impl StepTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.open.emit_all(Vec::from_iter(messages)).await
+        self.fenced_tx.emit_all(Vec::from_iter(messages)).await
     }
 }
 
 impl PostgresStore {
-    /// Runs `work` in a transaction and commits it once, with its result. A later run gets the result without running `work`.
+    /// Runs `work` in a transaction and commits it once, with its result. A later run gets the result without
+    /// running `work`.
     ///
-    /// The order is: the fence, which locks the operation's record until the end; `work`; the recovery point with the result; the
-    /// commit. The returned value is decoded from the recorded one. The lease is not renewed meanwhile: the lock is enough.
+    /// The order is: the fence, which locks the operation's record until the end; `work`; the recovery point
+    /// with the result; the commit. The returned value is decoded from the recorded one. The lease is not
+    /// renewed meanwhile: the lock is enough.
     ///
-    /// Steps and effects share one set of names, and each name is used once in an operation. A resumed run must reach all
-    /// recorded steps and effects before it begins a new one or ends.
+    /// Steps and effects share one set of names, and each name is used once in an operation. A resumed run
+    /// must reach all recorded steps and effects before it begins a new one or ends.
     ///
     /// ```no_run
     /// use idem_core::{BoxError, Operation};
@@ -89,8 +92,9 @@ impl PostgresStore {
     /// # Ok(()) }
     /// ```
     ///
-    /// This function does not retry. After a deadlock, the step is not done, and the next request resumes here.
-    /// `work` is dropped if the server is restarted or replaced meanwhile, since its statement might wait for ever.
+    /// This function does not retry. After a deadlock, the step is not done, and the next request resumes
+    /// here. `work` is dropped if the server is restarted or replaced meanwhile, since its statement might
+    /// wait for ever.
     ///
     /// # Errors
     /// `RolledBack` with the error of `work`, or if the server did not respond before the commit or rolled it
@@ -103,7 +107,8 @@ impl PostgresStore {
     /// A call that is dropped before it sends the commit has done nothing. If it is dropped later, the commit
     /// continues, and the engine waits for it.
     ///
-    /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (atomic phases, recovery points).
+    /// **Source:** B. Leach, "Implementing Stripe-like Idempotency Keys in Postgres" (atomic phases, recovery
+    /// points).
     pub async fn step<T, F>(
         &self,
         operation: &mut Operation,
@@ -116,7 +121,7 @@ impl PostgresStore {
     {
         let name = &*name.into();
         let begin = |claim: Arc<Claim>, mut patience| async move {
-            Ok(StepTx { open: Open::begin(self, &claim, name, None, &mut patience).await? })
+            Ok(StepTx { fenced_tx: FencedTx::begin(self, &claim, name, None, &mut patience).await? })
         };
         Box::pin(run_step(operation, name, begin, work)).await
     }
@@ -124,7 +129,7 @@ impl PostgresStore {
 
 impl StepTransaction for StepTx {
     fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
-        self.open.tx.lost()
+        self.fenced_tx.tx.lost()
     }
 
     async fn commit_step(
@@ -133,12 +138,12 @@ impl StepTransaction for StepTx {
         point: RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), StoreError> {
-        let writes = self.open.store.checkpoints(&point, repeat).await?;
-        self.open.commit(&writes, None).await
+        let writes = self.fenced_tx.store.checkpoints(&point, repeat).await?;
+        self.fenced_tx.commit(&writes, None).await
     }
 
     async fn roll_back_step(self) {
-        self.open.tx.roll_back().await;
+        self.fenced_tx.tx.roll_back().await;
     }
 }
 
@@ -146,13 +151,13 @@ impl Deref for StepTx {
     type Target = PgConnection;
 
     fn deref(&self) -> &PgConnection {
-        &self.open.tx
+        &self.fenced_tx.tx
     }
 }
 
 impl DerefMut for StepTx {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        &mut self.open.tx
+        &mut self.fenced_tx.tx
     }
 }
 

@@ -14,10 +14,10 @@ use idem_core::{
 use tokio::time::Instant;
 
 use crate::{
-    batch::{End, Mark, Seek},
-    connection::{Kind, Turn},
+    batch::{CheckpointRow, ClaimRow, CompletionRow},
+    connection::{Kind, Priority},
     keys::{claim, write::Write},
-    row::claim::FirstMark,
+    row::claim::StartRecord,
     store::Unencrypted,
 };
 
@@ -26,22 +26,23 @@ impl KeyStore for Unencrypted {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         check_claim(request)?;
         let since = Instant::now();
-        if !self.sessions.overload().admits_at_once(request)
-            && let Some(outcome) = Box::pin(claim::at_gate(self, request, since)).await?
+        if !self.connections.overload().admits_at_once(request)
+            && let Some(outcome) = Box::pin(claim::under_overload(self, request, since)).await?
         {
             return Ok(outcome);
         }
-        let turn = if self.sessions.prefer_groups() { Turn::Ungrouped } else { Turn::Claim };
-        let alone = || async { claim::claim(self, request, turn, since).await.map(Some) };
-        let row = || Seek::new(request, true, FirstMark::of(&self.sessions, request));
-        let outcome = self.groups.of(&request.id).claims.send(row, alone).await?;
+        let priority =
+            if self.connections.prefers_batches() { Priority::UnbatchedClaim } else { Priority::NewClaim };
+        let alone = || async { claim::claim(self, request, priority, since).await.map(Some) };
+        let row = || ClaimRow::new(request, true, StartRecord::of(&self.connections, request));
+        let outcome = self.batchers.of(&request.id).claims.send(row, alone).await?;
         outcome.ok_or_else(|| StoreError::new(StoreErrorKind::Corrupt, "claim"))
     }
 
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
         check_claim(request)?;
-        let row = || Seek::new(request, false, FirstMark::default());
-        self.groups.of(&request.id).looks.send(row, || claim::look(self, request)).await
+        let row = || ClaimRow::new(request, false, StartRecord::default());
+        self.batchers.of(&request.id).looks.send(row, || claim::look(self, request)).await
     }
 
     async fn renew(&self, claim: &Claim, lease: Duration) -> Result<(), StoreError> {
@@ -60,11 +61,15 @@ impl KeyStore for Unencrypted {
         }
         let writes = self.checkpoints(point, repeat).await?;
         let alone = || self.write(claim, &writes);
-        // The time of a repeated mark is judged on the locked row, and no group writes parts.
+        // The window of a repeated start record is checked on the locked row, and no batch writes parts.
         if repeat == Repeat::Again || !matches!(*writes, [Write::Checkpoint(..)]) {
             return Box::pin(alone()).await;
         }
-        self.groups.of(claim.id()).marks.send(|| Mark::new(claim, point, repeat), alone).await
+        self.batchers
+            .of(claim.id())
+            .checkpoints
+            .send(|| CheckpointRow::new(claim, point, repeat), alone)
+            .await
     }
 
     async fn complete(
@@ -76,7 +81,11 @@ impl KeyStore for Unencrypted {
         check_span("complete", "retention", retention)?;
         let writes = [Write::Complete(response, retention)];
         let alone = || self.write(claim, &writes);
-        self.groups.of(claim.id()).ends.send(|| End::new(claim, response, retention), alone).await
+        self.batchers
+            .of(claim.id())
+            .completions
+            .send(|| CompletionRow::new(claim, response, retention), alone)
+            .await
     }
 
     async fn release(&self, claim: &Claim, retention: Duration) -> Result<(), StoreError> {

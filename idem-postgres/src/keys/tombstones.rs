@@ -1,4 +1,4 @@
-//! Asks for a key, cancels it, and replaces records by their tombstones.
+//! Reads the status of a key, cancels a key, and replaces records by their tombstones.
 
 use std::time::{Duration, SystemTime};
 
@@ -49,11 +49,14 @@ impl Seen {
     }
 }
 
-fn with_answer<'q>(query: Bound<'q>, answer: &StoredResponse) -> Bound<'q> {
-    query.bind(answer.status().cast_signed()).bind(&answer.encode_headers()[..]).bind(&answer.body()[..])
+fn with_response<'q>(query: Bound<'q>, response: &StoredResponse) -> Bound<'q> {
+    query
+        .bind(response.status().cast_signed())
+        .bind(&response.encode_headers()[..])
+        .bind(&response.body()[..])
 }
 
-fn restless(kind: Kind) -> StoreError {
+fn kept_changing(kind: Kind) -> StoreError {
     StoreError::new(StoreErrorKind::Unavailable, kind.label()).because("a record changed in every attempt")
 }
 
@@ -64,7 +67,7 @@ impl PostgresStore {
         kind: Kind,
         id: &KeyId,
     ) -> Result<Option<(Record, SystemTime)>, StoreError> {
-        let rows = self.call(kind).about(Statement::KeyStatus, id).await?;
+        let rows = self.call(kind).fetch_for_key(Statement::KeyStatus, id).await?;
         let Some(row) = rows.first().map(|row| Columns::of(row, kind.label())) else { return Ok(None) };
         let (record, now) = (row.record()?, row.time("now")?);
         if !matches!(record.state, State::Failed { .. }) {
@@ -74,7 +77,7 @@ impl PostgresStore {
     }
 
     pub(super) async fn cancel(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
-        let (kind, answer) = (Kind::CancelKey, StoredResponse::cancelled());
+        let (kind, response) = (Kind::CancelKey, StoredResponse::cancelled());
         for _ in 0..ATTEMPTS {
             let is_written = if let Some((record, now)) = self.read_now(kind, id).await? {
                 let status = state::status(Some(&record), now);
@@ -83,32 +86,34 @@ impl PostgresStore {
                 }
                 let times = [now, record.expires_at.max(now + retention)].map(Some);
                 let has_parts = self.has_parts(kind).await?;
-                self.entomb(kind, has_parts, &Seen::of(&record), &answer, times).await? > 0
+                self.write_tombstones(kind, has_parts, &Seen::of(&record), &response, times).await? > 0
             } else {
                 let bind = |query: Bound<'static>| {
                     let query = query.bind(id.scope().as_str()).bind(id.key().as_str());
-                    with_answer(query.bind(micros(retention)).bind(id.name()), &answer)
+                    with_response(query.bind(micros(retention)).bind(id.name()), &response)
                 };
-                !self.call(kind).answer(Statement::Cancel, bind).await?.is_empty()
+                !self.call(kind).fetch(Statement::Cancel, bind).await?.is_empty()
             };
             if is_written {
                 return Ok(KeyStatus::Cancelled);
             }
         }
-        Err(restless(kind))
+        Err(kept_changing(kind))
     }
 
     pub(super) async fn drop_old(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         let kind = Kind::DropAnswers;
         let bind = |query: Bound<'static>| query.bind(micros(older_than)).bind(i64::from(limit));
-        let rows = self.call(kind).answer(Statement::OldAnswers, bind).await?;
+        let rows = self.call(kind).fetch(Statement::OldAnswers, bind).await?;
         let has_parts = !rows.is_empty() && self.has_parts(kind).await?;
-        self.take_content(kind, has_parts, rows.iter().collect(), StoredResponse::expired_unfinished()).await
+        self.replace_content(kind, has_parts, rows.iter().collect(), StoredResponse::expired_unfinished())
+            .await
     }
 
-    /// Applies `state::tombstone` to listed records, or `state::dropped` if they are listed for their age. Only a
-    /// failed one is read, and a damaged one may have done something. Such a record gets the response `of_failure`.
-    async fn take_content(
+    /// Applies `state::tombstone` to listed records, or `state::dropped` if they are listed for their age.
+    /// Only failed records are read in full. One that may have done something, or is damaged, gets the
+    /// response `of_failure`.
+    async fn replace_content(
         &self,
         kind: Kind,
         has_parts: bool,
@@ -132,12 +137,12 @@ impl PostgresStore {
             }
         }
         let mut replaced = 0;
-        for (seen, answer, expires_at) in [
+        for (seen, response, expires_at) in [
             (done, StoredResponse::expired(), None),
             (unfinished, of_failure, None),
             (not_done, StoredResponse::cancelled(), frees_at),
         ] {
-            replaced += self.entomb(kind, has_parts, &seen, &answer, [None, expires_at]).await?;
+            replaced += self.write_tombstones(kind, has_parts, &seen, &response, [None, expires_at]).await?;
         }
         Ok(replaced)
     }
@@ -154,8 +159,8 @@ impl PostgresStore {
         let beside = [Statement::EraseParts, Statement::EraseDecisions];
         for statement in beside.into_iter().filter(|it| has_parts || *it != Statement::EraseParts) {
             let rows =
-                self.call(kind).answer(statement, |query| query.bind(scope.as_str()).bind(!dry_run)).await?;
-            let row = Columns::of(rows.first().ok_or_else(|| restless(kind))?, kind.label());
+                self.call(kind).fetch(statement, |query| query.bind(scope.as_str()).bind(!dry_run)).await?;
+            let row = Columns::of(rows.first().ok_or_else(|| kept_changing(kind))?, kind.label());
             if statement == Statement::EraseDecisions {
                 erased.decisions = row.count("erased")?;
             }
@@ -169,7 +174,8 @@ impl PostgresStore {
                 "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
             );
         }
-        // Also if nothing was found: an earlier call may have stopped here, or a sweep may have left samples.
+        // The samples are replaced even if nothing was found: an earlier call may have stopped here, or a
+        // sweep may have left samples.
         self.replace_samples(has_parts).await;
         Ok(erased)
     }
@@ -189,7 +195,7 @@ impl PostgresStore {
         while let Some(from) = next.take() {
             let rows = self
                 .call(kind)
-                .answer(Statement::EmittedMessages, |query| query.bind(from).bind(READ))
+                .fetch(Statement::EmittedMessages, |query| query.bind(from).bind(READ))
                 .await?;
             let mut published = Vec::new();
             for row in rows.iter().map(|row| Columns::of(row, kind.label())) {
@@ -211,7 +217,7 @@ impl PostgresStore {
                 let mut deleted = ids.len() as u64;
                 if !dry_run {
                     let rows =
-                        self.call(kind).answer(Statement::DeletePublished, |query| query.bind(ids)).await?;
+                        self.call(kind).fetch(Statement::DeletePublished, |query| query.bind(ids)).await?;
                     deleted = counted(&rows, kind, "erased")?;
                 }
                 // The others were emitted again, or swept. Either way, the next erase finds out.
@@ -234,7 +240,8 @@ impl PostgresStore {
         }
     }
 
-    /// Erases the records after a key, and returns the last key. A page in which one has changed is read again.
+    /// Erases the records after a key, and returns the last key. A page in which a record has changed is read
+    /// again.
     async fn erase_page(
         &self,
         scope: &Scope,
@@ -246,7 +253,7 @@ impl PostgresStore {
         let kind = Kind::EraseScope;
         for _ in 0..ATTEMPTS {
             let bind = |query: Bound<'static>| query.bind(scope.as_str()).bind(after).bind(AT_ONCE);
-            let rows = self.call(kind).answer(Statement::OfScope, bind).await?;
+            let rows = self.call(kind).fetch(Statement::OfScope, bind).await?;
             let (mut ended, mut open) = (Vec::new(), Vec::new());
             for row in &rows {
                 let columns = Columns::of(row, kind.label());
@@ -258,8 +265,11 @@ impl PostgresStore {
             }
             let found = ended.len() as u64;
             let of_failure = state::erased_failure(scope);
-            let replaced =
-                if dry_run { found } else { self.take_content(kind, has_parts, ended, of_failure).await? };
+            let replaced = if dry_run {
+                found
+            } else {
+                self.replace_content(kind, has_parts, ended, of_failure).await?
+            };
             erased.records += replaced;
             if replaced == found {
                 for id in &open {
@@ -271,16 +281,16 @@ impl PostgresStore {
                 return rows.last().map(|row| Columns::of(row, kind.label()).value("key")).transpose();
             }
         }
-        Err(restless(kind))
+        Err(kept_changing(kind))
     }
 
     /// Returns the number of records that it has replaced. `times` are a new end and a new expiry.
-    async fn entomb(
+    async fn write_tombstones(
         &self,
         kind: Kind,
         has_parts: bool,
         seen: &Seen,
-        answer: &StoredResponse,
+        response: &StoredResponse,
         times: [Option<SystemTime>; 2],
     ) -> Result<u64, StoreError> {
         if seen.keys.is_empty() {
@@ -289,10 +299,10 @@ impl PostgresStore {
         let [ended_at, expires_at] = times.map(|time| time.map(stamp));
         let bind = |query: Bound<'static>| {
             let query = query.bind(&seen.scopes).bind(&seen.keys).bind(&seen.operations).bind(&seen.versions);
-            with_answer(query, answer).bind(ended_at).bind(expires_at)
+            with_response(query, response).bind(ended_at).bind(expires_at)
         };
         let statement = if has_parts { Statement::EntombParts } else { Statement::Entomb };
-        let rows = self.call(kind).answer(statement, bind).await?;
+        let rows = self.call(kind).fetch(statement, bind).await?;
         counted(&rows, kind, "replaced")
     }
 }

@@ -1,4 +1,5 @@
-//! A transaction that records a step or ends an operation. The fence comes first, then your work, then the record and the commit.
+//! A transaction that records a step or ends an operation. The fence comes first, then your work, then the
+//! record and the commit.
 
 use std::{pin::pin, sync::Arc};
 
@@ -17,7 +18,7 @@ use tokio::{
 use uuid::Uuid;
 
 use crate::{
-    connection::{Bound, Columns, Failure, Queue, Sessions, Tx},
+    connection::{Bound, Columns, Connections, Failure, Queue, Tx},
     keys::write::{Write, Writer, fenced, is_written},
     outbox,
     sql::{Form, Statement},
@@ -29,7 +30,7 @@ const BEGINNING: &str = "begin";
 const COMMITTING: &str = "commit";
 
 /// An open transaction that has locked the record under its fence. It is rolled back when it is dropped.
-pub(crate) struct Open {
+pub(crate) struct FencedTx {
     pub(super) tx: Tx,
     pub(super) store: PostgresStore,
     claim: Arc<Claim>,
@@ -38,35 +39,36 @@ pub(crate) struct Open {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Open {
-    /// Sends the fence in the application's transaction, or in a new one on its pool. The end has no `step`.
+impl FencedTx {
+    /// Sends the fence in the application's transaction, or in a new one on its pool. `step` is empty for the
+    /// transaction that ends the operation.
     pub(crate) async fn begin(
         store: &PostgresStore,
         claim: &Arc<Claim>,
         step: &str,
-        theirs: Option<Transaction<'static, Postgres>>,
+        application_tx: Option<Transaction<'static, Postgres>>,
         patience: &mut Patience,
     ) -> Result<Self, StoreError> {
         let wait = store.settings.lock_timeout_for(None);
         let bind = |query: Bound<'static>| fenced(query, claim.id(), claim.fence(), &wait);
-        let (sessions, failed) = (&store.sessions, |failure: Failure| failure.into_error(BEGINNING));
-        let (is_ours, knew_role) = (theirs.is_none(), sessions.roles().is_set_by_pool());
-        let ((tx, fence), permit) = if let Some(theirs) = theirs {
-            (Tx::join(sessions, theirs, Statement::Fence, bind).await.map_err(failed)?, None)
+        let (connections, failed) = (&store.connections, |failure: Failure| failure.into_error(BEGINNING));
+        let (is_begun_here, knew_role) = (application_tx.is_none(), connections.roles().is_set_by_pool());
+        let ((tx, fence), permit) = if let Some(application_tx) = application_tx {
+            (Tx::join(connections, application_tx, Statement::Fence, bind).await.map_err(failed)?, None)
         } else {
-            let permit = permit(sessions, claim, patience).await?;
-            let mut line = None;
+            let permit = permit(connections, claim, patience).await?;
+            let mut waiter = None;
             loop {
-                let has_failed = line.is_some() || claim.fence().token > 1;
-                let attempt = Box::pin(Tx::begin(sessions, Statement::Fence, has_failed, bind));
+                let has_failed = waiter.is_some() || claim.fence().token > 1;
+                let attempt = Box::pin(Tx::begin(connections, Statement::Fence, has_failed, bind));
                 let error = match patience.during(attempt).await {
                     Ok(begun) => break (begun, permit),
                     Err(failure) => failed(failure),
                 };
-                line.get_or_insert_with(|| {
-                    sessions.overload().backpressure.enqueue(Queue::Scope(claim.id().scope().clone()))
+                waiter.get_or_insert_with(|| {
+                    connections.overload().backpressure.enqueue(Queue::Scope(claim.id().scope().clone()))
                 });
-                if !patience.tries_again(&error, sessions.overload().sqlx_transactions.any()).await {
+                if !patience.tries_again(&error, connections.overload().sqlx_transactions.any()).await {
                     return Err(error);
                 }
             }
@@ -76,7 +78,7 @@ impl Open {
             drop((tx, permit));
             let error = unless_hidden(store, claim, error).await;
             // From now on the store changes the role that the pool has set.
-            if is_ours && !knew_role && sessions.roles().is_set_by_pool() {
+            if is_begun_here && !knew_role && connections.roles().is_set_by_pool() {
                 return Box::pin(Self::begin(store, claim, step, None, patience)).await;
             }
             return Err(error);
@@ -95,9 +97,11 @@ impl Open {
     pub(crate) async fn trial(store: &PostgresStore) -> Result<(), Failure> {
         let wait = store.settings.lock_timeout_for(None);
         let fence = |query: Bound<'static>| query.bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&wait);
-        let begun =
-            timeout(store.settings.call_timeout, Tx::begin(&store.sessions, Statement::Fence, false, fence))
-                .await;
+        let begun = timeout(
+            store.settings.call_timeout,
+            Tx::begin(&store.connections, Statement::Fence, false, fence),
+        )
+        .await;
         begun.map_err(|_| Failure::unsent(sqlx::Error::PoolTimedOut))?.map(drop)
     }
 
@@ -106,7 +110,7 @@ impl Open {
         self.has_job |= message.is_job();
         let (id, message) = self.messages.for_outbox(message);
         let operation = Some(self.messages.operation());
-        outbox::insert(&self.store.sessions, &mut self.tx, operation, &[(id, message)]).await?;
+        outbox::insert(&self.store.connections, &mut self.tx, operation, &[(id, message)]).await?;
         Ok(id)
     }
 
@@ -115,21 +119,21 @@ impl Open {
         let messages: Vec<_> =
             messages.into_iter().map(|message| self.messages.for_outbox(message)).collect();
         let operation = Some(self.messages.operation());
-        outbox::insert(&self.store.sessions, &mut self.tx, operation, &messages).await?;
+        outbox::insert(&self.store.connections, &mut self.tx, operation, &messages).await?;
         Ok(messages.iter().map(|(id, _)| *id).collect())
     }
 
-    /// Writes the answer, with the results that have waited for this transaction.
+    /// Writes the response, with the deferred results of effects, and commits.
     pub(crate) async fn complete(
         mut self,
         deferred: Option<&RecoveryPoint>,
-        answer: Write<'_>,
+        completion: Write<'_>,
     ) -> Result<(), StoreError> {
-        // Only the fast form takes both.
-        if let Some(point) = deferred.filter(|_| self.store.sessions.form() == Form::Citus) {
+        // Only the fast form writes both in one statement, and Citus has no fast form.
+        if let Some(point) = deferred.filter(|_| self.store.connections.form() == Form::Citus) {
             self.verdict(Write::Checkpoint(point, Repeat::Always), None).await?;
         }
-        self.commit(&[answer], deferred).await
+        self.commit(&[completion], deferred).await
     }
 
     /// Returns the verdict, or `None` if the fence is not current.
@@ -140,20 +144,21 @@ impl Open {
     ) -> Result<Option<String>, StoreError> {
         let bind =
             |query: Bound<'static>| write.bind_fast(query, &self.claim, &self.store.settings, deferred);
-        let written = self.tx.send(&self.store.sessions, write.statement(), bind).await;
+        let written = self.tx.send(&self.store.connections, write.statement(), bind).await;
         let rows = written.map_err(|failure| failure.into_error(COMMITTING))?;
         rows.first().map(|row| Columns::of(row, COMMITTING).value("verdict")).transpose()
     }
 
     /// Writes the record and commits.
     ///
-    /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the outcome.
+    /// A failure before the commit is sent leaves nothing behind. After that, only the server knows the
+    /// outcome.
     pub(crate) async fn commit(
         mut self,
         writes: &[Write<'_>],
         deferred: Option<&RecoveryPoint>,
     ) -> Result<(), StoreError> {
-        // Its session was ended after a statement that got no answer. The record must not be written alone.
+        // The session was ended after a statement that got no reply. The record must not be written alone.
         if !self.tx.is_in_transaction() {
             return Err(
                 StoreError::new(StoreErrorKind::Unavailable, COMMITTING).because("transaction rolled back")
@@ -168,35 +173,35 @@ impl Open {
                 StoreError::new(StoreErrorKind::Invalid, COMMITTING).because("a savepoint is still open")
             );
         }
-        let until = Instant::now() + self.store.settings.call_timeout;
-        self.tx.commit(until).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))?;
+        let deadline = Instant::now() + self.store.settings.call_timeout;
+        self.tx.commit(deadline).await.map_err(|failure| failure.of_handler().into_error(COMMITTING))?;
         if self.has_job {
-            self.store.sessions.job_commits().wake();
+            self.store.connections.job_commits().wake();
         }
         Ok(())
     }
 }
 
-impl Writer for (&mut Open, Option<&RecoveryPoint>) {
+impl Writer for (&mut FencedTx, Option<&RecoveryPoint>) {
     async fn write(&mut self, write: Write<'_>) -> Result<bool, StoreError> {
         is_written(self.0.verdict(write, self.1).await?.as_deref())
     }
 }
 
-/// Waits until the scope may take a connection, and keeps its place in line over all attempts.
+/// Waits for a permit of the bulkhead. The scope keeps its position in the queue over all attempts.
 async fn permit(
-    sessions: &Sessions,
+    connections: &Connections,
     claim: &Claim,
     patience: &mut Patience,
 ) -> Result<Option<OwnedSemaphorePermit>, StoreError> {
-    let mut permit = pin!(sessions.permit(claim.id().scope()));
+    let mut permit = pin!(connections.permit(claim.id().scope()));
     loop {
-        if let Ok(permit) = patience.during(timeout(sessions.pool_timeout(), &mut permit)).await {
+        if let Ok(permit) = patience.during(timeout(connections.pool_timeout(), &mut permit)).await {
             return Ok(permit);
         }
         let late = StoreError::new(StoreErrorKind::Unavailable, BEGINNING)
             .because("other transactions of this scope hold its share of the pool");
-        if !patience.tries_again(&late, sessions.overload().sqlx_transactions.any()).await {
+        if !patience.tries_again(&late, connections.overload().sqlx_transactions.any()).await {
             return Err(late);
         }
     }
@@ -214,8 +219,9 @@ pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreE
     Ok(())
 }
 
-/// Returns the error, unless it calls a claim lost that the store's own connection still sees. Every retry would
-/// lose its claim in the same way, and nobody would be told.
+/// Returns the error, but replaces `ClaimLost` if the store's own connection still sees the claim. The record
+/// is then hidden from the transaction, so every retry would lose its claim in the same way, and nobody would
+/// be told.
 pub(crate) async fn unless_hidden(store: &PostgresStore, claim: &Claim, error: StoreError) -> StoreError {
     let is_held =
         |record: Record| record.fence() == claim.fence() && matches!(record.state, State::InProgress);
@@ -224,8 +230,8 @@ pub(crate) async fn unless_hidden(store: &PostgresStore, claim: &Claim, error: S
     {
         return error;
     }
-    store.sessions.roles().denied();
-    store.sessions.roles().note_set_by_pool();
+    store.connections.roles().note_denied();
+    store.connections.roles().note_set_by_pool();
     StoreError::new(StoreErrorKind::Invalid, error.operation())
         .because("row-level security hides the record from the transaction, or that is in another database")
 }

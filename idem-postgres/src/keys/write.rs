@@ -67,7 +67,7 @@ impl Write<'_> {
         }
     }
 
-    /// Also binds what only the fast forms take. An answer writes the `deferred` results with it.
+    /// Also binds what only the fast forms take. A completion writes the `deferred` results with it.
     pub(crate) fn bind_fast<'q>(
         self,
         query: Bound<'q>,
@@ -166,7 +166,7 @@ impl PostgresStore {
     ) -> Result<bool, StoreError> {
         let (call, operation) = (self.call(kind), kind.label());
         for _ in 0..ATTEMPTS {
-            let rows = call.answer(statement, &bind).await?;
+            let rows = call.fetch(statement, &bind).await?;
             let Some(row) = rows.first() else {
                 return Err(StoreError::new(StoreErrorKind::ClaimLost, operation));
             };

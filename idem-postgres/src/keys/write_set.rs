@@ -1,4 +1,4 @@
-//! An end whose statements are known in advance, so that waiting operations can share one transaction.
+//! A completion whose statements are known in advance, so that waiting operations can share one transaction.
 
 use std::{
     fmt,
@@ -18,24 +18,24 @@ use crate::{
     Message,
     batch::{
         controls_transaction,
-        writes::{COMMITTING, Query, Unsent, Writes, refusal},
+        writes::{COMMITTING, Query, WriteError, Writes, refusal},
     },
-    keys::{transaction::Open, write::Write},
+    keys::{transaction::FencedTx, write::Write},
     store::PostgresStore,
 };
 
-/// How often a write set runs again after a commit that got no answer and was rolled back.
+/// How often a write set runs again after a commit that got no reply and was rolled back.
 const REPEATS: usize = 3;
 
 /// Statements and messages that are committed together with the response, or not at all.
 ///
-/// Nothing is sent before [`complete`](Self::complete). Under load, several write sets share a transaction, which
-/// makes them faster than [`PostgresStore::begin`]. Use that one if you need a result of a statement.
+/// Nothing is sent before [`complete`](Self::complete). Under load, several write sets share a transaction,
+/// which makes them faster than [`PostgresStore::begin`]. Use that one if you need a result of a statement.
 ///
 /// Write sets in one transaction run one after the other, at READ COMMITTED, and see the same `now()`. If a
 /// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone. A
-/// write set always runs alone if it might change its session, such as through a trigger, or might do something
-/// else in a shared transaction. The counter `idem_write_sets_total` tells how often.
+/// write set always runs alone if it might change its session, such as through a trigger, or might do
+/// something else in a shared transaction. The counter `idem_write_sets_total` tells how often.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
@@ -77,7 +77,8 @@ impl WriteSet {
         self.push(query, true)
     }
 
-    /// Adds a message to the outbox, with the id that [`OperationTx::emit`](crate::OperationTx::emit) would give it.
+    /// Adds a message to the outbox, with the id that [`OperationTx::emit`](crate::OperationTx::emit) would
+    /// give it.
     pub fn emit(mut self, message: Message) -> Self {
         self.messages.push(message.in_current_trace());
         self
@@ -86,13 +87,13 @@ impl WriteSet {
     /// Runs the statements in order, and commits them with the messages and the response.
     ///
     /// # Errors
-    /// Those of [`PostgresStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete). `RolledBack`
-    /// if a statement failed; the log has its number and its SQLSTATE. `Invalid` if a value could not be encoded,
-    /// or if a statement would begin or end a transaction.
+    /// Those of [`PostgresStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete).
+    /// `RolledBack` if a statement failed; the log has its number and its SQLSTATE. `Invalid` if a value
+    /// could not be encoded, or if a statement would begin or end a transaction.
     ///
     /// # Cancel safety
-    /// A dropped call may still commit, and the engine then waits for it. Otherwise, as after a dropped write set,
-    /// a success can no longer end the operation.
+    /// A dropped call may still commit, and the engine then waits for it. Otherwise, as after a dropped write
+    /// set, a success can no longer end the operation.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
         let Self { store, operation, statements, messages } = self;
         let (operation, deferred) = operation.join_transaction_with_results().await?;
@@ -102,7 +103,7 @@ impl WriteSet {
         };
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let mut counter = MessageCounter::new(&claim, "");
-        let queues_in = messages.iter().any(Message::is_job).then(|| store.sessions.clone());
+        let queues_in = messages.iter().any(Message::is_job).then(|| store.connections.clone());
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
         let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
         let (mut repeats, again) = (0..REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
@@ -116,8 +117,8 @@ impl WriteSet {
             sent.get_or_init(|| Arc::new(writes)).commit(&store, patience).await
         };
         let completed = operation.complete_or_repeat(response, commit, again).await?;
-        if let Some(sessions) = queues_in {
-            sessions.job_commits().wake();
+        if let Some(connections) = queues_in {
+            connections.job_commits().wake();
         }
         Ok(completed)
     }
@@ -146,7 +147,7 @@ impl Writes {
     ) -> Result<(), StoreError> {
         let shared = patience.during(store.write_sets.commit(self)).await;
         match shared.map(|committed| committed.map_err(|failure| failure.into_error(COMMITTING))) {
-            // Its group has got no connection.
+            // The shared transaction got no connection.
             Some(Err(error))
                 if error.kind() == StoreErrorKind::Unavailable
                     && patience.tries_again(&error, true).await => {}
@@ -156,25 +157,26 @@ impl Writes {
         Box::pin(self.commit_alone(store, patience)).await
     }
 
-    /// Does what a handler does with [`PostgresStore::begin`], and again after a deadlock or a lost connection.
+    /// Does what a handler does with [`PostgresStore::begin`], and again after a deadlock or a lost
+    /// connection.
     async fn commit_alone(&self, store: &PostgresStore, mut patience: Patience) -> Result<(), StoreError> {
         loop {
-            let mut open = Open::begin(store, &self.claim, "", None, &mut patience).await?;
-            let lost = open.tx.lost();
+            let mut fenced_tx = FencedTx::begin(store, &self.claim, "", None, &mut patience).await?;
+            let lost = fenced_tx.tx.lost();
             let sent = tokio::select! {
                 biased;
-                sent = self.send(&store.sessions, &mut open.tx) => sent,
-                error = lost => Err(Unsent::Passing(error)),
+                sent = self.send(&store.connections, &mut fenced_tx.tx) => sent,
+                error = lost => Err(WriteError::Transient(error)),
             };
             match sent {
                 Ok(()) => {
-                    return open
+                    return fenced_tx
                         .complete(self.deferred.as_ref(), Write::Complete(&self.response, self.retention))
                         .await;
                 }
-                Err(Unsent::Lasting(error)) => return Err(error),
-                Err(Unsent::Passing(error)) => {
-                    drop(open);
+                Err(WriteError::Permanent(error)) => return Err(error),
+                Err(WriteError::Transient(error)) => {
+                    drop(fenced_tx);
                     if !patience.tries_again(&error, false).await {
                         return Err(error);
                     }

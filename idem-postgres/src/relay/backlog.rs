@@ -1,9 +1,10 @@
 //! Keeps the cost of a long backlog of one order key linear.
 //!
 //! A claim looks for the first unpublished message of each key. While any transaction has an old snapshot,
-//! that walks over all published ones. So a pass lists the backlog of a busy key once, and claims then look
-//! only from a floor on. A late commit may put a message below the floor. No listed message has to follow it,
-//! since it was not committed before them; so only listed messages may be claimed with a floor.
+//! that search walks over all published messages. So a pass lists the backlog of a busy key once, and claims
+//! then look only from a floor on. A late commit may put a message below the floor. No listed message has to
+//! follow that message, since the listed ones were committed first. So only listed messages may be claimed
+//! with a floor.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,7 +20,7 @@ use crate::{
 
 /// A key is listed after so many claimed messages.
 const BUSY: u64 = 200;
-/// With more keys, those without a list are counted anew.
+/// With more order keys than this, the counts of those without a list are forgotten.
 const KEYS: usize = 10_000;
 
 #[derive(Default)]
@@ -28,7 +29,7 @@ pub(super) struct Backlogs(BTreeMap<String, Backlog>);
 #[derive(Default)]
 struct Backlog {
     claimed: u64,
-    /// `claimed` when the list was read.
+    /// The value of `claimed` when the list was read.
     listed_at: u64,
     /// Numbers and ids, from the first message of the last claim on.
     listed: VecDeque<(i64, MessageId)>,
@@ -51,7 +52,7 @@ impl Backlogs {
             if is_short(it) && it.claimed >= it.listed_at + BUSY {
                 let limit = bigint(8 * it.claimed);
                 let bind = |query: Bound<'static>| query.bind(key).bind(limit);
-                let rows = store.call(Kind::Relay).answer(Statement::OutboxBacklog, bind).await?;
+                let rows = store.call(Kind::Relay).fetch(Statement::OutboxBacklog, bind).await?;
                 let rows = rows.iter().map(|row| Columns::of(row, RELAY));
                 let listed = rows.map(|row| Ok((row.value("seq")?, row.value::<Uuid>("id")?.into())));
                 (it.listed, it.listed_at) = (listed.collect::<Result<_, StoreError>>()?, it.claimed);

@@ -18,17 +18,17 @@ use crate::{
 /// A pass looks at all due messages again after so many batches.
 const BATCHES: u32 = 10;
 
-/// How far a pass has come.
+/// The cursor of a relay's pass through the due messages.
 ///
-/// Published messages stay in the index while any transaction has an old snapshot. Without a place to go on from, each batch would read
-/// all of them again. Messages that are committed late are found when the place is reset.
+/// Published messages stay in the index while any transaction has an old snapshot. Without a cursor, each
+/// batch would read all of them again. Messages that are committed late are found when the cursor is reset.
 #[derive(Default)]
-pub(super) struct Place {
+pub(super) struct PassCursor {
     /// The latest due time of the last batch, in microseconds since 1970.
     from: Option<i64>,
     batches: u32,
-    /// The order keys that cannot go on yet.
-    stopped: BTreeSet<String>,
+    /// The order keys that are left out, because another transaction held one of their rows.
+    blocked_keys: BTreeSet<String>,
     backlogs: Backlogs,
     has_claimed: bool,
 }
@@ -37,15 +37,16 @@ pub(super) struct Place {
 struct Batch {
     messages: Vec<ClaimedMessage>,
     /// The order keys with a message that cannot be published yet.
-    stopped: BTreeSet<String>,
+    blocked_keys: BTreeSet<String>,
     /// The earliest and the latest due time of these messages before the claim, in microseconds since 1970.
     due_from: Option<i64>,
     due_until: Option<i64>,
 }
 
-impl Place {
-    /// An order key cannot go on while another transaction holds one of its rows. Such keys are left out until
-    /// a batch meets none. They are held only for a moment, but a pass can last as long as messages arrive.
+impl PassCursor {
+    /// Claims the next batch. An order key is blocked while another transaction holds one of its rows.
+    /// Blocked keys are left out only until a batch meets none, because rows are held for a moment, while a
+    /// pass can last as long as messages arrive.
     pub(super) async fn claim(
         &mut self,
         store: &PostgresStore,
@@ -54,7 +55,7 @@ impl Place {
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
         self.backlogs.read_ahead(store, request.limit).await?;
         let mut batch = self.search(store, request, watermarks).await?;
-        // A late commit may lie before this place, and stop its key.
+        // A message that was committed late may lie before the cursor, and block its order key.
         if batch.due_until.is_none() && self.has_claimed {
             *self = Self::default();
             batch = self.search(store, request, watermarks).await?;
@@ -65,10 +66,10 @@ impl Place {
         self.batches = (self.batches + 1) % BATCHES;
         self.from = batch.due_until.filter(|_| self.batches > 0);
         self.has_claimed |= !batch.messages.is_empty();
-        if batch.stopped.is_empty() {
-            self.stopped.clear();
+        if batch.blocked_keys.is_empty() {
+            self.blocked_keys.clear();
         }
-        self.stopped.append(&mut batch.stopped);
+        self.blocked_keys.append(&mut batch.blocked_keys);
         let unproven = self.backlogs.verify(&mut batch.messages);
         if !unproven.is_empty() {
             store.release_messages(request.token, &unproven).await?;
@@ -76,7 +77,8 @@ impl Place {
         Ok(Some(batch.messages))
     }
 
-    /// Without a place to go on from, it begins behind the backlog that the relay cannot take.
+    /// Claims from the cursor on. Without a cursor, the search begins at the watermark, behind the backlog
+    /// that the relay cannot take.
     async fn search(
         &self,
         store: &PostgresStore,
@@ -89,7 +91,7 @@ impl Place {
         let watermark = watermarks.watermark(request, &Times(store)).await?;
         let batch = self.take(store, request, watermark.unwrap_or_default()).await?;
         // The keys that were left out may be free again.
-        if self.stopped.is_empty() {
+        if self.blocked_keys.is_empty() {
             watermarks.note_search(request, watermark, batch.due_from, &Times(store)).await;
         }
         Ok(batch)
@@ -101,7 +103,7 @@ impl Place {
         request: &BatchRequest,
         from: i64,
     ) -> Result<Batch, StoreError> {
-        let without: Vec<_> = self.stopped.iter().cloned().collect();
+        let without: Vec<_> = self.blocked_keys.iter().cloned().collect();
         let (keys, floors) = self.backlogs.floors();
         let bind = |query: Bound<'static>| {
             query
@@ -118,7 +120,7 @@ impl Place {
                 .bind(&request.only_topics)
         };
         let mut batch = Batch::default();
-        for row in store.call(Kind::Relay).answer(Statement::OutboxClaim, bind).await? {
+        for row in store.call(Kind::Relay).fetch(Statement::OutboxClaim, bind).await? {
             let columns = Columns::of(&row, RELAY);
             let due_at: i64 = columns.value("due_at")?;
             batch.due_from = Some(batch.due_from.map_or(due_at, |from| from.min(due_at)));
@@ -126,7 +128,7 @@ impl Place {
             if columns.value("claimed")? {
                 batch.messages.push(claimed(&columns)?);
             } else {
-                batch.stopped.insert(columns.value("order_key")?);
+                batch.blocked_keys.insert(columns.value("order_key")?);
             }
         }
         Ok(batch)

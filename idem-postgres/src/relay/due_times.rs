@@ -24,13 +24,13 @@ impl DueTimes for Times<'_> {
         skip_dead_letters: bool,
     ) -> Result<Option<i64>, StoreError> {
         let bind = |query: Bound<'static>| query.bind(keys).bind(skip_dead_letters);
-        let rows = self.0.call(KIND).answer(Statement::OutboxFirstDue, bind).await?;
+        let rows = self.0.call(KIND).fetch(Statement::OutboxFirstDue, bind).await?;
         rows.first().map_or(Ok(None), |row| Columns::of(row, KIND.label()).value("due_at"))
     }
 
     async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError> {
         let bind = |query: Bound<'static>| query.bind(time).bind(micros(margin)).bind(i64::from(most));
-        let rows = self.0.call(KIND).answer(Statement::OutboxCountDue, bind).await?;
+        let rows = self.0.call(KIND).fetch(Statement::OutboxCountDue, bind).await?;
         let [time, count] = ["until", "messages"].map(|column| counted(&rows, KIND, column));
         Ok((time?.cast_signed(), u32::try_from(count?).unwrap_or(most)))
     }

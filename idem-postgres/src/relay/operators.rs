@@ -21,7 +21,7 @@ impl PostgresStore {
     /// As for every read of the store.
     pub async fn outbox_depth(&self) -> Result<Depth, StoreError> {
         let call = self.call(Kind::OutboxDepth);
-        let rows = call.answer(Statement::OutboxDepth, |query| query.bind(COUNTED)).await?;
+        let rows = call.fetch(Statement::OutboxDepth, |query| query.bind(COUNTED)).await?;
         let row = rows.first().map(|row| Columns::of(row, "outbox_depth"));
         row.map_or(Ok(Depth { waiting: 0, dead: 0, oldest: Duration::ZERO }), |row| {
             Ok(Depth {
@@ -38,7 +38,7 @@ impl PostgresStore {
     /// As for every read of the store.
     pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
         let call = self.call(Kind::DeadLetters);
-        let rows = call.answer(Statement::DeadLetters, |query| query.bind(i64::from(limit))).await?;
+        let rows = call.fetch(Statement::DeadLetters, |query| query.bind(i64::from(limit))).await?;
         rows.iter()
             .map(|row| {
                 let row = Columns::of(row, "dead_letters");
@@ -55,9 +55,9 @@ impl PostgresStore {
             .collect()
     }
 
-    /// Publishes messages again: dead letters, or published messages that are still stored. They keep their ids, and their tries start at
-    /// zero. A waiting message is tried at once. Returns how many of them exist. A broker that still
-    /// remembers an id drops the message as a duplicate.
+    /// Publishes messages again: dead letters, or published messages that are still stored. They keep their
+    /// ids, and their tries start at zero. A waiting message is tried at once. Returns how many of them
+    /// exist. A broker that still remembers an id drops the message as a duplicate.
     ///
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
@@ -73,7 +73,8 @@ impl PostgresStore {
         self.change(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
     }
 
-    /// Deletes dead letters, so that later messages of their order keys can be published. Returns how many it deleted.
+    /// Deletes dead letters, so that later messages of their order keys can be published. Returns how many it
+    /// deleted.
     ///
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
@@ -88,7 +89,7 @@ impl PostgresStore {
         ids: &[MessageId],
     ) -> Result<u64, StoreError> {
         let ids: Vec<Uuid> = ids.iter().map(|id| id.uuid()).collect();
-        let rows = self.call(kind).answer(statement, |query| query.bind(ids.clone())).await?;
+        let rows = self.call(kind).fetch(statement, |query| query.bind(ids.clone())).await?;
         counted(&rows, kind, "messages")
     }
 }

@@ -1,4 +1,4 @@
-//! What single and grouped claims share: the mark that they carry, and the judgement that they get.
+//! What single and batched claims share: the start record that they carry, and the outcome that they get.
 
 use idem_core::{
     KeyId,
@@ -7,11 +7,11 @@ use idem_core::{
 };
 use sqlx::postgres::PgRow;
 
-use crate::connection::{Columns, Sessions, micros};
+use crate::connection::{Columns, Connections, micros};
 
 /// The result of the first statement.
 pub(crate) enum Found {
-    Answer(ClaimOutcome),
+    Outcome(ClaimOutcome),
     /// The row has to be written: the kind of write, and the fence that was seen.
     Write(Write, Fence),
     /// The row was missing, not visible, or changed. Start again.
@@ -20,25 +20,29 @@ pub(crate) enum Found {
 
 #[derive(Clone, Copy)]
 pub(crate) enum Write {
+    /// A new operation replaces an expired record.
     Wipe,
+    /// The caller's own claim is renewed, because its reply was lost.
     Reissue,
+    /// The caller takes over an operation that has failed, or whose lease has expired.
     Take,
 }
 
-/// The mark that is written with a new record, if any.
+/// The start record of the first effect, if the claim commits one with the new record.
 #[derive(Default)]
-pub(crate) struct FirstMark {
+pub(crate) struct StartRecord {
     pub(crate) point: Option<RecoveryPoint>,
-    /// In microseconds.
+    /// The effect's window in microseconds.
     pub(crate) window: Option<i64>,
 }
 
-impl FirstMark {
-    pub(crate) fn of(sessions: &Sessions, request: &ClaimRequest) -> Self {
+impl StartRecord {
+    pub(crate) fn of(connections: &Connections, request: &ClaimRequest) -> Self {
         match request.mark.clone() {
             Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
-            // While a standby is away, claims are committed and not confirmed. Each would end in doubt.
-            Some((point, Repeat::Never)) if !sessions.server().standby.is_synchronous() => {
+            // While a standby is away, claims are committed and not confirmed. With the start record of an
+            // at-most-once effect, each would end in doubt.
+            Some((point, Repeat::Never)) if !connections.server().standby.is_synchronous() => {
                 Self { point: Some(point), window: None }
             }
             _ => Self::default(),
@@ -55,17 +59,21 @@ impl FirstMark {
 }
 
 /// Reads the judgement of one row.
-pub(crate) fn judge(row: &PgRow, id: &KeyId, mark: Option<&RecoveryPoint>) -> Result<Found, StoreError> {
+pub(crate) fn judge(
+    row: &PgRow,
+    id: &KeyId,
+    start_record: Option<&RecoveryPoint>,
+) -> Result<Found, StoreError> {
     let columns = Columns::of(row, "claim");
     Ok(match columns.value::<&str>("judged")? {
-        "new" => Found::Answer(ClaimOutcome::Claimed(columns.fresh_claim(id, Origin::New)?)),
-        "marked" => Found::Answer(ClaimOutcome::Claimed(
-            columns.fresh_claim(id, Origin::New)?.resumed_at(1, mark.cloned()),
+        "new" => Found::Outcome(ClaimOutcome::Claimed(columns.fresh_claim(id, Origin::New)?)),
+        "marked" => Found::Outcome(ClaimOutcome::Claimed(
+            columns.fresh_claim(id, Origin::New)?.resumed_at(1, start_record.cloned()),
         )),
-        "completed" => Found::Answer(ClaimOutcome::Completed(columns.response()?)),
-        "live" => Found::Answer(ClaimOutcome::InProgress { retry_after: columns.span("lease_left")? }),
-        "mismatch" => Found::Answer(ClaimOutcome::Mismatch),
-        "in_doubt" => Found::Answer(ClaimOutcome::InDoubt { since: columns.time("since")? }),
+        "completed" => Found::Outcome(ClaimOutcome::Completed(columns.response()?)),
+        "live" => Found::Outcome(ClaimOutcome::InProgress { retry_after: columns.span("lease_left")? }),
+        "mismatch" => Found::Outcome(ClaimOutcome::Mismatch),
+        "in_doubt" => Found::Outcome(ClaimOutcome::InDoubt { since: columns.time("since")? }),
         "not_comparable" => {
             return Err(StoreError::new(StoreErrorKind::Unavailable, "claim")
                 .because("the request does not carry the record's fingerprint version"));

@@ -1,4 +1,5 @@
-//! Checks that the server keeps the writes that it acknowledges, and that this role can see and write every row.
+//! Checks that the server keeps the writes that it acknowledges, and that this role can see and write every
+//! row.
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::Row as _;
@@ -15,8 +16,8 @@ use crate::{
     store::PostgresStore,
 };
 
-/// Reads the server's settings as they apply to this session, and the tables of the store `$2` in the schema `$1` as this
-/// role sees them.
+/// Reads the server's settings as they apply to this session, and the tables of the store `$2` in the schema
+/// `$1` as this role sees them.
 ///
 /// Citus puts its trigger on every table that it plans the statements of.
 const SERVER: &str = "
@@ -61,8 +62,8 @@ pub struct Checked {
     pub distribution: Option<Distribution>,
     /// How many connections the server, the database and the role allow. It is unknown behind a pooler.
     pub connection_limit: Option<u32>,
-    /// Whether the store has found a pooler in front of the server. The pools of all processes then have to fit
-    /// into the pooler's limit, which the store cannot see.
+    /// Whether the store has found a pooler in front of the server. The pools of all processes then have to
+    /// fit into the pooler's limit, which the store cannot see.
     pub has_pooler: bool,
     /// Settings that the operator should change.
     pub warnings: Vec<Warning>,
@@ -83,9 +84,10 @@ impl PostgresStore {
     /// * The server is a standby, read-only or older than Postgres 14, or the encoding is not UTF-8.
     /// * The tables are missing or too old, or need a newer version of this code.
     /// * This role lacks a privilege, or row level security hides rows from it.
-    /// * Another schema of the search path has got such tables too, and [`Settings::schema`] does not say which to use.
-    /// * Citus has the tables in another way than [`distribute`](Self::distribute) leaves them, a worker is not
-    ///   durable, or this role can write a table that Citus does not know.
+    /// * Another schema of the search path has got such tables too, and [`Settings::schema`] does not say
+    ///   which to use.
+    /// * Citus has the tables in another way than [`distribute`](Self::distribute) leaves them, a worker is
+    ///   not durable, or this role can write a table that Citus does not know.
     ///
     /// `Unavailable`, `Unknown`.
     ///
@@ -164,23 +166,23 @@ impl PostgresStore {
             warnings.into_iter().filter_map(|(holds, it)| holds.then_some(it)).collect();
         let (replication, warning) = examine(self).await?;
         warnings.extend(warning);
-        let connection_limit = self.sessions.limit().await.ok().flatten();
+        let connection_limit = self.connections.limit().await.ok().flatten();
         let size = self.pool().options().get_max_connections();
         if let Some(limit) = connection_limit.filter(|limit| *limit < size) {
             tracing::warn!(limit, size, "the pool is larger than Postgres allows this role; make it smaller");
         }
         Ok(Checked {
             connection_limit,
-            has_pooler: !self.sessions.is_direct(),
+            has_pooler: !self.connections.is_direct(),
             server_version,
             replication,
-            distribution: self.sessions.citus().distribution(),
+            distribution: self.connections.citus().distribution(),
             warnings,
         })
     }
 
-    /// Asks the application's pool, since the store's own connections set their level. A pool that is busy or fails
-    /// only costs the warning.
+    /// Asks the application's pool, since the store's own connections set their level. A pool that is busy or
+    /// fails only costs the warning.
     async fn has_higher_isolation(&self) -> bool {
         let pool = self.pool();
         if pool.num_idle() == 0 && pool.size() >= pool.options().get_max_connections() {

@@ -10,7 +10,7 @@ use sqlx::{
 use tokio::time::Instant;
 
 use crate::{
-    connection::{BEGIN, Backend, DENIED, Failure, after_sending, in_time, refusal},
+    connection::{BEGIN, Backend, DENIED, Failure, after_sending, by_deadline, refusal},
     settings::{LOG, Settings},
     sql::BACKEND_AS_TEXT,
     store::PostgresStore,
@@ -20,7 +20,8 @@ use crate::{
 #[derive(Clone, Copy)]
 struct Migration {
     sql: &'static str,
-    /// The oldest version of this code that works with the changed tables. Processes of this version keep running and may restart.
+    /// The oldest version of this code that works with the changed tables. Processes of this version keep
+    /// running and may restart.
     oldest_code: usize,
 }
 
@@ -36,7 +37,7 @@ pub(crate) const VERSION: usize = MIGRATIONS.len();
 
 /// How long a change waits for the lock of a table. The requests behind it wait as long.
 const LOCK_TIMEOUT: &str = "100ms";
-/// Between two attempts, which together take about a minute.
+/// The pause between two attempts, which together take about a minute.
 const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
 /// The attempts for migrations that the store works without.
@@ -54,8 +55,8 @@ const CONVERSION: &str = include_str!("migrate/from_7dc7878.sql");
 const LEGACY_VERSION: usize = 4;
 
 impl PostgresStore {
-    /// Creates the tables, or updates them to the version that this code needs. Call it at every start, from any number of
-    /// processes at once.
+    /// Creates the tables, or updates them to the version that this code needs. Call it at every start, from
+    /// any number of processes at once.
     ///
     /// If there is nothing to do, it only reads, and needs no privilege but `SELECT`. All missing migrations
     /// run in one transaction. A table with the suffix `_migration` lists those that were applied. Create the
@@ -66,18 +67,20 @@ impl PostgresStore {
     /// attempts. Processes of an older version can keep running and restart, unless a migration says that
     /// they cannot work with the new tables.
     ///
-    /// If this role may not apply a migration that the store [works without](Self::needs_migration), or if its
-    /// tables stay in use for about 5 s, the call logs a warning and succeeds. Tables of idem 7dc7878 are
+    /// If this role may not apply a migration that the store [works without](Self::needs_migration), or if
+    /// its tables stay in use for about 5 s, the call logs a warning and succeeds. Tables of idem 7dc7878 are
     /// converted, and locked meanwhile: stop its processes first, as `CHANGELOG.md` describes.
     ///
     /// # Errors
-    /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing was changed. `Invalid`
-    /// if the tables need a newer version of this code, or if this role may not create or change tables. `Unknown`: call it again.
+    /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing
+    /// was changed. `Invalid` if the tables need a newer version of this code, or if this role may not create
+    /// or change tables. `Unknown`: call it again.
     pub async fn migrate(&self) -> Result<(), StoreError> {
         self.migrate_by(&MIGRATIONS, ATTEMPTS).await
     }
 
-    /// Returns the SQL that [`migrate`](Self::migrate) would run now, for a person who applies it. It is empty if there is nothing to do.
+    /// Returns the SQL that [`migrate`](Self::migrate) would run now, for a person who applies it. It is
+    /// empty if there is nothing to do.
     ///
     /// # Errors
     /// `Unavailable` if there is no connection. `Invalid` if the tables need a newer version of this code.
@@ -119,7 +122,7 @@ impl PostgresStore {
             match self.try_to_migrate(migrations).await {
                 Ok(Some(applied)) => return applied.known_to(migrations.len()),
                 // A service whose tables a person migrates must still start.
-                Err(ref failure @ Failure::Is(_, ref error))
+                Err(ref failure @ Failure::Other(_, ref error))
                     if failure.has_code(DENIED) && self.needs_migration().await.is_ok_and(|it| !it) =>
                 {
                     tracing::warn!(%error, "a migration is pending, and this role may not apply it: run `idem migrate`");
@@ -134,7 +137,7 @@ impl PostgresStore {
                     tracing::warn!("a migration is pending: {IN_USE}, then run `idem migrate`");
                     return Ok(());
                 }
-                Ok(None) | Err(Failure::Locked(_) | Failure::Again(_)) => {}
+                Ok(None) | Err(Failure::Locked(_) | Failure::Conflict(_)) => {}
                 Err(failure) if failure.has_code("42P07") => {
                     return Err(failure.into_error("migrate").because(unlisted(&self.settings)));
                 }
@@ -147,21 +150,24 @@ impl PostgresStore {
     /// Returns what is applied afterwards, or `None` if another process migrates.
     async fn try_to_migrate(&self, migrations: &[Migration]) -> Result<Option<Applied>, Failure> {
         // The connection is used only once, since an error can leave a transaction open on it.
-        let mut connection = match self.sessions.connect().await {
+        let mut connection = match self.connections.connect().await {
             Err(late) if late.is_timeout() => {
-                return Err(refusal(&self.sessions.server().options()).await.map_or(late, Failure::unsent));
+                return Err(refusal(&self.connections.server().options())
+                    .await
+                    .map_or(late, Failure::unsent));
             }
             connected => connected?,
         };
         let until = Instant::now() + self.settings.call_timeout;
-        let mut transaction = in_time(until, connection.begin_with(BEGIN)).await?;
+        let mut transaction = by_deadline(until, connection.begin_with(BEGIN)).await?;
         let row =
-            in_time(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND_AS_TEXT}")))).await?;
+            by_deadline(until, transaction.fetch_one(AssertSqlSafe(format!("SELECT {BACKEND_AS_TEXT}"))))
+                .await?;
         let backend = Backend::of(&row).map_err(after_sending)?;
         // A migration may take any time, as long as the server shows its session.
         let applied = tokio::select! {
             applied = migrate(transaction, &self.settings, migrations) => applied.map_err(after_sending)?,
-            () = Box::pin(self.sessions.server().gone(backend, true)) => return Err(Failure::timed_out()),
+            () = Box::pin(self.connections.server().until_gone(backend, true)) => return Err(Failure::timed_out()),
         };
         drop(connection.close().await);
         Ok(applied)
@@ -189,7 +195,8 @@ async fn migrate(
         transaction.commit().await?;
         return Ok(Some(applied));
     }
-    // One process at a time migrates these tables. The lock ends with the transaction, so it also works behind a pooler.
+    // One process at a time migrates these tables. The lock ends with the transaction, so it also works
+    // behind a pooler.
     let lock = sqlx::query_scalar("SELECT pg_try_advisory_xact_lock(hashtextextended($1, 0))");
     if !lock.bind(&log).persistent(false).fetch_one(&mut *transaction).await? {
         transaction.rollback().await?;

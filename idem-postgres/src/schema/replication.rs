@@ -7,12 +7,13 @@ use tokio::time::Instant;
 
 use super::Warning;
 use crate::{
-    connection::{Columns, Kind, MAY_CONFIRM, NEEDED, Origin, Turn, after_sending},
+    connection::{Columns, Kind, MAY_CONFIRM, NEEDED, Origin, Priority, after_sending},
     sql::{BACKEND, STANDBYS},
     store::PostgresStore,
 };
 
-/// The standbys of a server, as [`PostgresStore::check`] sees them. Replication of the storage is not visible.
+/// The standbys of a server, as [`PostgresStore::check`] sees them. Replication of the storage is not
+/// visible.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Replication {
@@ -44,7 +45,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
            {MAY_CONFIRM} AS may_confirm, pg_has_role('pg_read_all_stats', 'USAGE') AS sees, {BACKEND}"
     ))
     .await?;
-    let origin = store.sessions.server().origin_of(&server);
+    let origin = store.connections.server().origin_of(&server);
     let origin = origin.map_err(|error| after_sending(error).into_error("check"))?;
     let server = Columns::of(&server, "check");
     let needed = server.count("needed")?;
@@ -78,7 +79,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
 }
 
 async fn confirms(store: &PostgresStore, origin: Origin) -> Result<bool, StoreError> {
-    let session = store.sessions.enter(Turn::Other, Instant::now()).await;
-    let mut session = session.map_err(|failure| failure.into_error("check"))?;
-    Ok(session.confirm(origin, Instant::now() + store.settings.call_timeout.min(WITHIN)).await.is_ok())
+    let checkout = store.connections.check_out(Priority::Normal, Instant::now()).await;
+    let mut checkout = checkout.map_err(|failure| failure.into_error("check"))?;
+    Ok(checkout.confirm(origin, Instant::now() + store.settings.call_timeout.min(WITHIN)).await.is_ok())
 }

@@ -15,10 +15,11 @@ pub enum Warning {
     /// [`Settings::redelivery_horizon`]: crate::Settings::redelivery_horizon
     InboxForgetsTooEarly,
     /// A migration is pending. The store works, except for the features that the migration adds. Call
-    /// [`PostgresStore::migrate`](crate::PostgresStore::migrate), or apply [`PostgresStore::migration`](crate::PostgresStore::migration).
+    /// [`PostgresStore::migrate`](crate::PostgresStore::migrate), or apply
+    /// [`PostgresStore::migration`](crate::PostgresStore::migration).
     MigrationPending,
-    /// A synchronous standby is named, but `synchronous_commit` is `local`, so a failover can lose keys. Set it to
-    /// `on`.
+    /// A synchronous standby is named, but `synchronous_commit` is `local`, so a failover can lose keys. Set
+    /// it to `on`.
     StandbyIgnored,
     /// The synchronous standby does not respond, so every commit waits. Start it, or take it out of
     /// `synchronous_standby_names`.
@@ -40,10 +41,10 @@ pub enum Warning {
     /// A consumer of logical changes counts as a synchronous standby, so a failover can lose keys. Name only
     /// physical standbys in `synchronous_standby_names`.
     StandbyLogical,
-    /// The default isolation level is above READ COMMITTED, which `begin` and `step` use all the same. Protect
-    /// what they read with a conditional `UPDATE`, or with `SELECT … FOR UPDATE`.
+    /// The default isolation level is above READ COMMITTED, which `begin` and `step` use all the same.
+    /// Protect what they read with a conditional `UPDATE`, or with `SELECT … FOR UPDATE`.
     IsolationLowered,
-    /// A logical subscription writes these tables. A relay or a worker here runs the jobs and operations of the source a
-    /// second time. Start them only after the source has stopped, and drop the subscription.
+    /// A logical subscription writes these tables. A relay or a worker here runs the jobs and operations of
+    /// the source a second time. Start them only after the source has stopped, and drop the subscription.
     Subscribed,
 }

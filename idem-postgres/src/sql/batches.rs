@@ -1,8 +1,9 @@
-//! The statements of groups.
+//! The statements of batches.
 //!
-//! Each takes arrays, one row for each call. The planner cannot turn the `LEFT JOIN` round, so each key is looked up by the primary
-//! key, however large the table is. Rows are written in the order of their keys, so two groups cannot wait for each other. A group
-//! waits at most 50 ms for a row that another transaction holds. Then nothing was done, and each call goes alone.
+//! Each statement takes arrays, one row for each call. The planner cannot turn the `LEFT JOIN` round, so each
+//! key is looked up by the primary key, however large the table is. Rows are written in the order of their
+//! keys, so two batches cannot wait for each other. A batch waits at most 50 ms for a row that another
+//! transaction holds. Then nothing was done, and each call goes alone.
 
 use super::{
     STANDBYS,
@@ -12,7 +13,7 @@ use super::{
 
 pub(super) const BEGIN: &str = "WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)";
 
-/// The operands of the rules in the row `r` of a group.
+/// The operands of the rules in the row `r` of a batch.
 pub(super) const POINT: [&str; 3] = ["r.checkpoint", "r.name", "r.data"];
 pub(super) const RESPONSE: [&str; 3] = ["r.code", "r.headers", "r.body"];
 
@@ -22,9 +23,9 @@ pub(super) fn fence() -> String {
 
 /// Claims, and looks, which insert nothing. The same judgement as for a single claim.
 ///
-/// Only keys that the snapshot does not show are inserted, because an insert would wait for any transaction that holds the key's row.
-/// A key that another transaction has inserted meanwhile returns no row.
-pub(super) fn seeks(table: &str) -> String {
+/// Only keys that the snapshot does not show are inserted, because an insert would wait for any transaction
+/// that holds the key's row. A key that another transaction has inserted meanwhile returns no row.
+pub(super) fn claims(table: &str) -> String {
     let begin = rules::begin(table, "t.now", rules::NewOperation::in_row("f", "by"), |values| {
         format!(
             "SELECT {values}
@@ -57,11 +58,12 @@ SELECT k.n, NULL, {judge}, {STANDBYS}
 FROM f k, t WHERE k.status IS NOT NULL")
 }
 
-/// Marks that change no more than their own checkpoint. Returns the numbers of the rows that it wrote.
+/// Writes checkpoints that change nothing but the checkpoint itself. Returns the numbers of the rows that it
+/// wrote.
 ///
-/// A window is counted from before the wait for a locked row. So it ends at most 50 ms too early, and never too late.
-/// The commit waits for the disk and the standbys only if `$10`.
-pub(super) fn marks(table: &str) -> String {
+/// A window is counted from before the wait for a locked row. So it ends at most 50 ms too early, and never
+/// too late. The commit waits for the disk and the standbys only if `$10`.
+pub(super) fn checkpoints(table: &str) -> String {
     let until =
         rules::repeat_until("r.repeat", "k.repeat_until", "r.now + r.span * interval '1 microsecond'");
     let (set, fence) = (rules::checkpoint(POINT, &until), fence());
@@ -80,8 +82,8 @@ WHERE k.ctid = r.at AND {fence} AND k.checkpoint < r.checkpoint
 RETURNING r.n, (SELECT {unsynced})")
 }
 
-/// Ends with an answer. Returns the numbers of the rows that it wrote.
-pub(super) fn ends(table: &str) -> String {
+/// Writes completions with their responses. Returns the numbers of the rows that it wrote.
+pub(super) fn completions(table: &str) -> String {
     let set = rules::complete(RESPONSE, "r.now", "r.now + r.retention * interval '1 microsecond'");
     let fence = fence();
     format!("{BEGIN},

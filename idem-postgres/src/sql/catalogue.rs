@@ -66,7 +66,7 @@ impl Catalogue {
     }
 
     /// The statement for another driver: it takes only texts, and returns at most one.
-    pub(crate) fn foreign(&self, statement: Statement, form: Form) -> &str {
+    pub(crate) fn for_other_driver(&self, statement: Statement, form: Form) -> &str {
         let build = || self.text(statement, form, Parameters::Text).as_json();
         self.built[statement as usize][form as usize].1.get_or_init(build)
     }

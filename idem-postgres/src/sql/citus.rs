@@ -1,8 +1,8 @@
 //! The forms that take the place of statements on distributed tables. Plain Postgres runs them too.
 //!
-//! Citus sends a SELECT to a worker as a whole if every part names one shard and none is an INSERT. Otherwise it
-//! runs each part of the `WITH` by itself, in their order and in one transaction. A setting or a clock then
-//! belongs to the worker only inside a part that reads the shard.
+//! Citus sends a SELECT to a worker as a whole if every part names one shard and none is an INSERT. Otherwise
+//! it runs each part of the `WITH` by itself, in their order and in one transaction. A setting or a clock
+//! then belongs to the worker only inside a part that reads the shard.
 
 mod batches;
 
@@ -28,9 +28,9 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // The index of open operations makes flags needless.
         S::Flag => "SELECT false AS there_are_more".into(),
         S::Stuck => stuck(table).into(),
-        S::GroupOfSeeks => batches::seeks(table).into(),
-        S::GroupOfMarks => batches::marks(table).into(),
-        S::GroupOfEnds => batches::ends(table).into(),
+        S::GroupOfSeeks => batches::claims(table).into(),
+        S::GroupOfMarks => batches::checkpoints(table).into(),
+        S::GroupOfEnds => batches::completions(table).into(),
         S::InboxOnce => once(inbox, parameters),
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
@@ -68,8 +68,9 @@ fn insert(table: &str) -> String {
     format!("\n{begin}\nRETURNING {BEGUN} AS judged, operation, token, fingerprint")
 }
 
-/// `w` locks the row on its worker. The rest is about the application's session, and the join with a catalog keeps
-/// it on the coordinator. The idle limit belongs there too: the worker also idles while others are written.
+/// `w` locks the row on its worker. The rest is about the application's session, and the join with a catalog
+/// keeps it on the coordinator. The idle limit belongs there too: the worker also idles while others are
+/// written.
 fn fence(table: &str, parameters: Parameters) -> Text {
     let locked = keys::locked_by_owner(table, parameters, "AS xid");
     let with = format!("

@@ -1,24 +1,26 @@
 //! Fast forms of an owner's statements, for the common case.
 //!
-//! The server spends more time on setting up the parts of a `WITH` than on one row. So these have none, and judge
-//! nothing: they succeed, or return no row and have written nothing. Then the statement of `keys.rs` follows, with the
-//! same values. Citus and other drivers get only that one.
+//! The server spends more time on setting up the parts of a `WITH` than on one row. So these have none, and
+//! judge nothing: they succeed, or return no row and have written nothing. Then the statement of `keys.rs`
+//! follows, with the same values. Citus and other drivers get only that one.
 
 use super::{
     BACKEND, STANDBYS, keys, rules,
     session::{DURABLE, unless_synced},
 };
 
-/// The record of the owner. The lock timeout `$5` is set when the row is found, which is before any wait for it.
+/// The record of the owner. The lock timeout `$5` is set when the row is found, which is before any wait for
+/// it.
 fn owned() -> String {
     let fence = rules::fence("$3", "$4");
     format!("k.scope = $1 AND k.key = $2 AND {fence}\n  AND set_config('lock_timeout', $5, true) IS NOT NULL")
 }
 
-/// A checkpoint that judges no time. Its commit waits for the disk and the standbys only if `$11`.
+/// A checkpoint that need not check whether a window has passed. Its commit waits for the disk and the
+/// standbys only if `$11`.
 ///
-/// A window is counted from the start of the statement, so it is left out if the row may be locked. `xmax` is the
-/// last transaction that has locked it, and the one that wrote the row has ended.
+/// A window is counted from the start of the statement, so it is left out if the row may be locked. `xmax` is
+/// the last transaction that has locked it, and the one that wrote the row has ended.
 pub(super) fn checkpoint(table: &str) -> String {
     let until =
         rules::repeat_until("$9", "k.repeat_until", "statement_timestamp() + $10 * interval '1 microsecond'");
@@ -34,7 +36,7 @@ RETURNING 'written' AS verdict, {unsynced}"
     )
 }
 
-/// Ends the operation with an answer, and with the deferred results `$10` to `$12` unless they are null.
+/// Ends the operation with a response, and with the deferred results `$10` to `$12` unless they are null.
 pub(super) fn complete(table: &str) -> String {
     let now = "statement_timestamp()";
     let set = rules::complete(["$6", "$7", "$8"], now, &format!("{now} + $9 * interval '1 microsecond'"));
@@ -49,8 +51,8 @@ RETURNING 'written' AS verdict"
     )
 }
 
-/// The fence of a record that no other transaction holds. It never waits, so it leaves `lock_timeout` alone. The
-/// columns are computed before the lock, which gives the transaction an id.
+/// The fence of a record that no other transaction holds. It never waits, so it leaves `lock_timeout` alone.
+/// The columns are computed before the lock, which gives the transaction an id.
 pub(super) fn fence(table: &str) -> String {
     let fence = rules::fence("$3", "$4");
     let idle_timeout = keys::idle_limit("k.lease_until - clock_timestamp()");

@@ -9,14 +9,14 @@ pub(super) const ONCE_TYPES: [&str; 4] = ["text", "text[]", "int8", "text"];
 
 /// Marks the events `$2` for the consumer `$1`, and returns those that were not marked before.
 ///
-/// Atomic because the primary key decides which insert wins. If another transaction has inserted a row without committing it, the
-/// statement waits until the row is committed or free. At READ COMMITTED an existing row is not returned. At higher levels a row
-/// that was committed after the transaction's snapshot causes a 40001. All callers insert in the same order, so that two batches
-/// never deadlock.
+/// Atomic because the primary key decides which insert wins. If another transaction has inserted a row
+/// without committing it, the statement waits until the row is committed or free. At READ COMMITTED an
+/// existing row is not returned. At higher levels a row that was committed after the transaction's snapshot
+/// causes a 40001. All callers insert in the same order, so that two batches never deadlock.
 ///
-/// It runs in the caller's transaction, so it restores the `lock_timeout` that it found. After an error, the rollback of the
-/// transaction or the savepoint restores it. `was` is read first, since `t` reads from it, and `n` is complete before the last
-/// line restores the value.
+/// It runs in the caller's transaction, so it restores the `lock_timeout` that it found. After an error, the
+/// rollback of the transaction or the savepoint restores it. `was` is read first, since `t` reads from it,
+/// and `n` is complete before the last line restores the value.
 pub(super) fn once(inbox: &str, parameters: Parameters) -> Text {
     let [consumer, events, retention, wait] = parameters.from(1, ONCE_TYPES);
     let with = format!(
@@ -44,8 +44,8 @@ n AS MATERIALIZED (SELECT coalesce(array_agg(event), ARRAY[]::text[]) AS fresh F
 sql! {
     /// Deletes at most `$1` expired rows, the oldest first.
     ///
-    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
-    /// so that it spares a new row that replaced a picked one.
+    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE
+    /// checks the condition again, so that it spares a new row that replaced a picked one.
     sweep(inbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 p AS MATERIALIZED (

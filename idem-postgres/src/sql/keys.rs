@@ -1,11 +1,13 @@
 //! The statements of a claim and of its owner, each with the reason why it is atomic.
 //!
-//! Each statement is one implicit transaction, at the isolation level of the database. At READ COMMITTED a write waits for
-//! the row's lock and judges the newest version. At higher levels it fails with 40001 instead: nothing was done, and it is sent
-//! again. A statement that judges a time locks the row first and reads the clock after. If a row was only locked, and not
-//! changed, Postgres does not check a condition on the clock again.
+//! Each statement is one implicit transaction, at the isolation level of the database. At READ COMMITTED a
+//! write waits for the row's lock and judges the newest version. At higher levels it fails with 40001
+//! instead: nothing was done, and it is sent again. A statement that judges a time locks the row first and
+//! reads the clock after. If a row was only locked, and not changed, Postgres does not check a condition on
+//! the clock again.
 //!
-//! `lock_timeout` is set only for the statement's own transaction. The session keeps no state, so a pooler works.
+//! `lock_timeout` is set only for the statement's own transaction. The session keeps no state, so a pooler
+//! works.
 
 use super::{
     BACKEND, Form, STANDBYS, parts, rules,
@@ -15,11 +17,12 @@ use super::{
 
 /// Rows 1, 3, 3a, 5, 6 and 9 of the claim table in one round trip.
 ///
-/// Atomic because the primary key decides which insert wins. The second half reads with the statement's snapshot. If a row was
-/// committed after it, the insert does nothing and the read finds nothing. Then the result is empty, and the statement is sent
-/// again. A replay, a conflict and a mismatch write nothing: no transaction id, no WAL, no lock.
+/// Atomic because the primary key decides which insert wins. The second half reads with the statement's
+/// snapshot. If a row was committed after it, the insert does nothing and the read finds nothing. Then the
+/// result is empty, and the statement is sent again. A replay, a conflict and a mismatch write nothing: no
+/// transaction id, no WAL, no lock.
 ///
-/// `$12` to `$14` are the name, the data and the window of a first mark.
+/// `$12` to `$14` are the name, the data and the window of the first effect's start record.
 pub(super) fn claim(table: &str) -> String {
     let begin = rules::begin(table, "now", rules::NewOperation::in_parameters(), |values| {
         format!("SELECT {values}\n  FROM t WHERE lock_timeout IS NOT NULL")
@@ -40,7 +43,8 @@ SELECT {judge}, {STANDBYS}
 FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)")
 }
 
-/// Judges without an insert: for callers that only look, and for a claim whose insert waited too long for another insert.
+/// Judges without an insert: for callers that only look, and for a claim whose insert waited too long for
+/// another insert.
 pub(super) fn look(table: &str, form: Form) -> String {
     let judge = rules::judge("$3", "$5::bytea[]");
     // A worker's standbys are not those that the store confirms.
@@ -57,8 +61,8 @@ FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND
 sql! {
     /// Rows 7 and 8: a further owner takes the operation `$7` over, after the token `$8`.
     ///
-    /// Atomic because the row is locked first, and all conditions are judged on the locked version. The new owner gets the values of
-    /// this version.
+    /// Atomic because the row is locked first, and all conditions are judged on the locked version. The new
+    /// owner gets the values of this version.
     take(table) "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
 l AS MATERIALIZED (
@@ -102,7 +106,8 @@ SELECT operation, token, fingerprint FROM u"
 
     /// Row 4: the reply to the caller's own claim was lost. Renews its lease.
     ///
-    /// This is a write and not a read, so it waits for any transaction that still holds the row, and its result is final.
+    /// This is a write and not a read, so it waits for any transaction that still holds the row, and its
+    /// result is final.
     reissue(table) "
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
 l AS MATERIALIZED (
@@ -136,8 +141,8 @@ u AS (
 SELECT 'written' AS verdict FROM u")
 }
 
-/// Writes a checkpoint if its number is above the last one. Judges the time of a repeated mark on the locked row.
-/// With the table of parts, it also writes a part of a long point.
+/// Writes a checkpoint if its number is above the last one. Checks the window of a repeated start record on
+/// the locked row. With the table of parts, it also writes a part of a long point.
 pub(super) fn checkpoint(table: &str, part: Option<(&str, Form)>, parameters: Parameters) -> Text {
     let Owner { key, fence, wait, .. } = &Owner::of(parameters);
     let [number, name, data, repeat, window, new_part, after] =
@@ -178,13 +183,15 @@ u AS (
     Text::query(with, "SELECT verdict FROM j")
 }
 
-/// Ends the operation with an answer. A second call with the same fence finds `completed` and writes nothing.
+/// Ends the operation with a response. A second call with the same fence finds `completed` and writes
+/// nothing.
 ///
-/// Atomic because fence and state are conditions of the one UPDATE, and are checked again on the newest version after a wait. If
-/// the UPDATE wrote nothing, the second half gives the reason from the snapshot. `in_progress` then means that the row changed
-/// while the statement waited, and it is sent again. The clock is read once, so that the retention begins exactly at the end. It
-/// is read before the wait for a locked row, so the end may be up to `lock_timeout` before the commit. Locking first would cost
-/// every completion a second write.
+/// Atomic because fence and state are conditions of the one UPDATE, and are checked again on the newest
+/// version after a wait. If the UPDATE wrote nothing, the second half gives the reason from the snapshot.
+/// `in_progress` then means that the row changed while the statement waited, and it is sent again. The clock
+/// is read once, so that the retention begins exactly at the end. It is read before the wait for a locked
+/// row, so the end may be up to `lock_timeout` before the commit. Locking first would cost every completion a
+/// second write.
 pub(super) fn complete(table: &str, parameters: Parameters) -> Text {
     let Owner { key, fence, wait, same } = Owner::of(parameters);
     let [code, headers, body, retention] = &parameters.from(6, ["int2", "bytea", "bytea", "int8"]);
@@ -209,8 +216,8 @@ WHERE {key} AND {same} AND NOT EXISTS (SELECT FROM u)"
     Text::query(with, select)
 }
 
-/// Ends the operation as failed, so that it may be tried again, unless an effect is open. A retention of zero frees the key: the
-/// next claim replaces the row. Atomic for the same reason as [`complete`].
+/// Ends the operation as failed, so that it may be tried again, unless an effect is open. A retention of zero
+/// frees the key: the next claim replaces the row. Atomic for the same reason as [`complete`].
 pub(super) fn release(table: &str) -> String {
     let fence = rules::fence("$3", "$4");
     format!("
@@ -232,16 +239,17 @@ WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT 
 
 /// The first statement of a transaction that records a step or ends an operation.
 ///
-/// It locks the row under the fence until the transaction ends, so a takeover has to wait. An owner that has lost the key finds
-/// no row, and its transaction is rolled back before it writes anything. The statement locks the row and does not write it, since
-/// the insert of another claim would wait for a write.
+/// It locks the row under the fence until the transaction ends, so a takeover has to wait. An owner that has
+/// lost the key finds no row, and its transaction is rolled back before it writes anything. The statement
+/// locks the row and does not write it, since the insert of another claim would wait for a write.
 ///
-/// If the owner is paused in the middle, the server ends the transaction when the lease is over. The owner has at least one
-/// second, since it keeps an expired lease until another run takes the key over. A shorter limit that was set before stays. The
-/// statement restores `lock_timeout` for the statements that follow. It turns `synchronous_commit` on, because the answer may leave
-/// only after a commit that lasts.
+/// If the owner is paused in the middle, the server ends the transaction when the lease is over. The owner
+/// has at least one second, since it keeps an expired lease until another run takes the key over. A shorter
+/// limit that was set before stays. The statement restores `lock_timeout` for the statements that follow. It
+/// turns `synchronous_commit` on, because the response may leave only after a commit that lasts.
 ///
-/// Above READ COMMITTED, the row may look as it did before the transaction waited for it. Then the statement locks nothing.
+/// Above READ COMMITTED, the row may look as it did before the transaction waited for it. Then the statement
+/// locks nothing.
 pub(super) fn fence(table: &str, parameters: Parameters) -> Text {
     let with = locked_by_owner(table, parameters, "IS NOT NULL AS has_written");
     let idle_timeout = idle_timeout("h.lease_until", "h.lease_until - clock_timestamp()");
@@ -283,8 +291,8 @@ pub(super) fn idle_limit(lease_left: &str) -> String {
     )
 }
 
-/// On Citus, nests the lock timeout, the lock and the clock of a write in its part `c`, so that they run on the
-/// worker. The row stays locked while the other parts judge and write.
+/// On Citus, nests the lock timeout, the lock and the clock of a write in its part `c`, so that they run on
+/// the worker. The row stays locked while the other parts judge and write.
 pub(super) fn on_shard(form: Form, locked: String) -> String {
     match form {
         Form::Local => locked,

@@ -5,11 +5,11 @@ use super::{
     rules::{RECORD, micros, time},
 };
 
-/// The records of `from` that match a filter: the earliest start `$1`, the cursor `$2` and `$3`, the state `$4`,
-/// the scope `$5`, the fingerprint `$6` and the limit `$9`.
+/// The records of `from` that match a filter: the earliest start `$1`, the cursor `$2` and `$3`, the state
+/// `$4`, the scope `$5`, the fingerprint `$6` and the limit `$9`.
 ///
-/// The route is `$7`, and `$8` as JSON. The start of a long journal is in another table, so the caller checks it.
-/// On the table itself, it reads the index on `created_at` backwards.
+/// The route is `$7`, and `$8` as JSON. The start of a long journal is in another table, so the caller checks
+/// it. On the table itself, it reads the index on `created_at` backwards.
 pub(super) fn matching(from: &str) -> String {
     let (since, before) = (time("$1::bigint"), time("$2::bigint"));
     format!(
@@ -44,7 +44,7 @@ fn may_be_open(table: &str, late: &str, form: Form) -> String {
     }
 }
 
-/// The start of the record that comes `$3` places before the time `$2`, unless that is before the time `$1`.
+/// The start of the record that comes `$3` records before the time `$2`, unless that is before the time `$1`.
 pub(super) fn window(table: &str) -> String {
     let (since, before) = (time("$1::bigint"), time("$2::bigint"));
     format!(
@@ -99,9 +99,9 @@ ORDER BY seq LIMIT 100"
     )
 }
 
-/// Lists at most `$6` jobs among the next `$5` messages of this state, after the time `$1`, the position `$2` and the id `$3`.
-/// Unless `$4` is null, they have that topic. The last message of the window is returned even if it is not wanted, since the
-/// next page begins there.
+/// Lists at most `$6` jobs among the next `$5` messages of this state, after the time `$1`, the position `$2`
+/// and the id `$3`. Unless `$4` is null, they have that topic. The last message of the window is returned
+/// even if it is not wanted, since the next page begins there.
 pub(super) fn jobs(outbox: &str, state: &str, column: &str) -> String {
     let times = ["created_at", "due_at", "published_at", "expires_at", "dead_at"].map(micros).join(",\n  ");
     let after = time("$1::bigint");

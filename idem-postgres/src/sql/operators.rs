@@ -8,10 +8,11 @@ use super::{
     text::Parameters,
 };
 
-/// Settles an operation whose lease is over, if the locked row still has the operation and the version that the operator saw.
+/// Stores a decision about an operation whose lease is over, if the locked row still has the operation and
+/// the version that the operator saw.
 ///
-/// It recognises the row that the same decision has written, so it can be sent again after a lost reply. It also writes the entry
-/// in the log of decisions, so that both are committed or neither.
+/// It recognises the row that the same decision has written, so it can be sent again after a lost reply. It
+/// also writes the entry in the log of decisions, so that both are committed or neither.
 pub(super) fn resolve(table: &str, decision: &str, part: Option<&str>, form: Form) -> String {
     let locked = on_shard(
         form,
@@ -67,14 +68,17 @@ FROM {decision} WHERE scope = $1 AND key = $2 ORDER BY {decision}.decided_at, to
 
 /// Deletes at most `$1` ended and expired rows, the oldest first.
 ///
-/// `p` locks the rows that it picks and skips locked ones, so the condition still holds at the DELETE, which repeats it all the
-/// same. `p` is materialized, since the planner may run a sub-select for each joined row, and each run would lock and pick more
-/// rows. The clock is read once, in a sub-select that the index can use.
+/// `p` locks the rows that it picks and skips locked ones, so the condition still holds at the DELETE, which
+/// repeats it all the same. `p` is materialized, since the planner may run a sub-select for each joined row,
+/// and each run would lock and pick more rows. The clock is read once, in a sub-select that the index can
+/// use.
 ///
-/// Citus cannot lock rows across shards. So there the DELETE waits for a row that a claim is replacing, and judges it again.
+/// Citus cannot lock rows across shards. So there the DELETE waits for a row that a claim is replacing, and
+/// judges it again.
 ///
-/// The tombstone of a dead letter stays, since a repeated erase finds the letter only through it. Dead letters
-/// are read at most once, through their index and into a hash table. On Citus they are on another shard.
+/// The tombstone of a dead letter stays, since a repeated erase finds the letter only through it. Dead
+/// letters are read at most once, through their index and into a hash table. On Citus they are on another
+/// shard.
 pub(super) fn sweep(table: &str, outbox: &str, form: Form) -> String {
     let tombstone = rules::tombstone();
     let unneeded = match form {
@@ -104,18 +108,20 @@ SELECT count(*) AS swept FROM d"
 }
 
 sql! {
-    /// Flags the operations that take long, so that [`stuck`] finds them through an index. Reads at most `$1` rows, and those that were
-    /// created at the same time as the last one. Returns whether there are more.
+    /// Flags the operations that take long, so that [`stuck`] finds them through an index. Reads at most `$1`
+    /// rows, and those that were created at the same time as the last one. Returns whether there are more.
     ///
-    /// An index over the lease or the state would change with every renewal or completion. `created_at` never changes, so a new
-    /// operation costs no second write if it ends before this statement reads its row, which is at least the time `$2` after its claim.
+    /// An index over the lease or the state would change with every renewal or completion. `created_at` never
+    /// changes, so a new operation costs no second write if it ends before this statement reads its row,
+    /// which is at least the time `$2` after its claim.
     ///
-    /// No row is missed, since the statement reads only up to a time when all transactions that had their id by then are over. A claim
-    /// may wait for another insert between reading the clock and getting its id, so `$2` has to be longer than the longest wait.
-    /// If `written_by` is a number that this server has not reached, the table comes from another server, and the wait starts anew.
+    /// No row is missed, since the statement reads only up to a time when all transactions that had their id
+    /// by then are over. A claim may wait for another insert between reading the clock and getting its id, so
+    /// `$2` has to be longer than the longest wait. If `written_by` is a number that this server has not
+    /// reached, the table comes from another server, and the wait starts anew.
     ///
-    /// `l` skips locked rows. If it skipped one, the next call reads the same rows again. If another sweep has the row of `late`, or
-    /// has just changed it, nothing is done.
+    /// `l` skips locked rows. If it skipped one, the next call reads the same rows again. If another sweep
+    /// has the row of `late`, or has just changed it, nothing is done.
     flag(table, late) "
 WITH s AS (
   SELECT looked_until, CASE WHEN written_by < pg_snapshot_xmin(pg_current_snapshot())
@@ -147,9 +153,9 @@ SELECT there_are_more FROM w"
 
     /// Lists operations in progress whose lease is over, the longest first, and at most `$1` of each kind.
     ///
-    /// If they were created before `looked_until`, they have the flag of [`flag`]. The others are read through the index on
-    /// `created_at`. Two bounds make the planner expect few rows, so that it uses the indexes even if the table was empty when it
-    /// planned.
+    /// If they were created before `looked_until`, they have the flag of [`flag`]. The others are read
+    /// through the index on `created_at`. Two bounds make the planner expect few rows, so that it uses the
+    /// indexes even if the table was empty when it planned.
     stuck(table, late) "
 WITH t AS MATERIALIZED (
   SELECT clock_timestamp() AS now, coalesce(min(looked_until), '-infinity') AS looked_until FROM {late}),

@@ -4,16 +4,17 @@ use super::{BACKEND, Form, text::Parameters};
 
 /// Adds messages in the order given.
 ///
-/// `seq` is the time in microseconds, and always higher than that of earlier messages with the same order key. A sequence could begin
-/// again after a migration to another server, or give each connection its own numbers. The clock may go back after a failover, so the
-/// messages of the key that are ahead of it are searched. Usually there are none. Messages of transactions that run at the same time
-/// may have the same number.
+/// `seq` is the time in microseconds, and always higher than that of earlier messages with the same order
+/// key. A sequence could begin again after a migration to another server, or give each connection its own
+/// numbers. The clock may go back after a failover, so the messages of the key that are ahead of it are
+/// searched. Usually there are none. Messages of transactions that run at the same time may have the same
+/// number.
 ///
-/// A delayed job has its time in `due_at`, and also in `created_at`, which no other statement changes. So its age counts from
-/// then, and a claim can tell that it comes too early.
+/// A delayed job has its time in `due_at`, and also in `created_at`, which no other statement changes. So its
+/// age counts from then, and a claim can tell that it comes too early.
 ///
-/// It runs in the caller's transaction, so the messages are committed together with the caller's rows. If an id exists already, a
-/// repeated transaction has sent the same message again, and the row stays as it is.
+/// It runs in the caller's transaction, so the messages are committed together with the caller's rows. If an
+/// id exists already, a repeated transaction has sent the same message again, and the row stays as it is.
 pub(super) fn add(outbox: &str, parameters: Parameters) -> String {
     let [ids, operation, topics, order_keys, content_types, headers, payloads, times] = parameters
         .from(1, ["uuid[]", "uuid", "text[]", "text[]", "text[]", "bytea[]", "bytea[]", "bigint[]"]);
@@ -33,25 +34,28 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-/// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only messages that are due
-/// from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left out, except for the
-/// messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are all topics but those. The order
-/// keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says when that is right.
+/// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only
+/// messages that are due from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left
+/// out, except for the messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are
+/// all topics but those. The order keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says
+/// when that is right.
 ///
-/// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped. There is no cursor.
-/// A committed message is due until it is marked, no matter how late its commit is or which number it has.
+/// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped.
+/// There is no cursor. A committed message is due until it is marked, no matter how late its commit is or
+/// which number it has.
 ///
-/// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first one is always
-/// picked before it. It is claimed only if it comes before the first one of its key that was not picked (`g`): a row that another
-/// relay has locked, or claimed since the snapshot. Without a claim it is returned without its content, and the caller leaves its
-/// key out, so that it takes no place from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it
-/// locks.
+/// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first
+/// one is always picked before it. It is claimed only if it comes before the first one of its key that was
+/// not picked (`g`): a row that another relay has locked, or claimed since the snapshot. Without a claim it
+/// is returned without its content, and the caller leaves its key out, so that the key takes no room in the
+/// batch from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it locks.
 ///
-/// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most rows have, the
-/// planner would search the whole table for each message. `h` is joined, so that the server remembers it for each key.
+/// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most
+/// rows have, the planner would search the whole table for each message. `h` is joined, so that the server
+/// remembers it for each key.
 ///
-/// It names its server, so that a standby can confirm the first claim after a restart behind a pooler. On Citus, a worker would
-/// name itself.
+/// It names its server, so that a standby can confirm the first claim after a restart behind a pooler. On
+/// Citus, a worker would name itself.
 pub(super) fn claim(outbox: &str, form: Form) -> String {
     let backend = if form == Form::Local { format!(",\n  {BACKEND}") } else { String::new() };
     format!("
@@ -91,9 +95,11 @@ FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id")
 }
 
 sql! {
-    /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time `$3`.
+    /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time
+    /// `$3`.
     ///
-    /// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has claimed marks nothing.
+    /// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has
+    /// claimed marks nothing.
     mark(outbox) "
 WITH t AS MATERIALIZED (SELECT now, now + $3 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
 u AS (
@@ -108,8 +114,8 @@ SELECT count(*) AS settled FROM u"
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($2::uuid[]) AND token = $1 RETURNING 1)
 SELECT count(*) AS settled FROM d"
 
-    /// Records for the messages `$2` their errors `$3`, tries `$4` and pauses `$5`, and with `$6` that they are dead
-    /// letters. Fenced like [`mark`].
+    /// Records for the messages `$2` their errors `$3`, tries `$4` and pauses `$5`, and with `$6` that they
+    /// are dead letters. Fenced like [`mark`].
     fail(outbox) "
 WITH f AS MATERIALIZED (
   SELECT f.id, f.error, f.tries, CASE WHEN f.is_dead THEN now END AS dead_at, now + f.pause * interval '1 microsecond' AS due_at
@@ -125,8 +131,8 @@ SELECT id FROM u"
     backlog(outbox) "
 SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2"
 
-    /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are dead letters. With
-    /// `$2`, a dead letter is not the first.
+    /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are
+    /// dead letters. With `$2`, a dead letter is not the first.
     first_due(outbox) "
 SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
   SELECT e.due_at, e.dead_at FROM {outbox} e
@@ -134,8 +140,8 @@ SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unne
   ORDER BY e.seq, e.id LIMIT 1) h
 WHERE h.dead_at IS NULL"
 
-    /// Returns the time `$1`, or the time `$2` ago if that is earlier, and counts up to `$3` messages that are due before it. The
-    /// order makes the planner use the index.
+    /// Returns the time `$1`, or the time `$2` ago if that is earlier, and counts up to `$3` messages that
+    /// are due before it. The order makes the planner use the index.
     count_due(outbox) "
 WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
 SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
@@ -143,8 +149,8 @@ SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
     AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
   ORDER BY due_at LIMIT $3) m"
 
-    /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are due at the same time, so
-    /// they keep their order.
+    /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are
+    /// due at the same time, so they keep their order.
     give_back(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
@@ -159,8 +165,8 @@ SELECT id, topic, operation, tries, coalesce(error, '') AS error,
   (extract(epoch FROM clock_timestamp() - dead_at) * 1000000)::bigint AS dead_for
 FROM {outbox} WHERE dead_at IS NOT NULL ORDER BY dead_at LIMIT $1"
 
-    /// Publishes the messages `$1` again that are dead letters, wait for their next try, or were published and are still stored. A message
-    /// that a relay has claimed stays as it is.
+    /// Publishes the messages `$1` again that are dead letters, wait for their next try, or were published
+    /// and are still stored. A message that a relay has claimed stays as it is.
     again(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 u AS (
@@ -187,8 +193,9 @@ SELECT count(*) AS messages FROM d"
 WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND published_at IS NULL RETURNING 1)
 SELECT count(*) AS messages FROM d"
 
-    /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest waiting message.
-    /// A delayed job waits only from its time on. The order makes the planner use the index, which ends before those.
+    /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest
+    /// waiting message. A delayed job waits only from its time on. The order makes the planner use the index,
+    /// which ends before those.
     depth(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
 SELECT count(*) AS waiting,
@@ -198,10 +205,11 @@ FROM (
   SELECT created_at FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL AND created_at <= (SELECT now FROM t)
   ORDER BY created_at LIMIT $1) w"
 
-    /// Deletes at most `$1` published messages whose retention is over, the oldest first. Other messages have no retention.
+    /// Deletes at most `$1` published messages whose retention is over, the oldest first. Other messages have
+    /// no retention.
     ///
-    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE checks the condition again,
-    /// since an operator may have emitted a message again.
+    /// Atomic like the sweep of the keys: picked rows are locked, locked rows are skipped, and the DELETE
+    /// checks the condition again, since an operator may have emitted a message again.
     sweep(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now),
 p AS MATERIALIZED (

@@ -22,8 +22,8 @@ added AS (
   WHERE j.verdict = 'written' AND {data}::bytea <> '')")
 }
 
-/// One snapshot for the record and its parts. A write that waited for the record may have missed a part that it
-/// was to replace, so the parts count from the last first one.
+/// One snapshot for the record and its parts. A write that waited for the record may have missed a part that
+/// it was to replace, so the parts count from the last first one.
 pub(super) fn find(table: &str, part: &str) -> String {
     let own = "p.scope = $1 AND p.key = $2 AND p.operation = k.operation";
     format!(
@@ -35,9 +35,9 @@ FROM {table} k WHERE k.scope = $1 AND k.key = $2"
 }
 
 sql! {
-    /// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps the
-    /// planner from reading all records, and the rows are deleted by their address for the same reason; no part is
-    /// ever updated.
+    /// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps
+    /// the planner from reading all records, and the rows are deleted by their address for the same reason;
+    /// no part is ever updated.
     sweep(table, part) "WITH d AS (
   DELETE FROM {part} WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM {part} p WHERE expires_at > '-infinity' AND expires_at <= (SELECT clock_timestamp())

@@ -1,4 +1,4 @@
-//! The rules of the state machine in SQL, which `take` and `wipe` restate. The single, grouped and Citus
+//! The rules of the state machine in SQL, which `take` and `wipe` restate. The single, batched and Citus
 //! forms pass their operands to them. The record is always `k`, and spans are in microseconds.
 
 use idem_core::store::state::TOMBSTONE;
@@ -18,11 +18,12 @@ pub(super) fn time(micros: &str) -> String {
     format!("'epoch'::timestamptz + {micros} * interval '1 microsecond'")
 }
 
-/// Judges the row `k` at `t.now` by the claim table, from top to bottom. It takes the caller's attempt and its
-/// fingerprints. The caller answers from the result, or sends a second statement, which writes the row and
-/// judges everything again.
+/// Judges the row `k` at `t.now` by the claim table, from top to bottom. It takes the caller's attempt and
+/// its fingerprints. The caller takes its outcome from the result, or sends a second statement, which writes
+/// the row and judges everything again.
 ///
-/// A row with an unknown state, or with a lease that has no end, is `impossible`: it is neither free nor over.
+/// A row with an unknown state, or with a lease that has no end, is `impossible`: it is neither free nor
+/// over.
 pub(super) fn judge(attempt: &str, fingerprints: &str) -> String {
     let tombstone = tombstone();
     format!(
@@ -88,7 +89,7 @@ impl NewOperation {
         }
     }
 
-    /// The values of a group's member, which are the columns of a row.
+    /// The values of a batch's member, which are the columns of a row.
     pub(super) fn in_row(row: &str, attempt_column: &str) -> Self {
         let column = |name: &str| format!("{row}.{name}");
         Self {
@@ -109,8 +110,9 @@ impl NewOperation {
     }
 }
 
-/// Begins an operation, unless the key has a record: the primary key decides which insert wins. A first mark
-/// without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the list of values.
+/// Begins an operation, unless the key has a record: the primary key decides which insert wins. An effect
+/// whose start record comes without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the
+/// list of values.
 pub(super) fn begin(
     table: &str,
     now: &str,
@@ -154,7 +156,8 @@ fn point([number, name, data]: [&str; 3]) -> String {
     format!("checkpoint = {number}, recovery_point = {name}, recovery_data = {data}")
 }
 
-/// Assigns the results that have waited for the answer, unless the operands are null. They leave no effect open.
+/// Assigns the results that have waited for the response, unless the operands are null. They leave no effect
+/// open.
 pub(super) fn deferred([number, name, data]: [&str; 3]) -> String {
     let point = point([
         &format!("coalesce({number}, k.checkpoint)"),
@@ -188,7 +191,8 @@ pub(super) fn complete([code, headers, body]: [&str; 3], now: &str, kept_until: 
     )
 }
 
-/// All columns. Times are microseconds since 1970. For an infinite `repeat_until`, `repeat_always` gives the sign.
+/// All columns. Times are microseconds since 1970. For an infinite `repeat_until`, `repeat_always` gives the
+/// sign.
 pub(super) const RECORD: &str = "
   k.scope, k.key, k.operation, k.attempt, k.token, k.fingerprint, k.status, k.version, k.checkpoint,
   (extract(epoch FROM k.claimed_at) * 1000000)::bigint AS claimed_at,

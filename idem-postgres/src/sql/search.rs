@@ -1,4 +1,4 @@
-//! The statements of a person on call. Each returns the newest records that match.
+//! The statements for the searches of operators. Each returns the newest records that match.
 
 use idem_core::admin::Wanted;
 

@@ -6,7 +6,8 @@ use super::text::{Parameters, Text};
 pub(crate) const BACKEND: &str =
     "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
 
-/// The same for a simple query, whose bytes would come in the form that `bytea_output` names.
+/// The columns of [`BACKEND`] for a simple query, whose bytes would come in the form that `bytea_output`
+/// names.
 pub(crate) const BACKEND_AS_TEXT: &str = "pg_backend_pid() AS pid,
   ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started";
 
@@ -16,8 +17,8 @@ pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') 
 /// Makes the commit of this transaction last, whatever the session has set.
 pub(super) const DURABLE: &str = "CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END";
 
-/// Lets the commit of this transaction return before the disk has it, unless it `needs_sync`. The server syncs it
-/// with the next commit, or within three times `wal_writer_delay`.
+/// Lets the commit of this transaction return before the disk has it, unless it `needs_sync`. The server
+/// syncs it with the next commit, or within three times `wal_writer_delay`.
 pub(super) fn unless_synced(needs_sync: &str) -> String {
     format!("CASE WHEN NOT {needs_sync} THEN set_config('synchronous_commit', 'off', true) END")
 }
@@ -39,9 +40,9 @@ SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_bac
     Text::query(String::new(), select)
 }
 
-/// Takes the role of the login for this transaction, if another role lacks the right `$3` on the table `$2` in the
-/// schema `$1`, or is subject to its row-level security. Then it returns that role. Without a right to the schema,
-/// the name of the table is an error.
+/// Takes the role of the login for this transaction, if another role lacks the right `$3` on the table `$2`
+/// in the schema `$1`, or is subject to its row-level security. Then it returns that role. Without a right to
+/// the schema, the name of the table is an error.
 pub(super) fn role_of_store(parameters: Parameters) -> Text {
     let [schema, table, right] = parameters.from(1, ["text", "text", "text"]);
     let with = format!(
@@ -71,8 +72,8 @@ pub(super) fn outcome() -> String {
     )
 }
 
-/// The schemas in which Citus has a table of this name, each with whether it is distributed by scope. The name
-/// is a plain identifier. It is no parameter, because a simple query passes any pooler.
+/// The schemas in which Citus has a table of this name, each with whether it is distributed by scope. The
+/// name is a plain identifier. It is no parameter, because a simple query passes any pooler.
 pub(crate) fn distributed(name: &str) -> String {
     format!(
         "SELECT n.nspname::text,

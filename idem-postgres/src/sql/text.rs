@@ -65,8 +65,8 @@ impl Text {
         self.select.as_ref().map_or_else(|| self.with.clone(), |select| format!("{}\n{select}", self.with))
     }
 
-    /// Returns the row as one JSON object, so that an adapter has to know no types. A `WITH` that writes has to
-    /// stay at the top.
+    /// Returns the row as one JSON object, so that an adapter has to know no types. A `WITH` that writes has
+    /// to stay at the top.
     pub(super) fn as_json(&self) -> String {
         let with = self.with.trim_start();
         match &self.select {

@@ -1,7 +1,7 @@
 //! The statements that ask for a key, cancel it, and take the content of records and scopes away.
 //!
-//! A record becomes a tombstone in two statements: one reads it, and [`replace`] writes it if its version is still
-//! the same. What the first one has judged cannot end by the passing of time.
+//! A record becomes a tombstone in two statements: one reads it, and [`replace`] writes it if its version is
+//! still the same. What the first one has judged cannot end by the passing of time.
 
 use super::rules::{self, RECORD};
 
@@ -12,7 +12,8 @@ sql! {
 FROM {table} k WHERE k.scope = $1 AND k.key = $2"
 }
 
-/// Cancels a key without a record, for the time `$3`. The primary key decides between this insert and a claim.
+/// Cancels a key without a record, for the time `$3`. The primary key decides between this insert and a
+/// claim.
 pub(super) fn cancel(table: &str) -> String {
     let (tombstone, now) = (rules::tombstone(), "statement_timestamp()");
     format!("
@@ -24,8 +25,9 @@ ON CONFLICT (scope, key) DO NOTHING
 RETURNING token")
 }
 
-/// Replaces the records that still have the operations `$3` and the versions `$4` by tombstones with the answer
-/// `$5` to `$7`. The end `$8` and the expiry `$9` stay if they are null. With the table of parts, it deletes theirs.
+/// Replaces the records that still have the operations `$3` and the versions `$4` by tombstones with the
+/// response `$5` to `$7`. The end `$8` and the expiry `$9` stay if they are null. With the table of parts, it
+/// deletes theirs.
 pub(super) fn replace(table: &str, part: Option<&str>) -> String {
     let (tombstone, ended_at, expires_at) =
         (rules::tombstone(), rules::time("$8::bigint"), rules::time("$9::bigint"));
@@ -60,8 +62,8 @@ FROM {table} WHERE scope = $1 AND key > $2 ORDER BY key LIMIT $3"
 }
 
 sql! {
-    /// Lists at most `$2` records that ended at least the time `$1` ago. A tombstone counts as created in 1970, so
-    /// the index on `created_at` leads past all of them.
+    /// Lists at most `$2` records that ended at least the time `$1` ago. A tombstone counts as created in
+    /// 1970, so the index on `created_at` leads past all of them.
     old_answers(table) "
 SELECT scope, key, operation, version, status FROM {table}
 WHERE created_at > 'epoch' AND created_at <= statement_timestamp() - $1::bigint * interval '1 microsecond'
@@ -80,8 +82,8 @@ d AS (
 SELECT count(*) AS swept FROM d"
 }
 
-/// Deletes the parts or the decisions of the scope `$1`, except those of records for which `kept` holds. Counts
-/// them, and deletes none if `$2` is false.
+/// Deletes the parts or the decisions of the scope `$1`, except those of records for which `kept` holds.
+/// Counts them, and deletes none if `$2` is false.
 pub(super) fn erase_beside(table: &str, beside: &str, kept: &str) -> String {
     format!("
 WITH p AS MATERIALIZED (
@@ -94,8 +96,8 @@ SELECT coalesce(sum(n), 0)::bigint AS erased FROM p")
 }
 
 sql! {
-    /// Lists `$2` messages from the id `$1` on, each with its operation. No index leads from an operation to its messages, so an
-    /// erase reads them all.
+    /// Lists `$2` messages from the id `$1` on, each with its operation. No index leads from an operation to
+    /// its messages, so an erase reads them all.
     emitted_messages(outbox) "
 SELECT id, operation, published_at IS NOT NULL AS is_published FROM {outbox} WHERE id >= $1 ORDER BY id LIMIT $2"
 

@@ -2,12 +2,12 @@
 
 use super::{BACKEND, STANDBYS, batches, rules, session::DURABLE};
 
-/// The first statement. It writes each answer under its fence, so the records stay locked until the commit, and
-/// counts them. The limits bound what one write set, or a paused process, can cost the others.
+/// The first statement. It writes each response under its fence, so the records stay locked until the commit,
+/// and counts them. The limits bound what one write set, or a paused process, can cost the others.
 ///
-/// The connection is the application's, without the store's settings for the planner. The condition that is always
-/// true makes the planner expect one key, so it plans as for a single end, and only once.
-pub(super) fn ends(table: &str) -> String {
+/// The connection is the application's, without the store's settings for the planner. The condition that is
+/// always true makes the planner expect one key, so it plans as for a single completion, and only once.
+pub(super) fn completions(table: &str) -> String {
     let set = rules::complete(batches::RESPONSE, "t.now", "t.now + r.retention * interval '1 microsecond'");
     let deferred = rules::deferred(["r.checkpoint", "r.point", "r.data"]);
     let fence = batches::fence();
@@ -35,11 +35,13 @@ SELECT has_written, (SELECT count(*) FROM u) AS ended, {BACKEND}, {STANDBYS} FRO
 /// Whether a statement with the words `$1` leaves its session as it is, and is checked when it ends.
 ///
 /// Each word counts as the name of a function and of a table, in any schema. Partitions and the tables that a
-/// foreign key changes count too. A function in SQL or a procedural language can do anything, whatever it declares.
+/// foreign key changes count too. A function in SQL or a procedural language can do anything, whatever it
+/// declares.
 ///
-/// Of the words `$2`, only the table on the search path counts. The words `$3` must not name two tables, since a
-/// hook may choose between them. `$4`: the statement only inserts. `$5` are functions that must not be called. A
-/// unique index must not have a column from the time of the transaction, or one member's row would replace another's.
+/// Of the words `$2`, only the table on the search path counts. The words `$3` must not name two tables,
+/// since a hook may choose between them. `$4`: the statement only inserts. `$5` are functions that must not
+/// be called. A unique index must not have a column from the time of the transaction, or one member's row
+/// would replace another's.
 pub(super) const SHARABLE: &str = "
 WITH RECURSIVE reached (id) AS (
   SELECT oid FROM pg_class WHERE relname = ANY ($1::text[]::name[]) AND relkind IN ('r', 'p', 'v', 'f')

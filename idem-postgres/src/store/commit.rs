@@ -11,15 +11,17 @@ use crate::{
 };
 
 impl PostgresStore {
-    /// Commits a transaction of yours, such as a consumer's, within [`Settings::call_timeout`](crate::Settings::call_timeout).
+    /// Commits a transaction of yours, such as a consumer's, within
+    /// [`Settings::call_timeout`](crate::Settings::call_timeout).
     ///
-    /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait for a
-    /// synchronous standby was cancelled. This one does not, and it overrides `synchronous_commit = off`. It
-    /// costs one more round trip, and two with such a standby. If this task has added a job, it wakes the store's relays.
+    /// sqlx's own `commit` also succeeds if an earlier error has rolled the transaction back, or if the wait
+    /// for a synchronous standby was cancelled. This one does not, and it overrides
+    /// `synchronous_commit = off`. It costs one more round trip, and two with such a standby. If this task
+    /// has added a job, it wakes the store's relays.
     ///
     /// # Errors
-    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error nothing
-    /// was done. `Invalid` if a savepoint is still open.
+    /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error
+    /// nothing was done. `Invalid` if a savepoint is still open.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.
@@ -29,14 +31,14 @@ impl PostgresStore {
         if !tx.is_in_transaction() {
             return refused(StoreErrorKind::Unavailable, "transaction rolled back");
         }
-        let joined = Tx::join(&self.sessions, tx, Statement::BeforeCommit, |query| query);
+        let joined = Tx::join(&self.connections, tx, Statement::BeforeCommit, |query| query);
         let (tx, _) = joined.await.map_err(failed)?;
         if tx.has_savepoint() {
             return refused(StoreErrorKind::Invalid, "a savepoint is still open");
         }
-        self.sessions.greet().await.map_err(failed)?;
+        self.connections.learn_primary().await.map_err(failed)?;
         tx.commit(Instant::now() + self.settings.call_timeout).await.map_err(failed)?;
-        self.sessions.job_commits().wake_if_added();
+        self.connections.job_commits().wake_if_added();
         Ok(())
     }
 }

@@ -28,19 +28,19 @@ const TESTED_FOR: Duration = Duration::from_millis(20);
 
 impl PostgresStore {
     /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
-    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves a fifth
-    /// of them free, and at most five. It cannot see the limit of a pooler, so behind one choose the size with
-    /// [`connect_with`](Self::connect_with).
+    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves a
+    /// fifth of them free, and at most five. It cannot see the limit of a pooler, so behind one choose the
+    /// size with [`connect_with`](Self::connect_with).
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
     /// # Errors
-    /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server refuses the user or the
-    /// database in it. Also as for [`with`](Self::with).
+    /// `Unavailable` if no connection can be made. `Invalid` if the URL is malformed, or if the server
+    /// refuses the user or the database in it. Also as for [`with`](Self::with).
     pub async fn connect(url: &str) -> Result<Self, StoreError> {
         let store = Self::connect_at_most(url, POOL_SIZE).await?;
         // A role that may not read the catalogs keeps the whole pool.
-        let limit = Box::pin(store.sessions.limit()).await.ok().flatten();
+        let limit = Box::pin(store.connections.limit()).await.ok().flatten();
         let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE) else { return Ok(store) };
         let size = limit.saturating_sub((limit / 5).clamp(1, SPARE));
         tracing::warn!(limit, size, "Postgres allows this role few connections, so the pool is smaller");
@@ -54,8 +54,8 @@ impl PostgresStore {
         let server = Arc::new(OnceLock::new());
         let pool = adopting(pool.max_connections(most), Arc::clone(&server));
         let store = Self::connect_with(hosts, pool, Settings::new()).await?;
-        server.get_or_init(|| Arc::downgrade(store.sessions.server()));
-        store.write_sets.verdicts.note_no_hooks();
+        server.get_or_init(|| Arc::downgrade(store.connections.server()));
+        store.write_sets.sharable.note_no_hooks();
         Ok(store)
     }
 
@@ -83,7 +83,7 @@ impl PostgresStore {
         };
         let store = Self::with(pool, settings).await?;
         if hosts.are_several() {
-            Handle::current().spawn(hosts.follow(Arc::downgrade(store.sessions.server())));
+            Handle::current().spawn(hosts.follow(Arc::downgrade(store.connections.server())));
         }
         Ok(store)
     }
@@ -93,8 +93,8 @@ impl PostgresStore {
     /// Its `after_release` hook closes a connection if the rollback of a dropped transaction gets no reply
     /// within 5 s. Otherwise a silent server would keep that connection of the pool for ever.
     ///
-    /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If you
-    /// replace this hook, turn `test_before_acquire` on.
+    /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If
+    /// you replace this hook, turn `test_before_acquire` on.
     pub fn pool_options() -> PgPoolOptions {
         let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
             Box::pin(async move {
@@ -117,8 +117,8 @@ impl PostgresStore {
     }
 }
 
-/// Replaces a connection that the application has opened in a worker of actix-web, since transactions of other
-/// workers get it next.
+/// Replaces a connection that the application has opened in a worker of actix-web, since transactions of
+/// other workers get it next.
 fn adopting(pool: PgPoolOptions, server: Arc<OnceLock<Weak<Server>>>) -> PgPoolOptions {
     pool.after_connect(move |connection, _| {
         let server = server.get().and_then(Weak::upgrade).filter(|server| server.home.is_left());

@@ -1,11 +1,12 @@
-//! Finds the schema of the store's tables. It is settled once, so that a later change of the search path cannot hide the tables.
+//! Finds the schema of the store's tables. The schema is resolved once, so that a later change of the search
+//! path cannot hide the tables.
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
 use crate::{
-    connection::{Columns, Failure, Kind, Sessions, Turn},
+    connection::{Columns, Connections, Failure, Kind, Priority},
     settings::{LOG, Settings},
     sql::Sql,
 };
@@ -18,13 +19,14 @@ SELECT current_schema()::text AS first, current_schemas(false)::text[] AS path,
   ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
         WHERE c.relname = $1 AND NOT has_schema_privilege(n.oid, 'USAGE') ORDER BY 1) AS hidden";
 
-/// Returns the settings with the only schema that has the tables, if it is in the search path. If no schema has them, takes the first
-/// schema of the search path. A schema that the operator has named is not looked for.
-pub(crate) async fn settled(sessions: &Sessions, settings: Settings) -> Result<Settings, StoreError> {
+/// Returns the settings with the only schema that has the tables, if it is in the search path. If no schema
+/// has them, takes the first schema of the search path. A schema that the operator has named is not looked
+/// for.
+pub(crate) async fn resolve(connections: &Connections, settings: Settings) -> Result<Settings, StoreError> {
     if settings.schema.is_some() {
         return Ok(settings);
     }
-    let rows = found(sessions, &settings).await.map_err(|failure| failure.into_error("connect"))?;
+    let rows = found(connections, &settings).await.map_err(|failure| failure.into_error("connect"))?;
     let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "connect"))?;
     let columns = Columns::of(row, "connect");
     let (found, path): (Vec<String>, Vec<String>) = (columns.value("found")?, columns.value("path")?);
@@ -46,9 +48,9 @@ pub(crate) async fn settled(sessions: &Sessions, settings: Settings) -> Result<S
     }
 }
 
-async fn found(sessions: &Sessions, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
+async fn found(connections: &Connections, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
     let log = format!("{}_{LOG}", settings.table);
-    let mut session = sessions.enter(Turn::Other, Instant::now()).await?;
-    let (sql, until) = (Sql::new(FIND.to_owned(), None), Instant::now() + settings.call_timeout);
-    session.send(Kind::Check, &sql, |query| query.bind(&log), until).await
+    let mut checkout = connections.check_out(Priority::Normal, Instant::now()).await?;
+    let (sql, deadline) = (Sql::new(FIND.to_owned(), None), Instant::now() + settings.call_timeout);
+    checkout.send(Kind::Check, &sql, |query| query.bind(&log), deadline).await
 }

@@ -6,9 +6,9 @@ use idem_core::{KeyId, error::StoreError};
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
 
-use super::Sessions;
+use super::Connections;
 use crate::{
-    connection::{Bound, Failure, Kind, Turn, counted},
+    connection::{Bound, Failure, Kind, Priority, counted},
     sql::{Sql, Statement},
 };
 
@@ -17,45 +17,55 @@ pub(crate) const ATTEMPTS: usize = 16;
 
 /// One call, which may send several statements.
 pub(crate) struct Call<'s> {
-    sessions: &'s Sessions,
+    connections: &'s Connections,
     kind: Kind,
-    turn: Turn,
+    priority: Priority,
     since: Instant,
-    /// Set when the first statement is sent.
-    until: OnceLock<Instant>,
+    /// The deadline is set when the first statement is sent.
+    deadline: OnceLock<Instant>,
 }
 
 impl<'s> Call<'s> {
-    pub(crate) fn start(sessions: &'s Sessions, kind: Kind) -> Self {
-        Self { sessions, kind, turn: kind.turn(), since: Instant::now(), until: OnceLock::new() }
+    pub(crate) fn start(connections: &'s Connections, kind: Kind) -> Self {
+        Self {
+            connections,
+            kind,
+            priority: kind.priority(),
+            since: Instant::now(),
+            deadline: OnceLock::new(),
+        }
     }
 
-    /// The same call with another turn, for which it has been waiting since this moment.
-    pub(crate) fn in_turn(self, turn: Turn, since: Instant) -> Self {
-        Self { turn, since, ..self }
+    /// Returns the same call with another priority. `since` is the moment at which it began to wait.
+    pub(crate) fn with_priority(self, priority: Priority, since: Instant) -> Self {
+        Self { priority, since, ..self }
     }
 
     /// Sends one statement, and sends it again after a conflict of transactions.
-    pub(crate) fn answer<'q>(
+    pub(crate) fn fetch<'q>(
         &self,
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> impl Future<Output = Result<Vec<PgRow>, StoreError>> + Send {
-        self.repeat(move || self.sessions.sql(statement), bind)
+        self.repeat(move || self.connections.sql(statement), bind)
     }
 
-    /// The same for a statement whose values are a scope and a key.
-    pub(crate) async fn about(&self, statement: Statement, id: &KeyId) -> Result<Vec<PgRow>, StoreError> {
-        self.answer(statement, |query| query.bind(id.scope().as_str()).bind(id.key().as_str())).await
+    /// Like [`fetch`](Self::fetch), for a statement whose values are a scope and a key.
+    pub(crate) async fn fetch_for_key(
+        &self,
+        statement: Statement,
+        id: &KeyId,
+    ) -> Result<Vec<PgRow>, StoreError> {
+        self.fetch(statement, |query| query.bind(id.scope().as_str()).bind(id.key().as_str())).await
     }
 
-    /// The same for a question about the server, its catalogs or the migrations.
+    /// Like [`fetch`](Self::fetch), for a query about the server, its catalogs or the migrations.
     pub(crate) async fn inspect<'q>(
         &self,
-        question: impl Into<String> + Send,
+        sql_text: impl Into<String> + Send,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, StoreError> {
-        let sql = Sql::new(question.into(), None);
+        let sql = Sql::new(sql_text.into(), None);
         self.repeat(|| &sql, bind).await
     }
 
@@ -65,7 +75,7 @@ impl<'s> Call<'s> {
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> impl Future<Output = Result<Vec<PgRow>, Failure>> + Send {
-        self.once(move || self.sessions.sql(statement), bind)
+        self.once(move || self.connections.sql(statement), bind)
     }
 
     async fn repeat<'q, 't>(
@@ -77,32 +87,38 @@ impl<'s> Call<'s> {
         loop {
             left -= 1;
             match self.once(&sql, &bind).await {
-                Err(failure) if failure.is_passing() && left > 0 => tokio::task::yield_now().await,
-                answer => return answer.map_err(|failure| failure.into_error(self.kind.label())),
+                Err(failure) if failure.is_transient() && left > 0 => tokio::task::yield_now().await,
+                result => return result.map_err(|failure| failure.into_error(self.kind.label())),
             }
         }
     }
 
-    /// The text is chosen after the wait for a connection, since a new one may tell of Citus.
+    /// The text is chosen after the wait for a connection, since a new connection may find that Citus has
+    /// distributed the tables.
     async fn once<'q, 't>(
         &self,
         sql: impl Fn() -> &'t Sql + Send,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, Failure> {
         // A claim that has begun does not queue behind new ones again.
-        let turn = if self.until.get().is_some() { self.turn.min(Turn::Other) } else { self.turn };
-        let mut session = self.sessions.enter(turn, self.since).await?;
-        let until = *self.until.get_or_init(|| Instant::now() + self.sessions.call_timeout());
-        if Instant::now() >= until {
+        let priority =
+            if self.deadline.get().is_some() { self.priority.min(Priority::Normal) } else { self.priority };
+        let mut checkout = self.connections.check_out(priority, self.since).await?;
+        let deadline = *self.deadline.get_or_init(|| Instant::now() + self.connections.call_timeout());
+        if Instant::now() >= deadline {
             return Err(Failure::unsent(sqlx::Error::PoolTimedOut));
         }
-        session.send(self.kind, sql(), bind, until).await
+        checkout.send(self.kind, sql(), bind, deadline).await
     }
 }
 
 /// Sends a statement that deletes at most `$1` rows, and returns how many it deleted.
-pub(crate) async fn delete(sessions: &Sessions, statement: Statement, limit: u64) -> Result<u64, StoreError> {
+pub(crate) async fn delete(
+    connections: &Connections,
+    statement: Statement,
+    limit: u64,
+) -> Result<u64, StoreError> {
     let limit = i64::try_from(limit).unwrap_or(i64::MAX);
-    let rows = Call::start(sessions, Kind::Sweep).answer(statement, |query| query.bind(limit)).await?;
+    let rows = Call::start(connections, Kind::Sweep).fetch(statement, |query| query.bind(limit)).await?;
     counted(&rows, Kind::Sweep, "swept")
 }

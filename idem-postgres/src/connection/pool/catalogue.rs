@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::Sessions;
+use super::Connections;
 use crate::sql::{Catalogue, Form, Sql, Statement};
 
-impl Sessions {
-    /// The same connections, for the tables in this schema.
-    pub(crate) fn settled(self, schema: &str, catalogue: Catalogue) -> Self {
-        self.citus().settle(schema);
+impl Connections {
+    /// Returns the same connections, with the statements for the tables in this schema.
+    pub(crate) fn with_schema(self, schema: &str, catalogue: Catalogue) -> Self {
+        self.citus().set_schema(schema);
         Self(self.0, Arc::new(catalogue))
     }
 
@@ -16,7 +16,8 @@ impl Sessions {
         &self.1
     }
 
-    /// Ask it for each statement, since the tables can be distributed under a running process.
+    /// Returns whether statements take their local form or the form for Citus. Call it for each statement,
+    /// since the tables can be distributed under a running process.
     pub(crate) fn form(&self) -> Form {
         if self.citus().is_distributed() { Form::Citus } else { Form::Local }
     }

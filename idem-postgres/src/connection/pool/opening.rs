@@ -16,7 +16,7 @@ use sqlx::{
 };
 use tokio::time::{Instant, timeout};
 
-use super::own::Own;
+use super::own::OwnConnection;
 use crate::{
     connection::{
         Backend, DENIED, Failure, MAY_CONFIRM, Server,
@@ -29,14 +29,15 @@ use crate::{
     sql::{self, BACKEND_AS_TEXT, STANDBYS},
 };
 
-/// The connections that may be opened at once, each before the one that it replaces is closed.
-const OPENING: u32 = 2;
+/// How many connections may be opened at once. Each is opened before the connection that it replaces is
+/// closed.
+const MAX_OPENING: u32 = 2;
 
 /// The settings of a direct connection.
 ///
-/// A group's plan is made once, perhaps while the table is empty. These settings make it use the primary key, also when the table
-/// has grown.
-const PLANS: [(&str, &str); 6] = [
+/// A batch's plan is made once, perhaps while the table is empty. These settings make the plan use the
+/// primary key, also when the table has grown.
+const PLANNER_SETTINGS: [(&str, &str); 6] = [
     ("plan_cache_mode", "force_generic_plan"),
     ("enable_seqscan", "off"),
     ("enable_bitmapscan", "off"),
@@ -48,33 +49,35 @@ const PLANS: [(&str, &str); 6] = [
 pub(super) struct Opener {
     pub(super) server: Arc<Server>,
     pub(super) citus: Citus,
-    /// Connects as the application's pool does, with its hooks.
-    own: PgPool,
+    /// A second pool, which connects with the options and hooks of the application's pool.
+    connector: PgPool,
     settings: Vec<(&'static str, String)>,
     pub(super) is_pooled: AtomicBool,
-    pub(super) has_names: AtomicBool,
+    pub(super) has_named_statements: AtomicBool,
 }
 
 impl Opener {
     pub(super) fn new(application: &PgPool, settings: &Settings) -> Self {
-        // One for a store that has no place in the pool, and one for a migration.
-        let options = application.options().clone().min_connections(0).max_connections(OPENING);
-        let own = options
+        // One connection is for a store that has no slot in the application's pool, and one for a migration.
+        let options = application.options().clone().min_connections(0).max_connections(MAX_OPENING);
+        let connector = options
             .acquire_timeout(settings.call_timeout)
             .idle_timeout(None)
             .max_lifetime(None)
             .connect_lazy_with((*application.connect_options()).clone());
-        let mut all: Vec<_> = PLANS.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
+        let mut all: Vec<_> =
+            PLANNER_SETTINGS.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         all.push(("default_transaction_isolation", "read committed".to_owned()));
-        // The server gives a statement up before its caller does, so that the caller knows that it was not done.
+        // The server gives a statement up before its caller does, so the caller knows that the statement was
+        // not done.
         all.push(("statement_timeout", format!("{}ms", (settings.call_timeout * 9 / 10).as_millis().max(1))));
         Self {
             server: Arc::new(Server::new(application, settings.call_timeout)),
             citus: Citus::new(sql::distributed(&settings.table)),
-            own,
+            connector,
             settings: all,
             is_pooled: AtomicBool::new(false),
-            has_names: false.into(),
+            has_named_statements: false.into(),
         }
     }
 
@@ -87,13 +90,16 @@ impl Opener {
         self.server.pool.options().get_max_lifetime().unwrap_or(Duration::MAX)
     }
 
-    /// Opens a connection in a place of the application's pool, or in a place that the store has already.
-    pub(super) async fn open(&self, place: Option<PoolConnection<Postgres>>) -> Result<Own, Failure> {
+    /// Opens a connection in a new slot of the application's pool, or in a slot that the store has already.
+    pub(super) async fn open(
+        &self,
+        slot: Option<PoolConnection<Postgres>>,
+    ) -> Result<OwnConnection, Failure> {
         let has_room = self.server.pool.options().get_max_connections() > 1;
-        // The only place stays free for the application.
-        let place = match place.filter(|_| has_room) {
-            None if has_room => Some(self.place().await.map_err(Failure::unsent)?),
-            place => place,
+        // A pool of one keeps its only slot for the application.
+        let slot = match slot.filter(|_| has_room) {
+            None if has_room => Some(self.take_slot().await.map_err(Failure::unsent)?),
+            slot => slot,
         };
         let opened = Instant::now();
         let mut connect = Box::pin(self.connect());
@@ -106,47 +112,55 @@ impl Opener {
             }
         };
         let started = self.server.started();
-        let place = if let Some(mut place) = place {
-            place.close_on_drop();
+        let slot = if let Some(mut slot) = slot {
+            slot.close_on_drop();
             // The old connection counts as one that is being opened, until it is closed.
-            mem::swap(&mut *place, &mut *new);
+            mem::swap(&mut *slot, &mut *new);
             drop(timeout(Duration::from_secs(1), new.close()).await);
-            place
+            slot
         } else {
             new.close_on_drop();
             new
         };
-        Ok(Own { place, opened, started, is_awaited: false, used: opened, is_ready: true, is_new: true })
+        Ok(OwnConnection {
+            slot,
+            opened,
+            started,
+            may_be_running: false,
+            used: opened,
+            is_ready: true,
+            is_new: true,
+        })
     }
 
-    async fn place(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
-        // Its connection is replaced, so it needs no test.
+    async fn take_slot(&self) -> Result<PoolConnection<Postgres>, sqlx::Error> {
+        // The slot's connection is replaced, so it needs no test.
         match self.server.pool.try_acquire() {
-            Some(place) => Ok(place),
+            Some(slot) => Ok(slot),
             None if self.server.is_full() => self.server.acquire().await,
-            None => self.soon(self.server.acquire()).await,
+            None => self.within_timeout(self.server.acquire()).await,
         }
     }
 
     pub(super) async fn connect(&self) -> Result<PoolConnection<Postgres>, Failure> {
         if self.is_direct() {
             let options = self.server.options();
-            self.own.set_connect_options(
+            self.connector.set_connect_options(
                 options.options(self.settings.iter().map(|(name, value)| (name, value))),
             );
-            match self.soon(self.greeted()).await {
+            match self.within_timeout(self.connect_and_inspect()).await {
                 Ok((connection, true)) => {
-                    self.has_names.store(true, Ordering::Relaxed);
+                    self.has_named_statements.store(true, Ordering::Relaxed);
                     return Ok(connection);
                 }
                 // A pooler refuses or ignores the settings.
                 Ok((_, false)) => {}
                 Err(sqlx::Error::Database(refusal))
-                    if refusal.code().is_some_and(|code| !is_servers(&code)) => {}
+                    if refusal.code().is_some_and(|code| !is_refusal_by_server(&code)) => {}
                 Err(error) => return Err(Failure::unsent(error)),
             }
             let mut connection = self.without_settings().await?;
-            let are_tracked = match self.soon(are_names_tracked(&mut connection)).await {
+            let are_tracked = match self.within_timeout(are_names_tracked(&mut connection)).await {
                 // Another client has left a statement with the same name.
                 Err(sqlx::Error::Database(_)) => false,
                 are_tracked => are_tracked.map_err(Failure::unsent)?,
@@ -159,32 +173,33 @@ impl Opener {
                      the pool has changed plan_cache_mode or enable_mergejoin"
                 );
             }
-            self.has_names.store(are_tracked, Ordering::Relaxed);
+            self.has_named_statements.store(are_tracked, Ordering::Relaxed);
         }
         self.without_settings().await
     }
 
-    /// Waits for the answer as long as for a connection.
-    async fn soon<T>(
+    /// Waits for the reply as long as for a connection.
+    async fn within_timeout<T>(
         &self,
-        answer: impl Future<Output = Result<T, sqlx::Error>> + Send,
+        reply: impl Future<Output = Result<T, sqlx::Error>> + Send,
     ) -> Result<T, sqlx::Error> {
-        let limit = self.own.options().get_acquire_timeout();
-        timeout(limit, answer).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
+        let limit = self.connector.options().get_acquire_timeout();
+        timeout(limit, reply).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
     async fn without_settings(&self) -> Result<PoolConnection<Postgres>, Failure> {
-        self.own.set_connect_options(self.server.options());
-        Ok(self.soon(self.greeted()).await.map_err(Failure::unsent)?.0)
+        self.connector.set_connect_options(self.server.options());
+        Ok(self.within_timeout(self.connect_and_inspect()).await.map_err(Failure::unsent)?.0)
     }
 
-    /// Connects, and learns about the server. Also returns whether the settings have reached it.
+    /// Connects, and learns about the server. Also returns whether the planner settings have reached the
+    /// server.
     ///
-    /// The question is a simple query, which no pooler can divide.
-    async fn greeted(&self) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
-        let mut connection = self.server.home.open(Box::pin(self.own.acquire())).await?;
+    /// The inspection is a simple query, which no pooler can divide.
+    async fn connect_and_inspect(&self) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
+        let mut connection = self.server.home.open(Box::pin(self.connector.acquire())).await?;
         connection.close_on_drop();
-        let question = |may_switch: &str| {
+        let inspection = |may_switch: &str| {
             AssertSqlSafe(format!(
                 "SELECT current_setting('plan_cache_mode') = 'force_generic_plan'
                AND current_setting('enable_mergejoin') = 'off' AS is_planned, {BACKEND_AS_TEXT}, {STANDBYS},
@@ -192,10 +207,10 @@ impl Opener {
                current_setting('synchronous_commit') NOT IN ('off', 'local') AND {MAY_CONFIRM} AS is_awaited"
             ))
         };
-        let rows = match connection.fetch_all(question(MAY_SWITCH)).await {
-            // A role that may not read the other roles has to expect any.
+        let rows = match connection.fetch_all(inspection(MAY_SWITCH)).await {
+            // A role that may not read the other roles has to expect a switch to any of them.
             Err(sqlx::Error::Database(refusal)) if refusal.code().is_some_and(|code| code == DENIED) => {
-                connection.fetch_all(question("true")).await?
+                connection.fetch_all(inspection("true")).await?
             }
             rows => rows?,
         };
@@ -203,12 +218,12 @@ impl Opener {
         if row.try_get("is_primary")? {
             self.server.standby.note(row);
             self.server.standby.set_awaited(row.try_get("is_awaited")?);
-            self.server.reached(Backend::of(row)?.started);
+            self.server.note_primary(Backend::of(row)?.started);
         }
-        self.server.roles.greeted(row.try_get("may_switch")?);
+        self.server.roles.note_may_switch(row.try_get("may_switch")?);
         let is_planned = row.try_get("is_planned")?;
         if row.try_get("has_citus")? {
-            self.citus.greet(&mut connection, is_planned).await?;
+            self.citus.inspect(&mut connection, is_planned).await?;
         }
         Ok((connection, is_planned))
     }
@@ -216,20 +231,20 @@ impl Opener {
 
 /// Whether a connection was refused for its login, its database, or the state of the server. Proxies refuse
 /// settings with various other codes.
-fn is_servers(code: &str) -> bool {
+fn is_refusal_by_server(code: &str) -> bool {
     matches!(code.get(..2), Some("28" | "3D" | "53" | "57"))
 }
 
 /// Whether the pooler tracks named statements and sends them to one server.
 ///
-/// `PgBouncer` does both since version 1.21, and gives each statement a name of its own. Another pooler may send each statement that
-/// begins with `WITH` to a standby, but it does not divide a transaction.
+/// `PgBouncer` does both since version 1.21, and gives each statement a name of its own. Another pooler may
+/// send each statement that begins with `WITH` to a standby, but it does not divide a transaction.
 async fn are_names_tracked(connection: &mut PgConnection) -> Result<bool, sqlx::Error> {
     let mut transaction = connection.begin().await?;
     let query = "SELECT EXISTS (SELECT FROM pg_prepared_statements WHERE name LIKE 'PGBOUNCER%')";
-    let has_names: bool = sqlx::query_scalar(query).fetch_one(&mut *transaction).await?;
+    let has_named_statements: bool = sqlx::query_scalar(query).fetch_one(&mut *transaction).await?;
     // The names may be another client's. Without its cache, the driver gives no statement a name.
-    let are_tracked = has_names && transaction.cached_statements_size() > 0;
+    let are_tracked = has_named_statements && transaction.cached_statements_size() > 0;
     // Otherwise the name stays on the server's connection, and the next client gets it.
     transaction.clear_cached_statements().await?;
     transaction.rollback().await?;

@@ -1,4 +1,4 @@
-//! A server that allows fewer connections than the pool has.
+//! Copes with a server that allows fewer connections than the application's pool has slots.
 
 use std::{sync::Arc, time::Duration};
 
@@ -6,13 +6,13 @@ use idem_core::error::StoreError;
 use sqlx::{Connection as _, PgConnection, Postgres, pool::PoolConnection, postgres::PgConnectOptions};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Sessions, call::Call};
+use super::{Connections, call::Call};
 use crate::connection::{
     Columns, Kind, Server,
-    server::probe::{LOOK_WITHIN, REFUSAL_COUNTS_FOR},
+    server::probe::{PROBE_TIMEOUT, REFUSAL_COUNTS_FOR},
 };
 
-/// A superuser may take the reserved connections, and has no other limit.
+/// Reads the limit of connections. A superuser may take the reserved connections, and has no other limit.
 const LIMIT: &str = "
 SELECT CASE WHEN r.rolsuper THEN current_setting('max_connections')::int
   ELSE least(nullif(r.rolconnlimit, -1), nullif(d.datconnlimit, -1),
@@ -20,20 +20,20 @@ SELECT CASE WHEN r.rolsuper THEN current_setting('max_connections')::int
       - coalesce(current_setting('reserved_connections', true)::int, 0)) END AS most
 FROM pg_roles r, pg_database d WHERE r.rolname = session_user AND d.datname = current_database()";
 
-/// A connection that takes longer may have been refused.
+/// An attempt to connect that takes longer than this may have been refused.
 const SLOW: Duration = Duration::from_millis(250);
 const POLL_EVERY: Duration = Duration::from_millis(10);
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-/// Returns the error with which the server refuses a new connection. A pool of sqlx tries again until its timeout,
-/// and then reports only that.
+/// Returns the error with which the server refuses a new connection. A pool of sqlx tries again until its
+/// timeout, and then reports only the timeout.
 pub(crate) async fn refusal(options: &PgConnectOptions) -> Option<sqlx::Error> {
     let tried = async { PgConnection::connect_with(options).await?.close().await };
-    let error = timeout(LOOK_WITHIN, Box::pin(tried)).await.ok()?.err()?;
+    let error = timeout(PROBE_TIMEOUT, Box::pin(tried)).await.ok()?.err()?;
     error.as_database_error().is_some().then_some(error)
 }
 
-impl Sessions {
+impl Connections {
     /// How many connections the server, the database and the role allow. A pooler's limit is unknown.
     pub(crate) async fn limit(&self) -> Result<Option<u32>, StoreError> {
         let rows = Call::start(self, Kind::Check).inspect(LIMIT, |query| query).await?;
@@ -43,15 +43,16 @@ impl Sessions {
 }
 
 impl Server {
-    /// Takes a connection of the pool. Once sqlx has decided to open one, it silently repeats a refused attempt
-    /// until its timeout, and overlooks the connections that come free.
+    /// Takes a connection of the pool. Once sqlx has decided to open a connection, it silently repeats a
+    /// refused attempt until its timeout, and overlooks the connections that come free.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<PoolConnection<Postgres>, sqlx::Error> {
         let acquire = || self.home.open(self.pool.acquire());
         let second = async {
             self.refuses_beside_idle().await;
             Box::pin(acquire()).await
         };
-        // The loser's connection is closed, so the slow test of an idle one must not start a race.
+        // The connection of the attempt that loses is closed. So there is no second attempt while the first
+        // may only be testing an idle connection.
         tokio::select! {
             biased;
             acquired = acquire() => acquired,
@@ -64,7 +65,7 @@ impl Server {
         let mut pause = SLOW;
         loop {
             sleep_until(Instant::now() + pause).await;
-            let is_refused = self.refused.is_within(REFUSAL_COUNTS_FOR);
+            let is_refused = self.last_refusal.is_within(REFUSAL_COUNTS_FOR);
             pause = if is_refused { POLL_EVERY } else { SLOW };
             if self.pool.num_idle() == 0 {
                 continue;
@@ -72,9 +73,9 @@ impl Server {
             if is_refused {
                 return;
             }
-            if self.probed.renew_after(PROBE_EVERY) {
+            if self.last_limit_probe.renew_after(PROBE_EVERY) {
                 let server = Arc::clone(self);
-                self.home.runtime().spawn(async move { server.probe().await });
+                self.home.runtime().spawn(async move { server.probe_unless_running().await });
             }
         }
     }

@@ -4,58 +4,61 @@ use std::{mem, sync::Weak, time::Duration};
 
 use tokio::time::{Instant, sleep_until};
 
-use super::{Sessions, Shared, State, own::Own};
+use super::{Connections, Shared, State, own::OwnConnection};
 use crate::connection::Failure;
 
-/// One connection takes a group while the other waits for its commit. More connections would only make the groups smaller.
+/// The usual number of connections. One sends a batch while the other waits for its commit, and more would
+/// only make the batches smaller.
 const USUAL: usize = 2;
 
-/// After a call has waited for this long, the store opens another connection. While the pool has no free place, one of
-/// them is closed in each of these spans, and its place goes to the next in the pool's queue.
-pub(super) const STRAIN: Duration = Duration::from_millis(100);
+/// After a call has waited for this long, the store opens an additional connection. While the application's
+/// pool has no free slot, the store closes one additional connection in each such interval, and the slot goes
+/// to the next caller that waits for that pool.
+pub(super) const LONG_WAIT: Duration = Duration::from_millis(100);
 
-/// After the last such wait, additional connections stay for this long, unless the pool needs their places. Otherwise calls that
-/// come in waves would cause a login each.
-const KEPT_FOR: Duration = Duration::from_secs(5);
+/// After the last long wait, additional connections stay for this long, unless the application's pool needs
+/// their slots. Otherwise each wave of calls would cause a new login.
+const KEEP_ADDITIONAL_FOR: Duration = Duration::from_secs(5);
 
-impl Sessions {
-    /// Opens a connection, in the place of an old one if there is one.
-    pub(super) fn opened(&self, old: Option<Own>) {
+impl Connections {
+    /// Opens a connection in a task. If there is an `old` connection, the new one takes its slot.
+    pub(super) fn start_opening(&self, old: Option<OwnConnection>) {
         let opened = Err(Failure::unsent(sqlx::Error::PoolClosed));
-        let mut opening = Opening { sessions: self.clone(), arrivals: self.0.state().arrivals, opened };
+        let mut opening = Opening { connections: self.clone(), arrivals: self.0.state().arrivals, opened };
         self.runtime().spawn(async move {
-            opening.opened = opening.sessions.0.opener.open(old.map(|own| own.place)).await;
+            opening.opened = opening.connections.0.opener.open(old.map(|own| own.slot)).await;
             drop(opening);
         });
     }
 
-    fn abandon(&self, mut own: Own) {
-        let sessions = self.clone();
+    /// Keeps the slot of a connection whose commit may wait for a standby, until that wait is over.
+    fn abandon(&self, mut own: OwnConnection) {
+        let connections = self.clone();
         self.runtime().spawn(async move {
-            sessions.server().outwait(&mut own.place, own.started).await;
+            connections.server().wait_out_standby(&mut own.slot, own.started).await;
             drop(own);
-            sessions.0.state().abandoned -= 1;
+            connections.0.state().abandoned -= 1;
         });
     }
 
-    /// Takes a connection back.
-    pub(super) fn release(&self, own: Own) {
+    /// Takes a connection back from a call, and keeps, replaces or closes it.
+    pub(super) fn release(&self, own: OwnConnection) {
         let shared = &self.0;
         let mut state = shared.state();
         if !own.is_ready {
-            state.broken = Some(Instant::now());
+            state.last_broken = Some(Instant::now());
         }
         let is_additional = state.open - state.opening > shared.usual() && !shared.keeps_additional(&state);
-        let is_due = |since: Option<Instant>| since.is_none_or(|since| since.elapsed() >= STRAIN);
-        let is_spare = is_due(state.returned) && (state.waiting.is_empty() || self.server().is_busy());
-        if own.is_awaited && self.server().standby.is_synchronous() {
+        let is_due = |since: Option<Instant>| since.is_none_or(|since| since.elapsed() >= LONG_WAIT);
+        let is_spare = is_due(state.last_returned) && (state.waiting.is_empty() || self.server().is_busy());
+        if own.may_be_running && self.server().standby.is_synchronous() {
             state.open -= 1;
             state.abandoned += 1;
             drop(state);
             self.abandon(own);
         } else if is_additional && (state.idle.len() >= shared.usual() || is_spare) || state.is_closed {
             state.open -= 1;
-            state.returned = Some(Instant::now());
+            state.last_returned = Some(Instant::now());
         } else if own.is_ready && own.opened.elapsed() < shared.opener.lifetime() {
             state.idle.push(own);
             drop(state);
@@ -63,25 +66,27 @@ impl Sessions {
         } else {
             state.opening += 1;
             drop(state);
-            self.opened(Some(own));
+            self.start_opening(Some(own));
         }
     }
 }
 
 impl Shared {
     pub(super) fn keeps_additional(&self, state: &State) -> bool {
-        state.strained.is_some_and(|at| at.elapsed() < KEPT_FOR) && !self.opener.server.is_busy()
+        state.last_long_wait.is_some_and(|at| at.elapsed() < KEEP_ADDITIONAL_FOR)
+            && !self.opener.server.is_busy()
     }
 
     pub(super) fn usual(&self) -> usize {
-        usual(self.most, self.has_groups())
+        usual(self.pool_size, self.has_batches())
     }
 }
 
-/// Closes the additional connections that are idle, once they are no longer kept. The others are closed when they come back.
+/// Closes the idle additional connections once they are no longer needed. Busy ones are closed when their
+/// calls return them.
 pub(super) async fn close_additional(shared: Weak<Shared>) {
     loop {
-        sleep_until(Instant::now() + STRAIN).await;
+        sleep_until(Instant::now() + LONG_WAIT).await;
         let Some(shared) = shared.upgrade() else { return };
         let mut state = shared.state();
         if shared.keeps_additional(&state) {
@@ -90,51 +95,53 @@ pub(super) async fn close_additional(shared: Weak<Shared>) {
         while state.open - state.opening > shared.usual() && state.idle.pop().is_some() {
             state.open -= 1;
         }
-        state.strained = None;
+        state.last_long_wait = None;
         return;
     }
 }
 
-/// The number of connections while no call waits long. Without groups, each call needs a connection for itself.
-pub(super) fn usual(most: usize, has_groups: bool) -> usize {
-    if has_groups { USUAL.min(most / 2) } else { most / 2 }.max(1)
+/// The number of connections while no call waits long. Without batches, each call needs a connection for
+/// itself.
+pub(super) fn usual(pool_size: usize, has_batches: bool) -> usize {
+    if has_batches { USUAL.min(pool_size / 2) } else { pool_size / 2 }.max(1)
 }
 
 /// A connection that is being opened. If its task ends early, the connection does not count any more.
 struct Opening {
-    sessions: Sessions,
-    /// The number of calls that had arrived before.
+    connections: Connections,
+    /// The number of calls that had entered the queue when the opening began.
     arrivals: u64,
-    opened: Result<Own, Failure>,
+    opened: Result<OwnConnection, Failure>,
 }
 
 impl Drop for Opening {
     fn drop(&mut self) {
         let failure = Failure::unsent(sqlx::Error::PoolClosed);
-        let mut state = self.sessions.0.state();
+        let mut state = self.connections.0.state();
         state.opening -= 1;
         match mem::replace(&mut self.opened, Err(failure)) {
             Ok(own)
                 if !state.is_closed
-                    && (state.open <= self.sessions.0.usual()
+                    && (state.open <= self.connections.0.usual()
                         || !state.waiting.is_empty()
-                        || self.sessions.0.keeps_additional(&state)) =>
+                        || self.connections.0.keeps_additional(&state)) =>
             {
                 state.idle.push(own);
                 drop(state);
-                self.sessions.serve(false);
+                self.connections.serve(false);
             }
             Ok(_) => state.open -= 1,
             Err(failure) => {
                 state.open -= 1;
-                // No connection is left that could serve the calls. Those that came later have a try of their own.
+                // No connection is left that could serve the calls. Calls that arrived during this attempt
+                // get another attempt.
                 if state.open == state.opening {
                     let earlier = state.waiting.extract_if(.., |(_, number), _| *number < self.arrivals);
                     for (_, waiting) in earlier {
                         drop(waiting.send(Err(failure.clone())));
                     }
                     drop(state);
-                    self.sessions.serve(false);
+                    self.connections.serve(false);
                 }
             }
         }

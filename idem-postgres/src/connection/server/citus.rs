@@ -1,4 +1,4 @@
-//! Finds out whether Citus has distributed the tables, and judges the errors of its coordinator.
+//! Finds out whether Citus has distributed the tables, and classifies the errors of its coordinator.
 //!
 //! Each new connection asks, because the tables can be distributed under a running process.
 
@@ -38,7 +38,7 @@ pub(crate) const INSTALLED: &str = "EXISTS (SELECT FROM pg_extension WHERE extna
 /// What a store knows about the distribution of its keys.
 #[derive(Default)]
 pub(crate) struct Citus {
-    question: String,
+    query: String,
     /// The schemas in which the keys are distributed, each with whether it is by scope. The first connection
     /// asks before the store knows its schema.
     seen: Mutex<Vec<(String, bool)>>,
@@ -48,8 +48,8 @@ pub(crate) struct Citus {
 }
 
 impl Citus {
-    pub(crate) fn new(question: String) -> Self {
-        Self { question, ..Self::default() }
+    pub(crate) fn new(query: String) -> Self {
+        Self { query, ..Self::default() }
     }
 
     pub(crate) fn is_distributed(&self) -> bool {
@@ -61,13 +61,13 @@ impl Citus {
         self.is_distributed().then_some(by)
     }
 
-    /// Asks a new connection to a database that has the extension.
-    pub(crate) async fn greet(
+    /// Reads the distribution on a new connection to a database that has the extension.
+    pub(crate) async fn inspect(
         &self,
         connection: &mut PgConnection,
         is_direct: bool,
     ) -> Result<(), sqlx::Error> {
-        let rows = connection.fetch_all(AssertSqlSafe(self.question.clone())).await?;
+        let rows = connection.fetch_all(AssertSqlSafe(self.query.clone())).await?;
         self.note(Some(rows.iter().map(<(_, _)>::from_row).collect::<Result<_, _>>()?));
         if is_direct && (self.is_distributed() || self.schema.get().is_none() && !rows.is_empty()) {
             // Citus needs the values to choose the shard.
@@ -76,39 +76,41 @@ impl Citus {
         Ok(())
     }
 
-    pub(crate) fn note(&self, news: Option<Vec<(String, bool)>>) {
+    pub(crate) fn note(&self, update: Option<Vec<(String, bool)>>) {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(news) = news {
-            *seen = news;
+        if let Some(update) = update {
+            *seen = update;
         }
-        let ours = self.schema.get().and_then(|schema| seen.iter().find(|(its, _)| its == schema));
+        let ours = self.schema.get().and_then(|schema| seen.iter().find(|(name, _)| name == schema));
         self.is_by_scope.store(ours.is_some_and(|(_, is_by_scope)| *is_by_scope), Relaxed);
         self.is_distributed.store(ours.is_some(), Relaxed);
     }
 
-    pub(crate) fn settle(&self, schema: &str) {
+    pub(crate) fn set_schema(&self, schema: &str) {
         self.schema.get_or_init(|| schema.to_owned());
         self.note(None);
     }
 }
 
-/// Citus' answer on a connection that forces generic plans. It is not translated.
+/// The error message of Citus on a connection that forces generic plans. Citus does not translate it.
 const GENERIC_PLAN: &str = "could not create distributed plan";
 
-/// Judges the failure of a statement that was its own transaction.
-pub(crate) fn judged(failure: Failure, was_distributed: bool, is_new: bool) -> Failure {
+/// Classifies the failure of a statement that was its own transaction.
+pub(crate) fn classify(failure: Failure, was_distributed: bool, is_new: bool) -> Failure {
     let is_unsupported = failure.has_code("0A000") || failure.has_code("22P04");
     let has_given_up = failure.has_code("57014") || failure.has_code("XX000");
     match failure {
         // The tables may have been distributed since this connection asked.
-        Failure::Is(Invalid, error)
+        Failure::Other(Invalid, error)
             if is_unsupported
                 && (!was_distributed && !is_new || error.to_string().contains(GENERIC_PLAN)) =>
         {
             Failure::Outdated(error)
         }
         // The worker commits by itself, also if the coordinator has stopped waiting for it.
-        Failure::Is(Unavailable, error) if was_distributed && has_given_up => Failure::Is(Unknown, error),
-        Failure::Again(_) | Failure::Outdated(_) | Failure::Locked(_) | Failure::Is(..) => failure,
+        Failure::Other(Unavailable, error) if was_distributed && has_given_up => {
+            Failure::Other(Unknown, error)
+        }
+        Failure::Conflict(_) | Failure::Outdated(_) | Failure::Locked(_) | Failure::Other(..) => failure,
     }
 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::{
     Server,
     primary::Backend,
-    probe::Look,
+    probe::Probe,
     standby::{Origin, Sharing, Unconfirmed},
 };
 use crate::connection::Failure;
@@ -30,27 +30,27 @@ impl Server {
         connection: &mut PgConnection,
         origin: Origin,
         sharing: Sharing,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<(), Failure> {
-        let confirmed = self.standby.confirm(connection, origin, sharing, until).await;
-        // Connections to a pooler outlive a server, so nothing else may tell of the new one.
+        let confirmed = self.standby.confirm(connection, origin, sharing, deadline).await;
+        // Connections to a pooler outlive a server, so nothing else may reveal the new primary.
         if let Err(Unconfirmed::OtherServer { started }) = confirmed {
-            self.reached(started);
+            self.note_primary(started);
         }
         Ok(confirmed?)
     }
 
-    /// Keeps a connection whose commit may wait for a standby, and so its place in the pool. Closing it would
-    /// not end its backend, and each replacement would add one.
-    pub(crate) async fn outwait(
+    /// Keeps a connection whose commit may wait for a standby, and so its slot in the pool. Closing the
+    /// connection would not end its backend, and each replacement would add another backend.
+    pub(crate) async fn wait_out_standby(
         &self,
         held: &mut (impl DerefMut<Target = PgConnection> + Send),
         started: i64,
     ) {
         let over = async {
             loop {
-                if let Look::Primary(sight) = self.look_after(self.moment()).await
-                    && (sight.started != started || !sight.is_stalled)
+                if let Probe::Primary(state) = self.probe_after(self.reply_timeout()).await
+                    && (state.started != started || !state.is_stalled)
                 {
                     return;
                 }

@@ -12,18 +12,19 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 use super::{
     Server,
-    probe::{LOOK_WITHIN, Sight},
+    probe::{PROBE_TIMEOUT, ServerState},
 };
 use crate::connection::{connecting, statement::error::is_handshake, url::Url};
 
-/// Between two questions to the primary.
-const EVERY: Duration = Duration::from_millis(500);
-/// How long the other hosts may take after a primary has answered.
+/// The interval at which the primary is checked.
+const POLL_EVERY: Duration = Duration::from_millis(500);
+/// How long the other hosts may take after a primary has replied.
 const GRACE: Duration = Duration::from_millis(250);
 
 /// The servers of one database, of which one is the primary.
 ///
-/// Parse it from a URL in libpq's form. An option for security that the driver lacks is an error. Several hosts are reached over TCP, and share all other options.
+/// Parse it from a URL in libpq's form. An option for security that the driver lacks is an error. Several
+/// hosts are reached over TCP, and share all other options.
 ///
 /// ```
 /// let url = "postgres://shop@db1:5432,db2:5432/shop?target_session_attrs=read-write";
@@ -39,7 +40,7 @@ pub struct Hosts {
 struct Found {
     options: PgConnectOptions,
     connection: PgConnection,
-    sight: Sight,
+    state: ServerState,
 }
 
 impl Hosts {
@@ -63,8 +64,8 @@ impl Hosts {
         Ok(found.options)
     }
 
-    /// Connects, and under `sslmode=prefer` again without TLS if the handshake fails, as libpq does. Also returns
-    /// the options that have worked. Not a stable interface.
+    /// Connects, and under `sslmode=prefer` again without TLS if the handshake fails, as libpq does. Also
+    /// returns the options that have worked. Not a stable interface.
     #[doc(hidden)]
     pub async fn with_or_without_tls<T, F: Future<Output = Result<T, sqlx::Error>> + Send>(
         options: PgConnectOptions,
@@ -92,19 +93,20 @@ impl Hosts {
     }
 
     /// Asks all hosts at once. Of two primaries, the one with the later timeline was promoted later.
-    async fn search(&self, shared: &PgConnectOptions, within: Duration) -> Result<Found, StoreError> {
+    async fn search(&self, shared: &PgConnectOptions, limit: Duration) -> Result<Found, StoreError> {
         let mut asked = FuturesUnordered::new();
-        for (place, (host, port)) in self.several.iter().enumerate() {
-            let answer = ask(shared.clone().host(host).port(*port));
-            asked.push(async move { (place, answer.await) });
+        for (index, (host, port)) in self.several.iter().enumerate() {
+            let reply = ask(shared.clone().host(host).port(*port));
+            asked.push(async move { (index, reply.await) });
         }
         let mut reasons = vec!["no answer".to_owned(); self.several.len()];
-        let (mut until, mut kind, mut found) = (Instant::now() + within, StoreErrorKind::Unavailable, vec![]);
-        while let Ok(Some((place, answer))) = timeout_at(until, asked.next()).await {
-            let reason = match answer {
+        let (mut deadline, mut kind, mut found) =
+            (Instant::now() + limit, StoreErrorKind::Unavailable, vec![]);
+        while let Ok(Some((index, reply))) = timeout_at(deadline, asked.next()).await {
+            let reason = match reply {
                 Ok(Some((timeline, primary))) => {
-                    until = until.min(Instant::now() + GRACE);
-                    found.push(((timeline, Reverse(place)), primary));
+                    deadline = deadline.min(Instant::now() + GRACE);
+                    found.push(((timeline, Reverse(index)), primary));
                     continue;
                 }
                 Ok(None) => "read-only".to_owned(),
@@ -116,8 +118,8 @@ impl Hosts {
                     reason
                 }
             };
-            if let Some(its) = reasons.get_mut(place) {
-                *its = reason;
+            if let Some(stored) = reasons.get_mut(index) {
+                *stored = reason;
             }
         }
         found.into_iter().max_by(|a, b| a.0.cmp(&b.0)).map(|(_, primary)| primary).ok_or_else(|| {
@@ -132,17 +134,17 @@ impl Hosts {
     pub(crate) async fn follow(self, server: Weak<Server>) {
         let mut watched: Option<PgConnection> = None;
         while let Some(server) = server.upgrade().filter(|server| !server.pool.is_closed()) {
-            let sight = match &mut watched {
+            let state = match &mut watched {
                 Some(connection) => {
-                    timeout(LOOK_WITHIN, Sight::of(connection)).await.ok().and_then(Result::ok)
+                    timeout(PROBE_TIMEOUT, ServerState::of(connection)).await.ok().and_then(Result::ok)
                 }
                 None => None,
             };
             // The commits of a former primary stall when its standby has been promoted.
-            if !sight.is_some_and(|it| it.is_writable && !it.is_stalled && it.started == server.started()) {
+            if !state.is_some_and(|it| it.is_writable && !it.is_stalled && it.started == server.started()) {
                 drop(watched.take());
-                match self.search(&server.pool.connect_options(), LOOK_WITHIN).await {
-                    Ok(Found { options, connection, sight }) => {
+                match self.search(&server.pool.connect_options(), PROBE_TIMEOUT).await {
+                    Ok(Found { options, connection, state }) => {
                         // The application may have changed the password meanwhile.
                         let shared = (*server.pool.connect_options()).clone();
                         server.pool.set_connect_options(
@@ -151,32 +153,32 @@ impl Hosts {
                                 .port(options.get_port())
                                 .ssl_mode(options.get_ssl_mode()),
                         );
-                        server.reached(sight.started);
+                        server.note_primary(state.started);
                         watched = Some(connection);
                     }
                     Err(error) => tracing::debug!(%error, "searching again"),
                 }
             }
             drop(server);
-            sleep_until(Instant::now() + EVERY).await;
+            sleep_until(Instant::now() + POLL_EVERY).await;
         }
     }
 }
 
-/// Returns a host that accepts writes, with its timeline if it tells it.
+/// Returns a host that accepts writes, with its timeline if that can be read.
 async fn ask(options: PgConnectOptions) -> Result<Option<(Option<String>, Found)>, sqlx::Error> {
     let connect = async |options| PgConnection::connect_with(&options).await;
     let (options, mut connection) = Hosts::with_or_without_tls(options, connect).await?;
-    let sight = Sight::of(&mut connection).await?;
-    if !sight.is_writable {
+    let state = ServerState::of(&mut connection).await?;
+    if !state.is_writable {
         return connection.close().await.map(|()| None);
     }
     let timeline = connection.fetch_one("SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)").await;
-    Ok(Some((timeline.and_then(|row| row.try_get(0)).ok(), Found { options, connection, sight })))
+    Ok(Some((timeline.and_then(|row| row.try_get(0)).ok(), Found { options, connection, state })))
 }
 
-/// One host. The driver's start-up parameter `extra_float_digits` is left out: `PgBouncer` refuses it, and the
-/// server's default has the same effect.
+/// One host. The driver's start-up parameter `extra_float_digits` is left out: `PgBouncer` refuses it, and
+/// the server's default has the same effect.
 impl From<PgConnectOptions> for Hosts {
     fn from(options: PgConnectOptions) -> Self {
         Self { options: options.extra_float_digits(None), several: Vec::new() }
@@ -200,9 +202,9 @@ impl FromStr for Hosts {
         let list = |name| url.get(name).into_iter().flat_map(|it| it.split(',')).collect::<Vec<_>>();
         let lists = [url.addresses.split(',').collect(), list("host"), list("port")];
         let count = lists.iter().map(Vec::len).max().unwrap_or(1);
-        let one = |place: usize| {
+        let one = |index: usize| {
             parse(&url.for_one(
-                lists.each_ref().map(|list| list.get(place).or(list.first()).copied().unwrap_or_default()),
+                lists.each_ref().map(|list| list.get(index).or(list.first()).copied().unwrap_or_default()),
             ))
         };
         if count == 1 {

@@ -36,9 +36,9 @@ pub(crate) const MAY_CONFIRM: &str = "
 (SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) FROM pg_proc
  WHERE proname IN ('pg_logical_emit_message', 'pg_stat_get_wal_senders', 'pg_current_wal_flush_lsn'))";
 
-/// A commit waits for the standbys only if its transaction wrote WAL, and then it waits for all WAL before it.
-/// The message is rolled back, so logical decoding never delivers it. It is left out if the standbys are seen to
-/// be up to date. The whole text is one round trip, which a pooler does not divide.
+/// A commit waits for the standbys only if its transaction wrote WAL, and then it waits for all WAL before
+/// it. The message is rolled back, so logical decoding never delivers it. It is left out if the standbys are
+/// seen to be up to date. The whole text is one round trip, which a pooler does not divide.
 static CONFIRM: LazyLock<String> = LazyLock::new(|| {
     let reached = format!(
         "(array_agg(lsn ORDER BY lsn DESC NULLS LAST) FILTER (WHERE sync_state IN ('sync', 'quorum')))[{NEEDED}]"
@@ -70,9 +70,10 @@ const QUICK: i64 = 10_000;
 /// The server on which something was committed or read.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Origin {
-    /// The time of its start, which stands for it.
+    /// The time of the server's start, which identifies the server.
     pub(crate) started: i64,
-    /// Whether it named standbys then. The store may have reached a primary without any since.
+    /// Whether the server named standbys at that time. The store may have reached a primary without any
+    /// since.
     had_standby: bool,
 }
 
@@ -93,11 +94,11 @@ impl From<Unconfirmed> for Failure {
             Unconfirmed::OtherServer { .. } => io::Error::other(unconfirmed).into(),
             Unconfirmed::Failed(error) => error,
         };
-        Self::Is(StoreErrorKind::Unknown, Arc::new(error))
+        Self::Other(StoreErrorKind::Unknown, Arc::new(error))
     }
 }
 
-/// Whether a confirmation may wait for those of others, which then cover it.
+/// Whether a confirmation may wait for that of another transaction, which then covers both commits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sharing {
     Shared,
@@ -105,10 +106,12 @@ pub(crate) enum Sharing {
 }
 
 pub(crate) struct Standby {
+    /// Whether `synchronous_standby_names` names any standby.
     is_named: AtomicBool,
     /// Whether the store's commits wait for named standbys, and its role may confirm them.
     is_awaited: AtomicBool,
-    /// The last confirmation that counted, and the longest that can, in microseconds.
+    /// The durations in microseconds of the last confirmation that counted as quick, and of the longest that
+    /// can.
     usual: AtomicI64,
     longest: i64,
     queue: Queue,
@@ -141,13 +144,14 @@ impl Standby {
         Origin { started, had_standby: self.is_named.load(Relaxed) }
     }
 
-    /// Sends nothing if there was and is no synchronous standby. After a failure the connection has to be closed.
-    pub(crate) async fn confirm(
+    /// Sends nothing if there was and is no synchronous standby. After a failure the connection has to be
+    /// closed.
+    pub(super) async fn confirm(
         &self,
         connection: &mut PgConnection,
         origin: Origin,
         sharing: Sharing,
-        until: Instant,
+        deadline: Instant,
     ) -> Result<(), Unconfirmed> {
         let is_named = origin.had_standby || self.is_named.load(Relaxed);
         if !is_named || !self.is_awaited.load(Relaxed) {
@@ -155,14 +159,15 @@ impl Standby {
         }
         let server = (sharing == Sharing::Shared).then_some(origin.started);
         let shared = Box::pin(self.queue.share(server, self.repeat(connection, origin)));
-        timeout_at(until, shared).await.unwrap_or(Err(Unconfirmed::Late))
+        timeout_at(deadline, shared).await.unwrap_or(Err(Unconfirmed::Late))
     }
 
-    /// The wait of a confirmation can be cancelled too. The standbys' positions show it. If they are hidden from
-    /// this role, only a quick confirmation counts, since a cancel is aimed at a commit that hangs. The limit
-    /// grows, so that a standby that has become slower still counts.
+    /// The wait of a confirmation can be cancelled too. The standbys' WAL positions reveal a cancel. If the
+    /// positions are hidden from this role, only a quick confirmation counts, since a cancel is aimed at a
+    /// commit that hangs. The limit grows, so that a standby that has become slower still counts.
     ///
-    /// Returns the server's start time if the positions show a flush, which is enough for every role and setting.
+    /// Returns the server's start time if the positions show a flush, which is enough for every role and
+    /// setting.
     async fn repeat(
         &self,
         connection: &mut PgConnection,

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use super::kind::Kind;
 
-/// One row of an answer, read by name.
+/// One row of a result, read by name.
 pub(crate) struct Columns<'r> {
     row: &'r PgRow,
     operation: &'static str,
@@ -27,7 +27,7 @@ impl<'r> Columns<'r> {
     }
 
     pub(crate) fn corrupt(&self, what: &str) -> StoreError {
-        // The operator finds the row by it.
+        // The operation's id lets an operator find the row.
         let reason = match self.row.try_get::<Uuid, _>("operation") {
             Ok(operation) => format!("{what}; operation={operation}"),
             Err(_) => what.to_owned(),
@@ -77,7 +77,8 @@ pub(crate) fn stamp(time: SystemTime) -> i64 {
     time.duration_since(SystemTime::UNIX_EPOCH).map_or_else(|before| -micros(before.duration()), micros)
 }
 
-/// A span in microseconds, rounded up so that it is never too short. Callers have checked that it is at most ten years.
+/// A span in microseconds, rounded up so that it is never too short. Callers have checked that it is at most
+/// ten years.
 pub(crate) fn micros(span: Duration) -> i64 {
     i64::try_from(span.as_nanos().div_ceil(1000)).unwrap_or(i64::MAX)
 }

@@ -6,21 +6,22 @@ use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use tokio::time::{Instant, timeout_at};
 
-/// The function in Citus that reports a worker's COMMIT without a good answer. The worker may have committed.
+/// The function in Citus that reports a worker's COMMIT without a reply of success. The worker may have
+/// committed.
 const LOST_COMMIT: &str = "ErrorIfPostCommitFailedShardPlacements";
 
 /// The reason why a statement returned no rows.
 #[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// A conflict of transactions. The statement was not done. Send it again at once.
-    Again(Arc<sqlx::Error>),
-    /// The connection is out of date: its prepared statement, or its server. The statement was not done. Send it again on another
-    /// connection.
+    Conflict(Arc<sqlx::Error>),
+    /// The connection is out of date: its prepared statement, or its server. The statement was not done. Send
+    /// it again on another connection.
     Outdated(Arc<sqlx::Error>),
     /// Another transaction held the row for longer than the lock timeout. The statement was not done.
     Locked(Arc<sqlx::Error>),
     /// Any other error.
-    Is(StoreErrorKind, Arc<sqlx::Error>),
+    Other(StoreErrorKind, Arc<sqlx::Error>),
 }
 
 impl Failure {
@@ -28,14 +29,14 @@ impl Failure {
     pub(crate) fn unsent(error: sqlx::Error) -> Self {
         let kind =
             if remedy(&error).is_some() { StoreErrorKind::Invalid } else { StoreErrorKind::Unavailable };
-        Self::Is(kind, Arc::new(error))
+        Self::Other(kind, Arc::new(error))
     }
 
     /// The same failure before COMMIT is sent. An unknown outcome then means that nothing was done.
     pub(crate) fn not_done(self) -> Self {
         match self {
-            Self::Is(StoreErrorKind::Unknown, error) => Self::Is(StoreErrorKind::Unavailable, error),
-            other @ (Self::Again(_) | Self::Outdated(_) | Self::Locked(_) | Self::Is(..)) => other,
+            Self::Other(StoreErrorKind::Unknown, error) => Self::Other(StoreErrorKind::Unavailable, error),
+            other @ (Self::Conflict(_) | Self::Outdated(_) | Self::Locked(_) | Self::Other(..)) => other,
         }
     }
 
@@ -43,17 +44,18 @@ impl Failure {
     /// fail there, with codes that would mean a wrong call or a damaged record in a statement of the store.
     pub(crate) fn of_handler(self) -> Self {
         match self {
-            Self::Is(StoreErrorKind::Invalid | StoreErrorKind::Corrupt, error)
+            Self::Other(StoreErrorKind::Invalid | StoreErrorKind::Corrupt, error)
                 if Refusal::of(&error).is_some_and(|it| !it.code.starts_with("XX")) =>
             {
-                Self::Is(StoreErrorKind::Unavailable, error)
+                Self::Other(StoreErrorKind::Unavailable, error)
             }
-            other @ (Self::Again(_) | Self::Outdated(_) | Self::Locked(_) | Self::Is(..)) => other,
+            other @ (Self::Conflict(_) | Self::Outdated(_) | Self::Locked(_) | Self::Other(..)) => other,
         }
     }
 
     fn source(&self) -> &sqlx::Error {
-        let (Self::Again(error) | Self::Outdated(error) | Self::Locked(error) | Self::Is(_, error)) = self;
+        let (Self::Conflict(error) | Self::Outdated(error) | Self::Locked(error) | Self::Other(_, error)) =
+            self;
         error
     }
 
@@ -66,63 +68,63 @@ impl Failure {
     }
 
     pub(crate) fn is_timeout(&self) -> bool {
-        matches!(self.source(), sqlx::Error::PoolTimedOut) || lateness(self.source()).is_some()
+        matches!(self.source(), sqlx::Error::PoolTimedOut) || timeout_of(self.source()).is_some()
     }
 
-    /// The server did not answer in time.
+    /// The server did not reply in time.
     pub(crate) fn timed_out() -> Self {
         let error = io::Error::new(io::ErrorKind::TimedOut, "the call took longer than call_timeout");
-        Self::Is(StoreErrorKind::Unknown, Arc::new(sqlx::Error::Io(error)))
+        Self::Other(StoreErrorKind::Unknown, Arc::new(sqlx::Error::Io(error)))
     }
 
     /// The same failure on a new connection. Another connection would lead to the same server.
     pub(crate) fn lasting(self) -> Self {
         match self {
             Self::Outdated(error) if Refusal::of(&error).is_some_and(|it| it.code == READ_ONLY) => {
-                Self::Is(StoreErrorKind::Unavailable, error)
+                Self::Other(StoreErrorKind::Unavailable, error)
             }
-            other @ (Self::Again(_) | Self::Outdated(_) | Self::Locked(_) | Self::Is(..)) => other,
+            other @ (Self::Conflict(_) | Self::Outdated(_) | Self::Locked(_) | Self::Other(..)) => other,
         }
     }
 
     /// Whether the same statement is likely to succeed if it is sent again at once.
-    pub(crate) fn is_passing(&self) -> bool {
+    pub(crate) fn is_transient(&self) -> bool {
         match self {
-            Self::Again(_) | Self::Outdated(_) => true,
-            Self::Locked(_) | Self::Is(..) => false,
+            Self::Conflict(_) | Self::Outdated(_) => true,
+            Self::Locked(_) | Self::Other(..) => false,
         }
     }
 
     /// Whether the connection can be used again.
-    pub(crate) fn spares_connection(&self) -> bool {
+    pub(crate) fn leaves_connection_usable(&self) -> bool {
         match self {
-            Self::Again(_) | Self::Locked(_) => true,
+            Self::Conflict(_) | Self::Locked(_) => true,
             Self::Outdated(_) => false,
-            Self::Is(kind, _) => *kind != StoreErrorKind::Unknown,
+            Self::Other(kind, _) => *kind != StoreErrorKind::Unknown,
         }
     }
 
     /// The error for the caller if the call does not go on.
     pub(crate) fn into_error(self, operation: &'static str) -> StoreError {
         let (kind, source) = match self {
-            Self::Again(source) | Self::Outdated(source) | Self::Locked(source) => {
+            Self::Conflict(source) | Self::Outdated(source) | Self::Locked(source) => {
                 (StoreErrorKind::Unavailable, source)
             }
-            Self::Is(kind, source) => (kind, source),
+            Self::Other(kind, source) => (kind, source),
         };
         described(kind, operation, source)
     }
 }
 
-/// Waits for the answer to what was sent.
-pub(crate) async fn in_time<T>(
-    until: Instant,
-    answer: impl Future<Output = Result<T, sqlx::Error>> + Send,
+/// Waits until the deadline for the reply to a statement that was sent.
+pub(crate) async fn by_deadline<T>(
+    deadline: Instant,
+    reply: impl Future<Output = Result<T, sqlx::Error>> + Send,
 ) -> Result<T, Failure> {
-    timeout_at(until, answer).await.map_err(|_| Failure::timed_out())?.map_err(after_sending)
+    timeout_at(deadline, reply).await.map_err(|_| Failure::timed_out())?.map_err(after_sending)
 }
 
-fn lateness(error: &sqlx::Error) -> Option<&io::Error> {
+fn timeout_of(error: &sqlx::Error) -> Option<&io::Error> {
     let sqlx::Error::Io(error) = error else { return None };
     (error.kind() == io::ErrorKind::TimedOut).then_some(error)
 }
@@ -163,8 +165,8 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
     if let Some(remedy) = remedy(&source) {
         return error.because(remedy).with_source(source);
     }
-    if let Some(lateness) = lateness(&source) {
-        return error.because(lateness.to_string()).with_source(source);
+    if let Some(timeout) = timeout_of(&source) {
+        return error.because(timeout.to_string()).with_source(source);
     }
     match Refusal::of(&source) {
         // These messages name only tables, schemas, roles and features.
@@ -197,9 +199,9 @@ fn described(kind: StoreErrorKind, operation: &'static str, source: Arc<sqlx::Er
 
 /// The server's code, and the constraint that it is about. Unlike the message, neither can quote a value.
 pub(crate) fn code_of(error: &sqlx::Error) -> Option<String> {
-    let answer = error.as_database_error()?;
-    let constraint = answer.constraint().map(|name| format!(" for the constraint {name}"));
-    Some(format!("SQLSTATE {}{}", answer.code().unwrap_or_default(), constraint.unwrap_or_default()))
+    let reply = error.as_database_error()?;
+    let constraint = reply.constraint().map(|name| format!(" for the constraint {name}"));
+    Some(format!("SQLSTATE {}{}", reply.code().unwrap_or_default(), constraint.unwrap_or_default()))
 }
 
 /// The error for a first connection that could not be made.
@@ -215,7 +217,7 @@ pub(crate) fn connecting(error: sqlx::Error) -> StoreError {
     described(kind, "connect", Arc::new(error))
 }
 
-/// The server's message without its DETAIL line, since that line quotes whole rows with keys and answers.
+/// The server's message without its DETAIL line, since that line quotes whole rows with keys and responses.
 #[derive(Debug, thiserror::Error)]
 #[error("{message} (SQLSTATE {code})")]
 struct Refusal {
@@ -225,28 +227,30 @@ struct Refusal {
 
 impl Refusal {
     fn of(error: &sqlx::Error) -> Option<Self> {
-        let answer = error.as_database_error()?;
-        let code = answer.code().unwrap_or_default().into_owned();
-        Some(Self { code, message: answer.message().to_owned() })
+        let reply = error.as_database_error()?;
+        let code = reply.code().unwrap_or_default().into_owned();
+        Some(Self { code, message: reply.message().to_owned() })
     }
 }
 
-/// Judges an error that came *after* a statement was sent.
+/// Classifies an error that came *after* a statement was sent.
 #[expect(clippy::wildcard_enum_match_arm, reason = "after an unknown error the statement may have been done")]
 pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
     let error = Arc::new(error);
     let kind = match &*error {
-        sqlx::Error::Database(answer) => match answer.try_downcast_ref::<PgDatabaseError>() {
-            Some(answer) if answer.routine() == Some(CACHED_PLAN) => return Failure::Outdated(error),
-            Some(answer) if answer.routine() == Some(LOST_COMMIT) => StoreErrorKind::Unknown,
+        sqlx::Error::Database(reply) => match reply.try_downcast_ref::<PgDatabaseError>() {
+            Some(reply) if reply.routine() == Some(CACHED_PLAN) => return Failure::Outdated(error),
+            Some(reply) if reply.routine() == Some(LOST_COMMIT) => StoreErrorKind::Unknown,
             // An infinite time has no number of microseconds, which Postgres calls an unsupported feature.
-            Some(answer) if answer.routine().is_some_and(|it| it.starts_with("numeric_int8")) => {
+            Some(reply) if reply.routine().is_some_and(|it| it.starts_with("numeric_int8")) => {
                 StoreErrorKind::Corrupt
             }
-            Some(answer) => return answered(answer.code(), is_error(answer.severity()), Arc::clone(&error)),
+            Some(reply) => {
+                return classify_sqlstate(reply.code(), is_error(reply.severity()), Arc::clone(&error));
+            }
             None => StoreErrorKind::Unknown,
         },
-        // The statement was done, and its answer cannot be decoded.
+        // The statement was done, and its result cannot be decoded.
         sqlx::Error::ColumnDecode { .. }
         | sqlx::Error::Decode(_)
         | sqlx::Error::ColumnNotFound(_)
@@ -257,10 +261,11 @@ pub(crate) fn after_sending(error: sqlx::Error) -> Failure {
         // Errors of I/O, TLS, the protocol and the pool, and those that the driver may add.
         _ => StoreErrorKind::Unknown,
     };
-    Failure::Is(kind, error)
+    Failure::Other(kind, error)
 }
 
-/// The function in Postgres that reports a changed result of a prepared statement. Its SQLSTATE, 0A000, has other causes too.
+/// The function in Postgres that reports a changed result of a prepared statement. Its SQLSTATE, 0A000, has
+/// other causes too.
 const CACHED_PLAN: &str = "RevalidateCachedQuery";
 
 /// The server is a standby or a demoted primary, or the session is read-only.
@@ -270,37 +275,41 @@ fn is_error(severity: PgSeverity) -> bool {
     !matches!(severity, PgSeverity::Panic | PgSeverity::Fatal)
 }
 
-/// Judges an answer of the server by its SQLSTATE or its class.
+/// Classifies an error of the server by its SQLSTATE or its class.
 ///
-/// A statement is one transaction. Severity ERROR means that it was aborted, even at its commit (a deferred constraint, a
-/// serialization failure). After the commit record is written, the server can stop, but it cannot answer ERROR. FATAL and PANIC
-/// end the connection and can come after that record, for example while the server waits for a standby.
-pub(crate) fn answered(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> Failure {
+/// A statement is one transaction. Severity ERROR means that it was aborted, even at its commit (a deferred
+/// constraint, a serialization failure). After the commit record is written, the server can stop, but it
+/// cannot reply with ERROR. FATAL and PANIC end the connection and can come after that record, for example
+/// while the server waits for a standby.
+pub(crate) fn classify_sqlstate(code: &str, is_error: bool, error: Arc<sqlx::Error>) -> Failure {
     use StoreErrorKind::{Corrupt, Invalid, Unavailable, Unknown};
 
     match (code, code.get(..2)) {
-        _ if !is_error => Failure::Is(Unknown, error),
-        // A pooler or proxy sends these when its own connection broke during the statement. The server itself sends them as
-        // FATAL.
+        _ if !is_error => Failure::Other(Unknown, error),
+        // A pooler or proxy sends these when its own connection broke during the statement. The server itself
+        // sends them as FATAL.
         (_, Some("08")) | ("40003" | "57P01" | "57P02" | "57P03" | "57P04" | "57P05", _) => {
-            Failure::Is(Unknown, error)
+            Failure::Other(Unknown, error)
         }
-        ("40001" | "40P01", _) => Failure::Again(error),
-        // `ON CONFLICT` does not cover the second index of a `REINDEX CONCURRENTLY`. A repeat sees the other row.
-        ("23505", _) if is_of_reindex(&error) => Failure::Again(error),
+        ("40001" | "40P01", _) => Failure::Conflict(error),
+        // `ON CONFLICT` does not cover the second index of a `REINDEX CONCURRENTLY`. A repeat sees the other
+        // row.
+        ("23505", _) if is_of_reindex(&error) => Failure::Conflict(error),
         ("55P03", _) => Failure::Locked(error),
-        // A pooler or a DISCARD removed the prepared statement, or a statement of another client has its name. Or the connection
-        // still leads to a server that is no primary any more.
+        // A pooler or a DISCARD removed the prepared statement, or a statement of another client has its
+        // name. Or the connection still leads to a server that is no primary any more.
         ("26000" | "42P05" | READ_ONLY, _) => Failure::Outdated(error),
         // The database's encoding cannot hold the text, or the server does not support the statement. Citus
-        // answers 22P04 to some that it runs in parts.
-        ("22021" | "22P05" | "0A000" | "22P04", _) => Failure::Is(Invalid, error),
-        // Our own values are typed and bounded. So a stored value is out of range or has the wrong type, or a page is damaged.
-        (_, Some("22")) | ("XX001" | "XX002", _) => Failure::Is(Corrupt, error),
-        // Violated checks, missing tables or rights, bad SQL, and values too large for an index fail again the next time.
-        (_, Some("23" | "28" | "3D" | "3F" | "42" | "54")) => Failure::Is(Invalid, error),
+        // reports 22P04 for some statements that it runs in parts.
+        ("22021" | "22P05" | "0A000" | "22P04", _) => Failure::Other(Invalid, error),
+        // Our own values are typed and bounded. So a stored value is out of range or has the wrong type, or a
+        // page is damaged.
+        (_, Some("22")) | ("XX001" | "XX002", _) => Failure::Other(Corrupt, error),
+        // Violated checks, missing tables or rights, bad SQL, and values too large for an index fail again
+        // the next time.
+        (_, Some("23" | "28" | "3D" | "3F" | "42" | "54")) => Failure::Other(Invalid, error),
         // Missing resources, actions of operators, triggers, the state of the transaction, and the rest.
-        _ => Failure::Is(Unavailable, error),
+        _ => Failure::Other(Unavailable, error),
     }
 }
 
@@ -334,36 +343,39 @@ mod tests {
     /// A failure without its source.
     #[derive(Debug, PartialEq)]
     enum Meaning {
-        Again,
+        Conflict,
         Outdated,
         Locked,
-        Is(StoreErrorKind),
+        Other(StoreErrorKind),
     }
 
     fn meaning(code: &str, is_error: bool) -> Meaning {
-        match answered(code, is_error, Arc::new(sqlx::Error::WorkerCrashed)) {
-            Failure::Again(_) => Meaning::Again,
+        match classify_sqlstate(code, is_error, Arc::new(sqlx::Error::WorkerCrashed)) {
+            Failure::Conflict(_) => Meaning::Conflict,
             Failure::Outdated(_) => Meaning::Outdated,
             Failure::Locked(_) => Meaning::Locked,
-            Failure::Is(kind, _) => Meaning::Is(kind),
+            Failure::Other(kind, _) => Meaning::Other(kind),
         }
     }
 
     #[test]
     fn every_class_of_answer_says_whether_it_was_done() {
         let classes: [(Meaning, &[&str]); 7] = [
-            (Meaning::Again, &["40001", "40P01"]),
+            (Meaning::Conflict, &["40001", "40P01"]),
             (Meaning::Outdated, &["26000", "42P05", "25006"]),
             (Meaning::Locked, &["55P03"]),
-            (Meaning::Is(Unknown), &["08006", "08P01", "40003", "57P01", "57P02", "57P03"]),
-            (Meaning::Is(Unavailable), &["57014", "53100", "53300", "25P02", "P0001", "XX000", ""]),
-            (Meaning::Is(Corrupt), &["XX001", "22003", "22008"]),
-            (Meaning::Is(Invalid), &["0A000", "22P04", "22021", "22P05", "23514", "42P01", "42501", "54000"]),
+            (Meaning::Other(Unknown), &["08006", "08P01", "40003", "57P01", "57P02", "57P03"]),
+            (Meaning::Other(Unavailable), &["57014", "53100", "53300", "25P02", "P0001", "XX000", ""]),
+            (Meaning::Other(Corrupt), &["XX001", "22003", "22008"]),
+            (
+                Meaning::Other(Invalid),
+                &["0A000", "22P04", "22021", "22P05", "23514", "42P01", "42501", "54000"],
+            ),
         ];
         for (expected, codes) in classes {
             for code in codes {
                 assert_eq!(meaning(code, true), expected, "{code}");
-                assert_eq!(meaning(code, false), Meaning::Is(Unknown), "{code} as FATAL or PANIC");
+                assert_eq!(meaning(code, false), Meaning::Other(Unknown), "{code} as FATAL or PANIC");
             }
         }
     }
@@ -376,9 +388,12 @@ mod tests {
     #[test]
     fn a_connection_goes_back_only_if_it_can_be_used_again() {
         let error = || Arc::new(sqlx::Error::WorkerCrashed);
-        assert!(Failure::Again(error()).spares_connection() && Failure::Locked(error()).spares_connection());
-        assert!(Failure::Is(Invalid, error()).spares_connection());
-        assert!(!Failure::Is(Unknown, error()).spares_connection());
-        assert!(!Failure::Outdated(error()).spares_connection());
+        assert!(
+            Failure::Conflict(error()).leaves_connection_usable()
+                && Failure::Locked(error()).leaves_connection_usable()
+        );
+        assert!(Failure::Other(Invalid, error()).leaves_connection_usable());
+        assert!(!Failure::Other(Unknown, error()).leaves_connection_usable());
+        assert!(!Failure::Outdated(error()).leaves_connection_usable());
     }
 }

@@ -2,20 +2,23 @@
 
 /// The order of the calls that wait for a connection.
 ///
-/// The end of an operation comes before a mark in its middle, and a mark before a claim. So an overloaded database records what was
-/// done, and begins nothing that it cannot record. Claims cannot starve, because each end needs a claim before it.
+/// Completions come before checkpoints, and checkpoints before claims. So an overloaded database records what
+/// was done, and begins nothing that it cannot record. Claims cannot starve, because each completion needs a
+/// claim before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Turn {
-    End,
-    Mark,
-    Other,
-    /// A claim that its group could not answer. Claims also wait while transactions wait long for the pool.
-    Ungrouped,
-    Claim,
+pub(crate) enum Priority {
+    /// Completions, releases, renewals, decisions, and checks of other drivers' transactions.
+    Completion,
+    Checkpoint,
+    /// Reads, sweeps, the relay, and further statements of a claim that has begun.
+    Normal,
+    /// A claim that its batch could not decide. Like new claims, it is held back by the pool's backpressure.
+    UnbatchedClaim,
+    NewClaim,
 }
 
 macro_rules! kinds {
-    ($($kind:ident $label:literal $turn:ident $needs_standby:literal)+) => {
+    ($($kind:ident $label:literal $priority:ident $needs_standby:literal)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Kind {
             $($kind),+
@@ -26,8 +29,8 @@ macro_rules! kinds {
                 match self { $(Self::$kind => $label),+ }
             }
 
-            pub(crate) fn turn(self) -> Turn {
-                match self { $(Self::$kind => Turn::$turn),+ }
+            pub(crate) fn priority(self) -> Priority {
+                match self { $(Self::$kind => Priority::$priority),+ }
             }
 
             pub(crate) fn needs_standby(self) -> bool {
@@ -39,36 +42,36 @@ macro_rules! kinds {
 
 // An operator has to see the records while a standby is away, and a lost renewal or sweep does no harm.
 kinds! {
-    // kind            label                  turn  needs a standby
-    Claim              "claim"                Other true
-    Look               "look"                 Other true
-    Renew              "renew"                End   false
-    Checkpoint         "checkpoint"           Mark  true
-    UnsyncedCheckpoint "checkpoint"           Mark  false
-    Complete           "complete"             End   true
-    Release            "release"              End   true
-    Resolve            "resolve"              End   true
-    Begin              "begin"                End   true
-    Commit             "commit"               End   true
-    Sweep              "sweep"                Other false
-    Find               "find"                 Other false
-    Stuck              "stuck"                Other false
-    Decisions          "decisions"            Other false
-    Search             "search"               Other false
-    KeyStatus          "key_status"           Other true
-    CancelKey          "cancel_key"           Other true
-    DropAnswers        "drop_answers"         Other false
-    SweepDecisions     "sweep_decisions"      Other false
-    EraseScope         "erase_scope"          Other true
-    ExportRows         "export_rows"          Other true
-    ImportRows         "import_rows"          Other true
-    Relay              "relay"                Other true
-    OutboxDepth        "outbox_depth"         Other false
-    DeadLetters        "dead_letters"         Other false
-    EmitAgain          "emit_again"           Other true
-    RetryDeadLetters   "retry_dead_letters"   Other true
-    DiscardDeadLetters "discard_dead_letters" Other true
-    DiscardMessages    "discard_messages"     Other true
-    Check              "check"                Other false
-    Distribute         "distribute"           Other true
+    // kind            label                  priority   needs a standby
+    Claim              "claim"                Normal     true
+    Look               "look"                 Normal     true
+    Renew              "renew"                Completion false
+    Checkpoint         "checkpoint"           Checkpoint true
+    UnsyncedCheckpoint "checkpoint"           Checkpoint false
+    Complete           "complete"             Completion true
+    Release            "release"              Completion true
+    Resolve            "resolve"              Completion true
+    Begin              "begin"                Completion true
+    Commit             "commit"               Completion true
+    Sweep              "sweep"                Normal     false
+    Find               "find"                 Normal     false
+    Stuck              "stuck"                Normal     false
+    Decisions          "decisions"            Normal     false
+    Search             "search"               Normal     false
+    KeyStatus          "key_status"           Normal     true
+    CancelKey          "cancel_key"           Normal     true
+    DropAnswers        "drop_answers"         Normal     false
+    SweepDecisions     "sweep_decisions"      Normal     false
+    EraseScope         "erase_scope"          Normal     true
+    ExportRows         "export_rows"          Normal     true
+    ImportRows         "import_rows"          Normal     true
+    Relay              "relay"                Normal     true
+    OutboxDepth        "outbox_depth"         Normal     false
+    DeadLetters        "dead_letters"         Normal     false
+    EmitAgain          "emit_again"           Normal     true
+    RetryDeadLetters   "retry_dead_letters"   Normal     true
+    DiscardDeadLetters "discard_dead_letters" Normal     true
+    DiscardMessages    "discard_messages"     Normal     true
+    Check              "check"                Normal     false
+    Distribute         "distribute"           Normal     true
 }

@@ -1,11 +1,11 @@
-//! What the store needs of another driver. Its errors are judged like those of sqlx.
+//! The trait that adapts another driver to the store. Its errors are classified like those of sqlx.
 
 use std::{borrow::Cow, error::Error, fmt, io};
 
 use idem_core::BoxError;
 use sqlx::error::{DatabaseError, ErrorKind};
 
-use crate::connection::{Failure, after_sending, answered};
+use crate::connection::{Failure, after_sending, classify_sqlstate};
 
 /// An open transaction that owns its connection. It must not be a savepoint of another one.
 ///
@@ -50,18 +50,18 @@ impl DriverError {
 
     pub(crate) fn into_failure(self) -> Failure {
         match self.sqlstate.clone() {
-            Some(code) => answered(&code, true, sqlx::Error::from(Answer(self)).into()),
+            Some(code) => classify_sqlstate(&code, true, sqlx::Error::from(AsDatabaseError(self)).into()),
             None => after_sending(io::Error::other(self).into()),
         }
     }
 }
 
-/// Keeps sqlx's trait off the public type.
+/// Implements sqlx's `DatabaseError`, so that the public [`DriverError`] does not have to.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-struct Answer(DriverError);
+struct AsDatabaseError(DriverError);
 
-impl DatabaseError for Answer {
+impl DatabaseError for AsDatabaseError {
     fn message(&self) -> &str {
         &self.0.message
     }

@@ -9,14 +9,16 @@ use sqlx_core::transaction::TransactionManager as _;
 use tokio::time::Instant;
 
 use crate::{
-    connection::{Bound, DENIED, Failure, Manager, Sessions, Turn, after_sending, server::role::Roles},
+    connection::{
+        Bound, Connections, DENIED, Failure, Manager, Priority, after_sending, server::role::Roles,
+    },
     sql::Statement,
 };
 
 /// The role that has logged in may always end its own session.
-const END: &str = "BEGIN; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())";
+const END_SESSION: &str = "BEGIN; SET LOCAL ROLE NONE; SELECT pg_terminate_backend(pg_backend_pid())";
 
-impl Sessions {
+impl Connections {
     /// Sends a statement. After any failure the transaction cannot be committed, and nothing of it was done.
     pub(crate) async fn send_in<'q>(
         &self,
@@ -27,7 +29,7 @@ impl Sessions {
         let sent = tokio::select! {
             biased;
             rows = self.fetch_as_store(connection, statement, bind, self.roles().may_differ()) => rows.map_err(after_sending),
-            () = Box::pin(self.server().not_running(|start| self.sql(statement).starts_with(start))) => Err(Failure::timed_out()),
+            () = Box::pin(self.server().until_not_running(|start| self.sql(statement).starts_with(start))) => Err(Failure::timed_out()),
         };
         sent.map_err(|failure| {
             if failure.is_timeout() || failure.is_read_only() {
@@ -39,8 +41,8 @@ impl Sessions {
     }
 
     /// Sends a statement in an open transaction. If the role `may_differ` and lacks the right, the statement
-    /// runs in the role of the login, and the application gets its own back afterwards. The server checks rights
-    /// before a statement starts, so the change is a statement of its own.
+    /// runs in the role of the login, and the application's role is restored afterwards. The server checks
+    /// rights before a statement starts, so the change is a statement of its own.
     pub(super) async fn fetch_as_store<'q>(
         &self,
         connection: &mut PgConnection,
@@ -48,26 +50,27 @@ impl Sessions {
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
         may_differ: bool,
     ) -> Result<Vec<PgRow>, sqlx::Error> {
-        let text = |statement| sqlx::query(self.sql(statement).text.clone()).persistent(self.has_names());
-        let mut theirs: Option<String> = None;
+        let text =
+            |statement| sqlx::query(self.sql(statement).text.clone()).persistent(self.has_named_statements());
+        let mut application_role: Option<String> = None;
         if may_differ && let Some([schema, table, right]) = self.catalogue().right(statement) {
             let switch = text(Statement::RoleOfStore).bind(schema).bind(table).bind(right);
-            theirs = Box::pin(switch.fetch_one(&mut *connection)).await?.try_get("theirs")?;
+            application_role = Box::pin(switch.fetch_one(&mut *connection)).await?.try_get("theirs")?;
         }
         let mut rows = Vec::new();
         for sql in self.sql(statement).texts() {
-            let query = bind(sqlx::query(sql.clone())).persistent(self.has_names());
+            let query = bind(sqlx::query(sql.clone())).persistent(self.has_named_statements());
             rows = query.fetch_all(&mut *connection).await.inspect_err(|error| {
                 if error.as_database_error().is_some_and(|it| it.code().is_some_and(|code| code == DENIED)) {
-                    self.roles().denied();
+                    self.roles().note_denied();
                 }
             })?;
             if !rows.is_empty() {
                 break;
             }
         }
-        if let Some(theirs) = theirs {
-            Box::pin(text(Statement::RoleOfApplication).bind(theirs).execute(connection)).await?;
+        if let Some(application_role) = application_role {
+            Box::pin(text(Statement::RoleOfApplication).bind(application_role).execute(connection)).await?;
         }
         Ok(rows)
     }
@@ -76,8 +79,8 @@ impl Sessions {
         &self.server().roles
     }
 
-    /// Confirms that the synchronous standbys have what a statement in an open transaction has seen. Its row has
-    /// the columns [`BACKEND`](crate::sql::BACKEND) and [`STANDBYS`](crate::sql::STANDBYS).
+    /// Confirms that the synchronous standbys have what a statement in an open transaction has seen. Its row
+    /// has the columns [`BACKEND`](crate::sql::BACKEND) and [`STANDBYS`](crate::sql::STANDBYS).
     pub(crate) async fn confirm_seen(
         &self,
         connection: &mut PgConnection,
@@ -91,17 +94,18 @@ impl Sessions {
         if !self.server().standby.is_synchronous() {
             return Ok(());
         }
-        let mut session = self.enter(Turn::Other, Instant::now()).await?;
-        session.confirm(origin, Instant::now() + self.call_timeout()).await.map_err(Failure::not_done)
+        let mut checkout = self.check_out(Priority::Normal, Instant::now()).await?;
+        checkout.confirm(origin, Instant::now() + self.call_timeout()).await.map_err(Failure::not_done)
     }
 }
 
-/// Stands in for closing a borrowed connection. Queues a rollback and the end of the session, and does not wait.
-/// So a statement that arrives late is never committed, and the pool's next test of the connection fails.
+/// Stands in for closing a borrowed connection. Queues a rollback and the end of the session, and does not
+/// wait. So a statement that arrives late is never committed, and the pool's next test of the connection
+/// fails.
 pub(super) fn end_session(connection: &mut PgConnection) {
     while connection.is_in_transaction() {
         Manager::start_rollback(connection);
     }
-    // Only this call of the driver queues a text before it waits for earlier answers.
-    drop(Manager::begin(connection, Some(END.into_sql_str())).now_or_never());
+    // Only this call of the driver queues a text before it waits for earlier replies.
+    drop(Manager::begin(connection, Some(END_SESSION.into_sql_str())).now_or_never());
 }

@@ -1,4 +1,4 @@
-//! The statements of groups for the calls of one scope, with the parameters and results of the local ones.
+//! The statements of batches for the calls of one scope, with the parameters and results of the local ones.
 
 use crate::sql::{
     batches::{BEGIN, POINT, RESPONSE, fence},
@@ -9,9 +9,9 @@ const SCOPE: &str = "($1::text[])[1]";
 
 /// `f` runs on the worker, and its lock timeout lasts for the insert that follows in the same transaction.
 ///
-/// A worker lacks the planner settings of the store's connections, and may take a large scope for a small one.
-/// The limit makes it look up each key.
-pub(super) fn seeks(table: &str) -> String {
+/// A worker lacks the planner settings of the store's connections, and may take a large scope for a small
+/// one. The limit makes it look up each key.
+pub(super) fn claims(table: &str) -> String {
     let begin = rules::begin(table, "f.now", rules::NewOperation::in_row("r", "attempt"), |values| {
         format!("SELECT {values}
   FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
@@ -37,7 +37,7 @@ SELECT NULL, attempt, {BEGUN}, operation, token, fingerprint,
   NULL, NULL, NULL, NULL, NULL FROM ins")
 }
 
-pub(super) fn marks(table: &str) -> String {
+pub(super) fn checkpoints(table: &str) -> String {
     let until = rules::repeat_until("r.repeat", "k.repeat_until", "r.until");
     let (set, fence) = (rules::checkpoint(POINT, &until), fence());
     format!("
@@ -56,7 +56,7 @@ u AS (
 SELECT n FROM u")
 }
 
-pub(super) fn ends(table: &str) -> String {
+pub(super) fn completions(table: &str) -> String {
     let (set, fence) = (rules::complete(RESPONSE, "r.now", "r.kept_until"), fence());
     format!(
         "

@@ -1,13 +1,14 @@
 //! The form of a statement, by which a distributed table (Citus) accepts it.
 //!
-//! Citus sends a statement to one server only if it sees one key in each part. It refuses an UPDATE that computes times, and it
-//! prints `CASE $1 WHEN …` wrongly.
+//! Citus sends a statement to one server only if it sees one key in each part. It refuses an UPDATE that
+//! computes times, and it prints `CASE $1 WHEN …` wrongly.
 
 use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
 
 use crate::{PostgresStore, Settings};
 
-/// The beginnings of the names of local statements that a distributed table refuses or runs in parts, and why.
+/// The beginnings of the names of local statements that a distributed table refuses or runs in parts, and
+/// why.
 const EXCEPTED: [(&str, &str); 18] = [
     ("claim", "one round trip: in two parts, it would be an insert, and a look if there is a row"),
     ("cancel", "a lone insert, as in the claim for Citus"),

@@ -22,7 +22,8 @@ const FLAGGED: &str = "SELECT count(*) FROM idempotency_key WHERE is_late";
 /// Whether the search has passed this time.
 const PASSED: &str =
     "SELECT count(*) FROM idempotency_key_late WHERE looked_until > now() - interval '45 minutes'";
-/// Lets the search read all that was created until half an hour ago. Transactions of other tests on this server do not stop it.
+/// Lets the search read all that was created until half an hour ago. Transactions of other tests on this
+/// server do not stop it.
 const MAY_LOOK: &str =
     "UPDATE idempotency_key_late SET written_by = '3', written_at = now() - interval '30 minutes'";
 
@@ -157,7 +158,8 @@ pub(super) async fn the_search_goes_on_in_steps() {
         .await;
     rig.elapse(HOUR).await;
     rig.sql(MAY_LOOK).await;
-    // Rows of the same time are read in the same step. Between the steps, the server may give out further ids.
+    // Rows of the same time are read in the same step. Between the steps, the server may give out further
+    // ids.
     for flagged in [1, 3] {
         assert_eq!(flag(&rig, 1).await, Some(true));
         assert_eq!(rig.count(FLAGGED).await, flagged);

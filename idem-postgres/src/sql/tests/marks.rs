@@ -1,4 +1,4 @@
-//! A claim that carries the first mark.
+//! A claim that carries the start record of the first effect.
 
 use idem_core::{
     KeyStore as _,

@@ -1,4 +1,5 @@
-//! Each part of a statement is needed: for each mutation a test fails, or there is a reason why it is equivalent.
+//! Each part of a statement is needed: for each mutation a test fails, or there is a reason why it is
+//! equivalent.
 
 mod find;
 mod lane;
@@ -75,7 +76,8 @@ fn each_mutation_is_killed_by_a_test_or_equivalent_for_a_reason() {
 fn judge(mutants: &[Mutant], known: &str, search: Search) -> (String, Vec<String>) {
     let mutants = planned_otherwise(mutants);
     let known: HashMap<&str, &str> = known.lines().filter_map(|line| line.split_once(KILLED_BY)).collect();
-    // How long a test takes with the shipped statements, and why it fails with them. A test that fails with them kills no mutant.
+    // How long a test takes with the shipped statements, and why it fails with them. A test that fails with
+    // them kills no mutant.
     let shipped = Mutex::new(BTreeMap::new());
     let kills = |lane: &Lane, mutant: &Mutant, case: &str| {
         let is_killed = lane.failure(mutant, true, case).is_some();

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::Settings;
 
-/// Sends a claim while another transaction holds the row, and changes the row when the claim's second statement waits for it.
+/// Sends a claim while another transaction holds the row, and changes the row when the claim's second
+/// statement waits for it.
 ///
 /// At first the row is only locked, since the claim's first statement would wait for a change.
 async fn behind(rig: &Rig, request: &ClaimRequest, change: &'static str) -> ClaimOutcome {
@@ -155,7 +156,8 @@ pub(super) async fn a_release_that_waited_behind_an_answer_is_lost() {
     assert_eq!(kind(released), StoreErrorKind::ClaimLost, "no effect is open");
 }
 
-/// The caller of this claim is gone. The claim's second statement arrives after `change`, and must write nothing.
+/// The caller of this claim is gone. The claim's second statement arrives after `change`, and must write
+/// nothing.
 async fn arrives_late(statement: &'static str, change: &str) {
     let rig = Rig::new().await;
     let proxy = Proxy::to(postgres().addr()).await;

@@ -1,4 +1,5 @@
-//! Every text of the catalogue. `statements.sql` has them all, so that a review sees what a change of a rule does.
+//! Every text of the catalogue. `statements.sql` has them all, so that a review sees what a change of a rule
+//! does.
 
 use expect_test::expect_file;
 
@@ -44,8 +45,8 @@ fn every_statement_is_as_it_was_reviewed() {
         S::RoleOfApplication,
     ] {
         for (prefix, form) in FORMS {
-            let text = catalogue.foreign(statement, form);
-            if form == Form::Local || text != catalogue.foreign(statement, Form::Local) {
+            let text = catalogue.other_driver(statement, form);
+            if form == Form::Local || text != catalogue.other_driver(statement, Form::Local) {
                 texts.push((format!("{prefix}{} as text", statement.name()), text.to_owned()));
             }
         }

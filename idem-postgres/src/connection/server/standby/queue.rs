@@ -11,22 +11,22 @@ use tokio::{
 };
 
 /// The longest wait for the confirmations of others, whose connection may be silent.
-const PATIENCE: Duration = Duration::from_millis(20);
+const MAX_WAIT: Duration = Duration::from_millis(20);
 
 #[derive(Default)]
 pub(super) struct Queue {
-    patience: Duration,
-    /// The last confirmation was too slow or too weak to be shared, so waiting for the next one is no use.
+    max_wait: Duration,
+    /// The last confirmation was too slow or too weak to be shared, so waiting for the next one is useless.
     is_skipped: AtomicBool,
     /// Numbers the confirmations as they begin.
     begun: AtomicU64,
-    /// The server and the number of the last one. It is locked while the next is under way.
+    /// The server and the number of the last confirmation. The lock is held while the next one is under way.
     last: Mutex<(Option<i64>, u64)>,
 }
 
 impl Queue {
     pub(super) fn new(call_timeout: Duration) -> Self {
-        Self { patience: PATIENCE.min(call_timeout / 10), ..Self::default() }
+        Self { max_wait: MAX_WAIT.min(call_timeout / 10), ..Self::default() }
     }
 
     /// Runs `own`, unless a confirmation that begins after this call succeeds on the same `server`. Each
@@ -41,13 +41,13 @@ impl Queue {
         }
         let earlier = self.begun.load(SeqCst);
         let waits = !self.is_skipped.load(SeqCst);
-        let last = if waits { timeout(self.patience, self.last.lock()).await.ok() } else { None };
+        let last = if waits { timeout(self.max_wait, self.last.lock()).await.ok() } else { None };
         if last.as_deref().is_some_and(|&(covered, number)| covered == server && number > earlier) {
             return Ok(());
         }
         let (number, began) = (self.begun.fetch_add(1, SeqCst) + 1, Instant::now());
         let covered = own.await?;
-        self.is_skipped.store(covered.is_none() || began.elapsed() > self.patience, SeqCst);
+        self.is_skipped.store(covered.is_none() || began.elapsed() > self.max_wait, SeqCst);
         if let Some(mut last) = last {
             *last = (covered, number);
         }
@@ -71,7 +71,8 @@ mod tests {
         Queue::new(Duration::from_secs(5))
     }
 
-    /// The callers arrive at once. Returns the virtual millisecond in which each has sent its own confirmation.
+    /// The callers arrive at once. Returns the virtual millisecond in which each has sent its own
+    /// confirmation.
     async fn sent(queue: &Queue, callers: &[Caller]) -> Vec<Option<u128>> {
         join_all(callers.iter().map(|&(server, result, takes)| async move {
             let (arrived, mut sent) = (Instant::now(), None);

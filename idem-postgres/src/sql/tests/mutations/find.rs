@@ -1,8 +1,8 @@
 //! Finds the parts of a statement that can be changed.
 //!
-//! This is not a parser of SQL. Words, quotes, parentheses and `CASE … END` are enough for the statements of this crate, and
-//! other syntax is refused. A mutated statement has the same parameters of the same types, since a condition stays in the text as
-//! `((…) OR true)`.
+//! This is not a parser of SQL. Words, quotes, parentheses and `CASE … END` are enough for the statements of
+//! this crate, and other syntax is refused. A mutated statement has the same parameters of the same types,
+//! since a condition stays in the text as `((…) OR true)`.
 
 mod tests;
 
@@ -43,7 +43,8 @@ struct Found {
     text: String,
 }
 
-/// One word, literal or sign. Text in parentheses or brackets, or between `CASE` and `END`, is one level deeper.
+/// One word, literal or sign. Text in parentheses or brackets, or between `CASE` and `END`, is one level
+/// deeper.
 #[derive(Clone, Copy)]
 struct Token<'t> {
     word: &'t str,
@@ -136,7 +137,8 @@ impl<'t> Finder<'t> {
         self.change(items, "NULLIF({}, {})", "null");
     }
 
-    /// Searches the items at the depth of the first one, but no deeper ones. `before` is the word in front of the parenthesis.
+    /// Searches the items at the depth of the first one, but no deeper ones. `before` is the word in front of
+    /// the parenthesis.
     fn group(&mut self, inner: &[Token<'_>], before: &str) {
         let Some(first) = inner.first() else { return };
         let items: Vec<_> = inner.iter().copied().filter(|it| it.depth == first.depth).collect();

@@ -36,11 +36,12 @@ const OF_TOMBSTONES: &str = "cancel_stops_every_request";
 const LANES: usize = 6;
 
 /// The connections of a lane. Few, since each new one prepares every statement again.
-const CONNECTIONS: u32 = 4;
+const BEGIN_ATTEMPTS: u32 = 4;
 
 macro_rules! of_our_own {
     ($($module:ident { $($name:ident)+ })+) => {
-        /// Tests for cases that the suite does not know: locked rows, and rows that no store could have written.
+        /// Tests for cases that the suite does not know: locked rows, and rows that no store could have
+        /// written.
         const OF_OUR_OWN: &[(&str, fn())] = &[$($((stringify!($name), $module::$name),)+)+];
     };
 }
@@ -161,7 +162,7 @@ impl Lane {
             let database = postgres().database().await;
             // Most of these plans are used only a few times.
             let options = database.options().options([("plan_cache_mode", "force_generic_plan")]);
-            let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false);
+            let pool = PgPoolOptions::new().max_connections(BEGIN_ATTEMPTS).test_before_acquire(false);
             let store = PostgresStore::new(pool.connect_lazy_with(options)).await.expect("a store");
             store.migrate().await.expect("a table");
             STORE.set(Some(store));

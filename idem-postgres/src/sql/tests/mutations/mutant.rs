@@ -123,9 +123,9 @@ fn mutated(store: &PostgresStore, settings: Settings) -> PostgresStore {
             }
         }
     }
-    let sessions =
-        store.sessions.clone().settled(settings.schema.as_deref().expect("it was found"), catalogue);
-    PostgresStore::of(sessions, settings)
+    let connections =
+        store.connections.clone().with_schema(settings.schema.as_deref().expect("it was found"), catalogue);
+    PostgresStore::of(connections, settings)
 }
 
 /// A store with its own table in a shared database, since a failed test may leave calls under way.

@@ -8,8 +8,8 @@ use sqlx::{AssertSqlSafe, PgConnection, Row as _};
 use super::{lane::sections_of, mutant::Mutant};
 use crate::{PostgresStore, Settings, sql::tests::texts::texts};
 
-/// Leaves out mutants without a MATERIALIZED that have the same plan as the shipped statement: their WITH is computed once in any
-/// case. Other mutants may behave differently with the same plan.
+/// Leaves out mutants without a MATERIALIZED that have the same plan as the shipped statement: their WITH is
+/// computed once in any case. Other mutants may behave differently with the same plan.
 ///
 /// The server plans every mutant, since a mutant that the server refuses would prove nothing.
 #[tokio::main(flavor = "current_thread")]
@@ -88,7 +88,7 @@ async fn each_statement_finds_its_keys_through_an_index() {
         for settings in settings {
             ask(&mut connection, &format!("RESET ALL; SET plan_cache_mode = force_generic_plan; {settings}"))
                 .await;
-            // Only the second connections send groups, and keep the plans of other statements with arrays.
+            // Only the second connections send batches, and keep the plans of other statements with arrays.
             let groups = ["group_of_seeks", "group_of_marks", "group_of_ends", "entomb", "list_in_scope"]
                 .into_iter()
                 .filter(|_| !settings.is_empty());
