@@ -17,7 +17,7 @@ use crate::{
     error::{StoreError, StoreErrorKind},
     store::{Claim, ClaimOutcome, JOB, Origin},
 };
-pub(crate) use failure::{Failure, causes};
+pub(crate) use failure::{Failure, causes, with_advice_once};
 
 /// A run that takes longer than this share of its lease is logged as slow.
 const SLOW_LEASE_RATIO: f64 = 0.5;

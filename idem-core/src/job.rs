@@ -15,7 +15,7 @@ use crate::{
     BoxError, Engine, Error, Fingerprint, KeyId, KeyStatus, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, Ending, Prepared, RunError},
     error::{ErrorKind, Invalid},
-    event::causes,
+    event::{causes, with_advice_once},
     journal::value::round_trip,
     store::{JOB, JOB_RETENTION, Key, StoredRequest},
     worker::job_names::JobIdentity,
@@ -73,7 +73,7 @@ pub struct Job<I, O> {
 pub enum JobError {
     /// The job has failed, or another run has the key, as a killed one does until its lease expires. Run it
     /// again later, with the same key and input. If it may have done something, the worker finishes it too.
-    #[error("the job is not done; run it again with the same key: {}", causes(&**.0))]
+    #[error("{}", retry_text(.0))]
     Retry(BoxError),
     /// A call may have happened, and must not be repeated. After a reconciliation or an operator has decided,
     /// the worker finishes the job.
@@ -109,6 +109,8 @@ where
     /// `work` follows the rules of a handler that runs again: it makes calls with [`Operation::effect`], and
     /// writes rows in steps or in the transaction of its store's `begin`, which it ends with `finish`. The
     /// closure is cloned for each run. An error is never final, so return a definite refusal as a result.
+    ///
+    /// The error type of `work` has to be [`BoxError`], into which `?` converts the errors of idem and of sqlx.
     pub fn new<F, Fut>(engine: &Engine, name: &str, work: F) -> Self
     where
         F: FnOnce(Operation, I) -> Fut + Clone + Send + Sync + 'static,
@@ -235,6 +237,10 @@ where
             Err(RunError::Engine(error)) => failed(error.into()),
         })
     }
+}
+
+fn retry_text(cause: &BoxError) -> String {
+    with_advice_once(&format!("the job is not done; run it again with the same key: {}", causes(&**cause)))
 }
 
 fn failed(error: BoxError) -> JobError {

@@ -10,6 +10,7 @@ use idem::{
     Effect, Engine, Fault, Job, JobError, KeyStatus, MemoryStore, Operation, Policy, StoredResponse,
     admin::{Admin as _, Decided, Decision},
     engine::EffectName,
+    error::{StoreError, StoreErrorKind},
     memory::ManualClock,
     worker::{Finding, Handler, Worker},
 };
@@ -75,6 +76,22 @@ async fn a_job_runs_once_for_its_key_and_input_within_30_days() {
     assert_eq!(payouts.calls(), [500]);
     payouts.clock.advance(2 * DAY);
     assert_eq!(payouts.run(700).await, "paid 700");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_gives_its_advice_once() {
+    let error = Payouts::new(KEYED, &[REFUSED]).job.run("row", 500).await.expect_err("refused");
+    assert_eq!(
+        error.to_string(),
+        "the job is not done; run it again with the same key: the effect was not done: the bank is closed"
+    );
+
+    let of_store = StoreError::new(StoreErrorKind::Unavailable, "claim").because("the file is locked");
+    assert_eq!(
+        JobError::Retry(idem::Error::from(of_store).into()).to_string(),
+        "the job is not done; run it again with the same key: the store could not claim: claim: nothing was \
+         written (the file is locked)"
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -62,6 +62,14 @@ impl Failure {
     }
 }
 
+/// The ways in which the errors of idem end in advice, each with what stays of it without the advice.
+const ADVICE: [(&str, &str); 4] = [
+    ("; run it again with the same key", ""),
+    ("; retry with the same key", ""),
+    ("; repeat the same call", ""),
+    ("nothing was written; retry", "nothing was written"),
+];
+
 /// Joins an error and its sources into one text. Many errors quote their source, which is then not repeated.
 pub(crate) fn causes(error: &dyn StdError) -> String {
     let mut text = error.to_string();
@@ -70,6 +78,16 @@ pub(crate) fn causes(error: &dyn StdError) -> String {
             text.extend([": ", &source]);
         }
     }
+    let mut text = with_advice_once(&text);
     text.truncate(text.floor_char_boundary(MAX_CAUSE));
     text
+}
+
+/// Keeps only the first advice in a chain of errors. It is that of the outermost layer, which the reader has
+/// called.
+pub(crate) fn with_advice_once(text: &str) -> String {
+    let ends = ADVICE.iter().filter_map(|(advice, _)| text.find(advice).map(|start| start + advice.len()));
+    let (first, rest) = text.split_at(ends.min().unwrap_or(text.len()));
+    let rest = ADVICE.iter().fold(rest.to_owned(), |rest, (advice, stays)| rest.replace(advice, stays));
+    format!("{first}{rest}")
 }
