@@ -1,6 +1,6 @@
 //! How a call to another system may be repeated if its outcome is unknown.
 
-use std::{borrow::Cow, error, fmt, marker::PhantomData, time::Duration};
+use std::{borrow::Cow, error, fmt, marker::PhantomData, ops::Deref, time::Duration};
 
 use serde::Serialize;
 
@@ -150,6 +150,15 @@ impl<T> From<&'static str> for EffectName<T> {
 impl<T> From<String> for EffectName<T> {
     fn from(name: String) -> Self {
         Self { name: name.into(), input: None, reference: None, of: PhantomData }
+    }
+}
+
+/// Gives the name as text, so that `&CHARGE` can be passed to [`Operation::void`](crate::Operation::void).
+impl<T> Deref for EffectName<T> {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.name
     }
 }
 

@@ -238,7 +238,8 @@ impl Operation {
         })
     }
 
-    /// Gives up the effect with this name after `EffectUnknown`, and voids it at its provider.
+    /// Gives up the effect with this name after `EffectUnknown`, and voids it at its provider. Pass an
+    /// [`EffectName`] by reference, as `&CHARGE`.
     ///
     /// It first commits that the effect is never called again. From then on, [`effect`](Self::effect) returns
     /// `EffectUnknown` for it without a call, so each later run comes here too. No response is stored, and no
@@ -252,15 +253,17 @@ impl Operation {
     ///
     /// ```
     /// use std::{io, time::Duration};
-    /// use idem_core::{Effect, Error, Operation, error::ErrorKind};
+    /// use idem_core::{Effect, Error, Operation, engine::EffectName, error::ErrorKind};
     /// # async fn charge(_: &str) -> io::Result<String> { Ok("ch_1".into()) }
     /// # async fn cancel(_: &str) -> io::Result<()> { Ok(()) }
     ///
+    /// const CHARGE: EffectName<String> = EffectName::new("charge");
+    ///
     /// async fn charge_or_void(op: &mut Operation) -> Result<Option<String>, Error> {
     ///     let keyed = Effect::keyed(Duration::from_hours(6));
-    ///     match op.effect("charge", keyed, async |key| Ok(charge(&key.hex()).await?)).await {
+    ///     match op.effect(CHARGE, keyed, async |key| Ok(charge(&key.hex()).await?)).await {
     ///         Err(error) if error.kind() == ErrorKind::EffectUnknown => {
-    ///             op.void("charge", async |key| Ok(cancel(&key.hex()).await?)).await?;
+    ///             op.void(&CHARGE, async |key| Ok(cancel(&key.hex()).await?)).await?;
     ///             Ok(None)
     ///         }
     ///         charged => charged.map(Some),
