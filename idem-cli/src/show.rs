@@ -37,7 +37,7 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
         writeln!(text, "Last failure: {}\n", line(failure))?;
     }
     if let Some(order) = &report.order {
-        writeln!(text, "Last order: {}\n", line(order))?;
+        writeln!(text, "Last stop or retry: {}\n", line(order))?;
     }
     if !report.sealed.is_empty() {
         writeln!(text, "Encrypted: {}.\n{}\n", report.sealed.join(", and "), keyring::NEEDED)?;

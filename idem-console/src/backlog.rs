@@ -46,7 +46,7 @@ pub struct Listed {
     pub waiting: Waiting,
     /// Whether no retry can finish it until its cause is removed, or it is stopped and not in doubt.
     pub blocked: bool,
-    /// Whether no worker runs it, because of a limit or an order.
+    /// Whether no worker runs it, because of a limit or a stop.
     pub stopped: bool,
     /// Whether its request or its job's input is stored, which a worker needs to finish it.
     pub stored: bool,

@@ -158,7 +158,7 @@ impl Case {
         self.condition() == Condition::Abandoned && Stuck::of(&self.record, self.now).is_blocked()
     }
 
-    /// Whether it waits and no worker runs it, by a limit or an order. It may also be in doubt.
+    /// Whether it waits and no worker runs it, by a limit or a stop. It may also be in doubt.
     pub(crate) fn is_stopped(&self) -> bool {
         self.record.is_stuck(self.now) && Stuck::of(&self.record, self.now).is_stopped()
     }

@@ -26,7 +26,7 @@ pub struct Report {
     pub details: Details,
     /// Whether no retry can finish the operation until its cause is removed, or it is stopped and not in doubt.
     pub blocked: bool,
-    /// Whether no worker runs the operation, because of a limit or an order.
+    /// Whether no worker runs the operation, because of a limit or a stop.
     pub stopped: bool,
     /// Who has last stopped or retried it, and why.
     pub order: Option<String>,

@@ -33,7 +33,7 @@ impl Desk {
         // An order takes the key like a run, and a sealed journal may have one.
         let has_order =
             Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
-        let by = if has_order { "a retry, the worker or an order" } else { "a retry or the worker" };
+        let by = if has_order { "a retry, the worker or an operator" } else { "a retry or the worker" };
         let mut events = vec![event(case.began_at(), "began")];
         if record.claimed_at > case.began_at() {
             // The token grows with each owner and each decision.

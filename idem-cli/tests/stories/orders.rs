@@ -308,7 +308,7 @@ async fn orders_hold_with_encryption_and_need_the_keyring() {
     shop.says("stop once-sealed --why=fraud --yes", 0, &[]).await;
     world.elapse(10).await;
     let shown = blind.says("show once-sealed", 0, &["also stopped", "last effect is charge."]).await;
-    assert!(!shown.contains("Last order") && !shown.contains("idem:stopped"), "{shown}");
+    assert!(!shown.contains("Last stop or retry") && !shown.contains("idem:stopped"), "{shown}");
 }
 
 #[tokio::test]

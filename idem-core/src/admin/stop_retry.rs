@@ -76,7 +76,7 @@ async fn apply_command(store: &dyn Admin, seen: &Record, stop: bool, text: Strin
         journal.tries = journal.tries.after(OperatorCommand { stop, text: text.clone(), at });
         let point = journal.point(&journal.last_name())?.with_doubt(true);
         noted_checkpoint = Some(point.checkpoint());
-        let decided = Decided::new("idem", "only to note an order for the worker; it stays in doubt")?;
+        let decided = Decided::new("idem", "only to note a stop or a retry; it stays in doubt")?;
         store.resolve(&record, &Decision::Resume(point), &decided, seen.retention()).await?;
         if find_in_progress().await?.repeat_until == RepeatUntil::Never {
             return Ok(());
