@@ -1,0 +1,77 @@
+//! A crash test: it fails a request at every point of its handler, retries it, and checks the books each
+//! time.
+//!
+//! To see it catch a mistake, let the `INSERT` below write through `app.store.pool()` before `begin`.
+//!
+//! ```text
+//! cargo run --example crash_test
+//! ```
+
+#![expect(clippy::print_stdout, reason = "it shows what happens")]
+
+use std::time::Duration;
+
+use axum::{Json, Router, extract::State, http::Request, routing::post};
+use idem::{
+    prelude::*,
+    testing::{Harness as _, Provider, SqliteHarness, Trial, crash_test},
+};
+
+/// The provider remembers a key for at least this long.
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+#[derive(Clone)]
+struct App {
+    store: SqliteStore,
+    /// The test's fake. A real service has its provider's client here, behind a trait or a URL.
+    bank: Provider,
+}
+
+async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>) -> Result<Reply, Problem> {
+    let charge: String =
+        op.effect("charge", KEYED, async |key| Ok(app.bank.call(key.hex(), &item).await?)).await?;
+
+    let mut tx = app.store.begin(op).await?;
+    sqlx::query("INSERT INTO orders VALUES ($1, $2)").bind(&item).bind(&charge).execute(&mut *tx).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+/// Builds the service from its parts, so that the test can pass its own engine and provider.
+fn service(engine: Engine, app: App) -> (Router, Worker) {
+    let idem = Idempotency::recommended(engine, |_request| Scope::new("acct_1").ok());
+    let buy = idem.resumable(buy);
+    let worker = Worker::new(&app.store).route("POST /charges", &buy, app.clone());
+    (Router::new().route("/charges", post(buy)).with_state(app), worker)
+}
+
+/// One trial. Each begins with an empty database, and all but the first have one fault.
+async fn buy_a_book(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
+    let store = trial.harness().sqlite();
+    let bank = trial.provider("bank");
+    sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
+    let (router, worker) = service(trial.engine(), App { store: store.clone(), bank: bank.clone() });
+    trial.worker(worker);
+
+    let request = Request::post("/charges")
+        .header("idempotency-key", "order-42")
+        .header("content-type", "application/json")
+        .body(r#""a book""#.to_owned())?;
+    assert_eq!(trial.send(&router, &request).await.status(), 201);
+
+    let orders: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(store.pool()).await?;
+    assert_eq!(bank.ledger(), ["a book"]);
+    assert_eq!(orders, 1);
+    Ok(())
+}
+
+#[tokio::main]
+async fn main() {
+    let faults = crash_test(SqliteHarness::start().await, buy_a_book).await;
+    println!("one charge and one order after each of {faults} faults");
+    assert!(faults > 0);
+}
+
+#[test]
+fn the_handler_survives_every_fault() {
+    main();
+}

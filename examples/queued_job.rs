@@ -1,0 +1,127 @@
+//! A payout after a 202: the request queues a job with its row, and a relay runs the job until it is done.
+//!
+//! ```text
+//! cargo run --example queued_job
+//! ```
+
+#![expect(clippy::print_stdout, reason = "it shows what happens")]
+
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
+
+use axum::{Json, Router, body::Body, extract::State, http::Request, routing::post};
+use idem::prelude::*;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+use tower::ServiceExt as _;
+use uuid::Uuid;
+
+/// The bank remembers a key for at least this long.
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+const TABLES: &str = "
+    CREATE TABLE payouts (id text PRIMARY KEY, cents bigint);
+    CREATE TABLE transfers (payout text)";
+
+/// Stands for the bank. It has the amount of each transfer by its key.
+#[derive(Clone, Default)]
+struct Bank(Arc<Mutex<HashMap<String, i64>>>);
+
+impl Bank {
+    /// Pays once for each key. The response to the first call is lost.
+    async fn pay(&self, cents: i64, key: String) -> io::Result<()> {
+        if self.0.lock().await.insert(key, cents).is_some() {
+            println!("  bank: I know this key, and pay nothing more");
+            return Ok(());
+        }
+        println!("  bank: paying {cents} cents, but my response is lost");
+        Err(io::ErrorKind::TimedOut.into())
+    }
+}
+
+/// The input of the job, which is stored as JSON.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Payout {
+    id: String,
+    cents: i64,
+}
+
+/// The work of the job. Its error type has to be `BoxError`.
+async fn pay_out(mut op: Operation, store: SqliteStore, bank: Bank, payout: Payout) -> Result<(), BoxError> {
+    op.effect("pay", KEYED, async |key| Ok(bank.pay(payout.cents, key.hex()).await?)).await?;
+
+    let mut tx = store.begin(op).await?;
+    sqlx::query("INSERT INTO transfers VALUES ($1)").bind(&payout.id).execute(&mut *tx).await?;
+    Ok(tx.finish(()).await?)
+}
+
+#[derive(Clone)]
+struct App {
+    store: SqliteStore,
+    payout: Job<Payout, ()>,
+}
+
+async fn accept(op: Operation, State(app): State<App>, Json(cents): Json<i64>) -> Result<Reply, Problem> {
+    // The row, the job and the response are committed together, or not at all.
+    let mut tx = app.store.begin(op).await?;
+    let id = Uuid::new_v4().to_string();
+    sqlx::query("INSERT INTO payouts VALUES ($1, $2)").bind(&id).bind(cents).execute(&mut *tx).await?;
+    tx.emit(app.payout.message(&id, Payout { id: id.clone(), cents })?).await?;
+    Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
+}
+
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    let folder = tempfile::tempdir()?;
+    let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await?;
+    store.migrate().await?;
+    sqlx::raw_sql(TABLES).execute(store.pool()).await?;
+
+    let engine = Engine::new(store.clone());
+    let bank = Bank::default();
+    let payout = {
+        let store = store.clone();
+        let bank = bank.clone();
+        Job::new(&engine, "payout", async move |op, payout| pay_out(op, store, bank, payout).await)
+    };
+    let app = App { store: store.clone(), payout: payout.clone() };
+    // A real service takes the scope from its authentication.
+    let idem = Idempotency::recommended(engine, |_request| Scope::new("acct_1").ok());
+    let accept = idem.resumable(accept);
+    // The relay runs the job. The worker finishes what a crash or the relay's last try has left.
+    let worker = Worker::new(&store)
+        .route("POST /payouts", &accept, app.clone())
+        .job(&payout)
+        .with(Relay::without_publisher(store.clone()).job(&payout))
+        .spawn();
+    let router = Router::new().route("/payouts", post(accept)).with_state(app);
+
+    // The client sends its request twice.
+    for _ in 0..2 {
+        let request = Request::post("/payouts")
+            .header("idempotency-key", "payout-7")
+            .header("content-type", "application/json")
+            .body(Body::from("500"))?;
+        let status = router.clone().oneshot(request).await?.status();
+        println!("client: POST /payouts gets {status}");
+        assert_eq!(status, 202);
+    }
+
+    // The relay tries the job again about a second after its failure.
+    let mut poll = tokio::time::interval(Duration::from_millis(100));
+    while sqlx::query("SELECT 1 FROM transfers").fetch_optional(store.pool()).await?.is_none() {
+        poll.tick().await;
+    }
+    worker.stop(Duration::from_secs(5)).await;
+
+    let transfers = bank.0.lock().await.len();
+    let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM transfers").fetch_one(store.pool()).await?;
+    println!("transfers: {transfers}, booked: {rows}");
+    assert_eq!((transfers, rows), (1, 1));
+    Ok(())
+}
+
+#[test]
+fn the_payout_is_made_once() -> Result<(), BoxError> {
+    main()
+}

@@ -1,0 +1,110 @@
+//! A subscription that renews itself: each job charges one period, and queues the next job with a delay.
+//!
+//! A period lasts one second here. docs/guides/jobs.md has a schedule that also handles declined cards.
+//!
+//! ```text
+//! cargo run --example renewal
+//! ```
+
+#![expect(clippy::print_stdout, reason = "it shows what happens")]
+
+use std::{
+    collections::HashSet,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use idem::prelude::*;
+use tokio::sync::Mutex;
+use uuid::Uuid;
+
+/// A delay may be at most half of the job's retention: 15 days, unless `Job::policy` sets a longer one.
+const PERIOD: Duration = Duration::from_secs(1);
+/// The provider remembers a key for at least this long.
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+const TABLES: &str = "
+    CREATE TABLE subscriptions (id text PRIMARY KEY, last_period bigint);
+    CREATE TABLE invoices (subscription text, period bigint)";
+const IS_DUE: &str = "SELECT 1 FROM subscriptions WHERE id = $1 AND $2 <= last_period";
+
+/// The key and the input of a job: a subscription and its period. No part of it comes from the clock.
+type Due = (String, i64);
+
+#[derive(Clone)]
+struct App {
+    engine: Engine,
+    store: SqliteStore,
+    /// Stands for the payment provider, which charges once for each key.
+    charges: Arc<Mutex<HashSet<String>>>,
+}
+
+fn renewal(app: App) -> Job<Due, ()> {
+    let engine = app.engine.clone();
+    Job::new(&engine, "renewal", async move |op, due| renew(op, app, due).await)
+}
+
+#[expect(clippy::disallowed_methods, reason = "an application may read its clock")]
+async fn renew(mut op: Operation, app: App, due: Due) -> Result<(), BoxError> {
+    let (id, period) = due;
+    // The row may change between two runs. A run that resumes after the charge must still book it.
+    let row = sqlx::query(IS_DUE).bind(&id).bind(period).fetch_optional(app.store.pool()).await?;
+    if !op.record("is due", row.is_some()).await? {
+        return Ok(());
+    }
+
+    op.effect("charge", KEYED, async |key| {
+        println!("provider: charging period {period}");
+        app.charges.lock().await.insert(key.hex());
+        Ok(())
+    })
+    .await?;
+
+    // The invoice and the next job are committed together, so the chain cannot break.
+    let mut tx = app.store.begin(op).await?;
+    sqlx::query("INSERT INTO invoices VALUES ($1, $2)").bind(&id).bind(period).execute(&mut *tx).await?;
+    let next = (id, period + 1);
+    tx.emit(renewal(app.clone()).message_at(&next, next.clone(), SystemTime::now() + PERIOD)?).await?;
+    Ok(tx.finish(()).await?)
+}
+
+#[tokio::main]
+async fn main() -> Result<(), BoxError> {
+    let folder = tempfile::tempdir()?;
+    let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await?;
+    store.migrate().await?;
+    sqlx::raw_sql(TABLES).execute(store.pool()).await?;
+
+    let app = App { engine: Engine::new(store.clone()), store: store.clone(), charges: Arc::default() };
+    let job = renewal(app.clone());
+    let relay = Relay::without_publisher(store.clone()).job(&job);
+    let worker = Worker::new(&store).job(&job).with(relay).spawn();
+
+    // The transaction that adds a subscription for three periods also queues its first job.
+    let id = Uuid::new_v4().to_string();
+    let first = (id.clone(), 1);
+    let mut tx = store.pool().begin().await?;
+    sqlx::query("INSERT INTO subscriptions VALUES ($1, 3)").bind(&id).execute(&mut *tx).await?;
+    store.outbox().add(&mut tx, job.message(&first, first.clone())?).await?;
+    store.commit(tx).await?;
+
+    // The job of the fourth period finds nothing due, and ends the chain.
+    let last = job.id((&id, 4))?;
+    let mut poll = tokio::time::interval(Duration::from_millis(100));
+    while !matches!(app.engine.status(&last).await?, idem::KeyStatus::Done(_)) {
+        poll.tick().await;
+    }
+    worker.stop(Duration::from_secs(5)).await;
+
+    let charges = app.charges.lock().await.len();
+    let periods: Vec<i64> =
+        sqlx::query_scalar("SELECT period FROM invoices ORDER BY period").fetch_all(store.pool()).await?;
+    println!("charges: {charges}, invoices for the periods {periods:?}");
+    assert_eq!((charges, periods), (3, vec![1, 2, 3]));
+    Ok(())
+}
+
+#[test]
+fn each_period_is_charged_once() -> Result<(), BoxError> {
+    main()
+}
