@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs all tests. Plain `cargo test` runs those that need no server.
+# Runs all tests. Plain `cargo test` runs the core's tests, which need no server.
 # If a program that the tests need is missing and there is Docker, they run in a container. Otherwise, as root or
 # in CI, it installs the program with apt-get, which also starts a server as a service; elsewhere it prints the
 # command to run.

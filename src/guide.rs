@@ -1,7 +1,6 @@
 //! Guides, from the folder `docs` of the source.
 //!
-//! Most services need only [`concepts`], [`tutorial`], [`charge`], [`resume`], [`rows`], [`jobs`] and
-//! [`abandoned`].
+//! Read the [`tutorial`] and the [`rules`], and look up the other guides when you need them.
 //!
 //! # Other pages
 //!
@@ -16,6 +15,8 @@
 #[doc = include_str!("../docs/guides/abandoned.md")]
 pub mod abandoned {}
 /// Responding with 202 is in the guide [`jobs`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod accepted {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/alerts.md")]
@@ -33,10 +34,16 @@ pub mod client {}
 #[doc = include_str!("../docs/concepts.md")]
 pub mod concepts {}
 /// The kinds of effects are in the guide [`charge`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod delivery {}
 /// Errors are in the guide [`resume`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod errors {}
 /// Operations in doubt are in the guide [`abandoned`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod in_doubt {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/jobs.md")]
@@ -51,6 +58,8 @@ pub mod migrate {}
 #[doc = include_str!("../docs/guides/operate.md")]
 pub mod operate {}
 /// Consumers are in the guide [`jobs`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod queue {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/resume.md")]
@@ -59,10 +68,15 @@ pub mod resume {}
 #[doc = include_str!("../docs/guides/rows.md")]
 pub mod rows {}
 #[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/rules.md")]
+pub mod rules {}
+#[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/testing.md")]
 pub mod testing {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/tutorial.md")]
 pub mod tutorial {}
 /// Webhooks are in the guide [`rows`].
+#[doc(hidden)]
+#[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod webhooks {}

@@ -44,7 +44,7 @@
 //! ```
 //!
 //! The README has this server on SQLite, where the handler commits its own rows together with the response.
-//! [`guide::concepts`] defines the terms, and the [`guide`] covers the questions that come next.
+//! Read [`guide::rules`] before you move money. The [`guide`] covers the questions that come next.
 //!
 //! # Where to find what
 //!

@@ -26,7 +26,7 @@
 //! | `idem_run_seconds` | histogram | | time from a claim to its end |
 //! | `idem_run_lease_ratio` | histogram | | this time divided by the lease |
 //! | `idem_stuck` `idem_in_doubt` | gauge | | records in progress whose lease is over, at most 1000 of each kind; those of them that are in doubt |
-//! | `idem_blocked` | gauge | | those of them that no retry can finish, or that are stopped |
+//! | `idem_blocked` | gauge | | those of them whose runs keep failing, or that are stopped |
 //! | `idem_stopped` | gauge | | those of the blocked ones that no worker runs any more |
 //! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
 

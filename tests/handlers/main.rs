@@ -22,3 +22,4 @@ mod quirks;
 mod requests;
 mod rig;
 mod rows;
+mod rules;

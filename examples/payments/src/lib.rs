@@ -34,8 +34,10 @@ pub fn service(engine: Engine, app: App) -> (Router, Worker) {
     let idem = idem.restore(|scope, extensions| {
         extensions.insert(Account(scope.as_str().to_owned()));
     });
-    let (pay, refund) = (idem.resumable(payments::create), idem.resumable(refunds::create));
-    let (charges, refunds) = (app.provider.clone(), app.provider.clone());
+    let pay = idem.resumable(payments::create);
+    let refund = idem.resumable(refunds::create);
+    let charges = app.provider.clone();
+    let refunds = app.provider.clone();
     let worker = Worker::new(&app.store)
         .job(&cancel)
         .route("POST /payments", &pay, (app.clone(), cancel.clone()))

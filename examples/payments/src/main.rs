@@ -10,7 +10,8 @@ async fn main() -> Result<(), BoxError> {
     tracing_subscriber::fmt().init();
     let setting = |name, default: &str| env::var(name).unwrap_or_else(|_| default.to_owned());
     let secret = |name| env::var(name).ok().filter(|it| !it.is_empty()).ok_or(format!("set {name}"));
-    let (token, webhook_secret) = (secret("API_TOKEN")?, secret("WEBHOOK_SECRET")?);
+    let token = secret("API_TOKEN")?;
+    let webhook_secret = secret("WEBHOOK_SECRET")?;
     let store = Store::connect(&setting("DATABASE_URL", "sqlite://payments.db")).await?;
     store.migrate().await?;
     store.check().await?;
@@ -29,7 +30,8 @@ async fn main() -> Result<(), BoxError> {
     let (router, worker) = service(engine.clone(), app);
     let worker = worker.with(relay).spawn();
 
-    let (mut terminate, (stop, stopped)) = (signal(SignalKind::terminate())?, oneshot::channel::<()>());
+    let mut terminate = signal(SignalKind::terminate())?;
+    let (stop, stopped) = oneshot::channel::<()>();
     let listener = TcpListener::bind(setting("LISTEN", "127.0.0.1:3000")).await?;
     println!("listening on {}", listener.local_addr()?);
     let server = axum::serve(listener, router).with_graceful_shutdown(async { _ = stopped.await });

@@ -30,13 +30,14 @@ pub async fn create(
         return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
     let of_order = |sql| sqlx::query(sql).bind(&account).bind(&order);
-    let step = app.store.step(&mut op, "take order", async |tx| {
-        if of_order(TAKE_ORDER).execute(&mut **tx).await?.rows_affected() == 0 {
-            return Err(Problem::new(StatusCode::CONFLICT, "The order has another payment").into());
-        }
-        Ok(())
-    });
-    step.await?;
+    app.store
+        .step(&mut op, "take order", async |tx| {
+            if of_order(TAKE_ORDER).execute(&mut **tx).await?.rows_affected() == 0 {
+                return Err(Problem::new(StatusCode::CONFLICT, "The order has another payment").into());
+            }
+            Ok(())
+        })
+        .await?;
 
     let body = json!({ "card": card, "cents": cents });
     let name = CHARGE.input(&body).reference(&order);
@@ -56,8 +57,14 @@ pub async fn create(
     };
     let update = if state == "failed" { of_order(FREE_ORDER) } else { of_order(KEEP_ORDER).bind(&id) };
     update.execute(&mut *tx).await?;
-    let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, 0, $4, $5)").bind(&id).bind(&account);
-    insert.bind(cents).bind(state).bind(&order).execute(&mut *tx).await?;
+    sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, 0, $4, $5)")
+        .bind(&id)
+        .bind(&account)
+        .bind(cents)
+        .bind(state)
+        .bind(&order)
+        .execute(&mut *tx)
+        .await?;
     if state == "pending" {
         tx.emit(cancel.message_at(&id, id.clone(), SystemTime::now() + DEADLINE)?).await?;
     }

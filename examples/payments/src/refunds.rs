@@ -20,15 +20,18 @@ pub async fn create(
         return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
     let reserve = |cents| sqlx::query(RESERVE).bind(cents).bind(&payment).bind(&account);
-    let step = app.store.step(&mut op, "reserve", async |tx| {
-        if reserve(cents).execute(&mut **tx).await?.rows_affected() == 0 {
-            return Err(
-                Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Not that much is left to refund").into()
-            );
-        }
-        Ok(())
-    });
-    step.await?;
+    app.store
+        .step(&mut op, "reserve", async |tx| {
+            if reserve(cents).execute(&mut **tx).await?.rows_affected() == 0 {
+                return Err(Problem::new(
+                    StatusCode::UNPROCESSABLE_ENTITY,
+                    "Not that much is left to refund",
+                )
+                .into());
+            }
+            Ok(())
+        })
+        .await?;
 
     let body = json!({ "charge": payment, "cents": cents });
     let name = REFUND.reference(&payment);
@@ -40,7 +43,11 @@ pub async fn create(
         reserve(-cents).execute(&mut *tx).await?;
         return Ok(tx.complete(StoredResponse::json(402, "The refund was declined")?).await?.into());
     };
-    let insert = sqlx::query("INSERT INTO refunds VALUES ($1, $2, $3)");
-    insert.bind(&id).bind(&payment).bind(cents).execute(&mut *tx).await?;
+    sqlx::query("INSERT INTO refunds VALUES ($1, $2, $3)")
+        .bind(&id)
+        .bind(&payment)
+        .bind(cents)
+        .execute(&mut *tx)
+        .await?;
     Ok(tx.complete(StoredResponse::json(201, &json!({ "id": id }))?).await?.into())
 }

@@ -1,0 +1,369 @@
+//! The code of docs/rules.md. Each wrong form loses money, and its right form does not.
+//!
+//! `.ci/docs` checks that the page quotes this file.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::{Duration, SystemTime},
+};
+
+use axum::{Router, extract::State, routing::post};
+use http::StatusCode;
+use idem::{
+    engine::ProviderKey,
+    prelude::*,
+    testing::{Harness as _, Provider, ProviderError, SqliteHarness, Trial},
+};
+use tower::ServiceExt as _;
+use uuid::Uuid;
+
+use crate::rig::{Answer, Checked, app, end, exhibit, idem, request};
+
+const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+const CHARGE: EffectName<String> = EffectName::new("charge");
+
+const TABLES: &str = "
+    CREATE TABLE orders (charge text);
+    CREATE TABLE stock AS SELECT 0 AS units";
+const ADD_ORDER: &str = "INSERT INTO orders VALUES ($1)";
+const TAKE_UNIT: &str = "UPDATE stock SET units = units - 1 WHERE units > 0";
+
+#[derive(Clone)]
+struct Shop {
+    store: SqliteStore,
+    bank: Provider,
+    cents: i64,
+    is_wrong: bool,
+}
+
+impl Shop {
+    async fn open(trial: &Trial<SqliteHarness>, bank: Provider, is_wrong: bool) -> Self {
+        let store = trial.harness().sqlite();
+        sqlx::raw_sql(TABLES).execute(store.pool()).await.unwrap();
+        Self { store, bank, cents: 500, is_wrong }
+    }
+
+    async fn orders(&self) -> usize {
+        sqlx::query("SELECT 1 FROM orders").fetch_all(self.store.pool()).await.unwrap().len()
+    }
+
+    /// Sends the request, and checks that each charge has one order, unless it still waits for a finding.
+    async fn books_its_charges(&self, trial: &Trial<SqliteHarness>, app: &Router) -> Checked {
+        trial.send(app, &request("{}")).await;
+        let charges = self.bank.ledger().len();
+        assert!(charges <= 1, "charged twice");
+        let booked = if trial.is_in_doubt() { 0 } else { charges };
+        assert_eq!(self.orders().await, booked, "orders and charges");
+        Ok(())
+    }
+}
+
+async fn book(op: Operation, store: &SqliteStore, charge: &str) -> Answer {
+    let mut tx = store.begin(op).await?;
+    sqlx::query(ADD_ORDER).bind(charge).execute(&mut *tx).await?;
+    Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+async fn charge_card(op: &mut Operation, bank: &Provider, cents: i64) -> Result<String, idem::Error> {
+    op.effect(CHARGE, KEYED, async |key| Ok(bank.call(key.hex(), cents).await?)).await
+}
+
+/// Crash-tests both forms of a handler. The wrong one has to fail with this story.
+async fn compare<F>(story: &str, handler: impl Fn(Operation, Shop) -> F + Copy + Send + Sync + 'static)
+where
+    F: Future<Output = Answer> + Send + 'static,
+{
+    exhibit(SqliteHarness::start, story, async |trial, is_wrong| {
+        let shop = Shop::open(trial, trial.provider("bank"), is_wrong).await;
+        shop.books_its_charges(trial, &app(trial, &shop, handler)).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_call_goes_through_an_effect() {
+    compare("…twice", async |mut op, Shop { store, bank, cents, is_wrong }| {
+        if is_wrong {
+            let charge = bank.call(Uuid::new_v4(), cents).await.map_err(Problem::from_error)?;
+            return book(op, &store, &charge).await;
+        }
+        let charge = op.effect(CHARGE, KEYED, async |key| Ok(bank.call(key.hex(), cents).await?)).await?;
+        book(op, &store, &charge).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_unknown_outcome_is_no_decline() {
+    compare("…orders and charges", async |mut op, Shop { store, bank, cents, is_wrong }| {
+        let charge: Option<String> = if is_wrong {
+            let call = async |key: ProviderKey| Ok(bank.call(key.hex(), cents).await.ok());
+            op.effect("charge", KEYED, call).await?
+        } else {
+            let call = async |key: ProviderKey| match bank.call(key.hex(), cents).await {
+                Ok(charge) => Ok(Some(charge)),
+                Err(ProviderError::Declined) => Ok(None),
+                Err(ProviderError::Rejected) if !key.is_repeat() => Ok(None),
+                Err(ProviderError::Refused) => Err(Fault::not_done("the connection was refused")),
+                Err(other) => Err(Fault::unknown(other)),
+            };
+            op.effect("charge", KEYED, call).await?
+        };
+        match charge {
+            Some(charge) => book(op, &store, &charge).await,
+            None => end(op, 402).await,
+        }
+    })
+    .await;
+}
+
+/// Crash-tests a charge at a provider without keys, which a worker reconciles with `finding`. With
+/// `is_down`, its first question fails.
+async fn without_keys(
+    trial: &Trial<SqliteHarness>,
+    effect: Effect,
+    is_down: bool,
+    finding: fn(Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError>,
+) -> Checked {
+    let shop = Shop::open(trial, trial.provider("bank").without_keys(), false).await;
+    let bank = shop.bank.clone();
+    let is_down = Arc::new(AtomicBool::new(is_down));
+    trial.worker(Worker::new(&trial.harness().store()).reconcile(CHARGE, async move |open| {
+        if is_down.swap(false, Ordering::Relaxed) {
+            return finding(Err("the provider returned 500".into()));
+        }
+        finding(Ok(bank.find(open.case.provider_key.hex())))
+    }));
+    let app = app(trial, &shop, move |mut op, Shop { store, bank, cents, .. }| async move {
+        let charge = op.effect(CHARGE, effect, async |key| Ok(bank.call(key.hex(), cents).await?)).await?;
+        book(op, &store, &charge).await
+    });
+    shop.books_its_charges(trial, &app).await
+}
+
+fn certain(found: Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError> {
+    Ok(found?.map_or(Finding::DidNotHappen, Finding::Happened))
+}
+
+#[tokio::test]
+async fn a_provider_without_keys_is_called_at_most_once() {
+    exhibit(SqliteHarness::start, "…twice", async |trial, is_wrong| {
+        if is_wrong {
+            let effect = Effect::keyed(Duration::from_hours(24));
+            return without_keys(trial, effect, false, certain).await;
+        }
+        let effect = Effect::at_most_once();
+        without_keys(trial, effect, false, certain).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_failed_question_is_no_finding() {
+    #[expect(clippy::unnecessary_wraps, reason = "it stands for a reconciliation")]
+    fn guessed(found: Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError> {
+        Ok(found.unwrap_or(None).map_or(Finding::DidNotHappen, Finding::Happened))
+    }
+    exhibit(SqliteHarness::start, "…twice", async |trial, is_wrong| {
+        without_keys(trial, Effect::at_most_once(), true, if is_wrong { guessed } else { certain }).await
+    })
+    .await;
+}
+
+fn payout_job(engine: &Engine, bank: &Provider) -> Job<i64, String> {
+    let bank = bank.clone();
+    Job::new(engine, "payout", async move |mut op: Operation, cents| {
+        Ok(charge_card(&mut op, &bank, cents).await?)
+    })
+}
+
+#[tokio::test]
+async fn a_job_takes_its_key_from_the_row() {
+    exhibit(SqliteHarness::start, "…take its key from the row alone", async |trial, is_wrong| {
+        let bank = trial.provider("bank");
+        let renewal = payout_job(&trial.engine(), &bank);
+        let clock = trial.changing("2026-01-31", "2026-02-01");
+        let (subscription, period, cents) = ("sub_1", 7, 500);
+        let renew = async || {
+            let today = clock();
+            if is_wrong {
+                renewal.run((subscription, today), cents).await?;
+            } else {
+                renewal.run((subscription, period), cents).await?;
+            }
+            Ok::<_, JobError>(())
+        };
+        trial.run(renew).await?;
+        assert_eq!(bank.ledger(), ["500"]);
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn the_worker_has_every_route() {
+    async fn charge(mut op: Operation, State(shop): State<Shop>) -> Answer {
+        let charge = charge_card(&mut op, &shop.bank, shop.cents).await?;
+        book(op, &shop.store, &charge).await
+    }
+    exhibit(SqliteHarness::start, "…the worker", async |trial, is_wrong| {
+        let state = Shop::open(trial, trial.provider("bank"), is_wrong).await;
+        let store = trial.harness().store();
+        let payout = payout_job(&trial.engine(), &state.bank);
+        let charge = idem(trial).store_requests().resumable(charge);
+        if is_wrong {
+            let worker = Worker::new(&store);
+            trial.worker(worker);
+        } else {
+            let relay = Relay::without_publisher(state.store.clone()).job(&payout);
+            let worker =
+                Worker::new(&store).route("POST /charges", &charge, state.clone()).job(&payout).with(relay);
+            trial.worker(worker);
+        }
+        let app = Router::new().route("/charges", post(charge)).with_state(state.clone());
+        let mut request = request("{}");
+        *request.uri_mut() = "/charges".parse()?;
+        assert_eq!(trial.send(&app, &request).await.status(), 201);
+        assert_eq!((state.bank.ledger().len(), state.orders().await), (1, 1));
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn rows_go_through_the_transaction() {
+    compare(
+        "…outside the operation's transactions",
+        async |mut op, Shop { store, bank, cents, is_wrong }| {
+            let charge = charge_card(&mut op, &bank, cents).await?;
+            if is_wrong {
+                sqlx::query(ADD_ORDER).bind(&charge).execute(store.pool()).await?;
+                return Ok(op.complete(StoredResponse::json(201, &charge)?).await?.into());
+            }
+            let mut tx = store.begin(op).await?;
+            sqlx::query(ADD_ORDER).bind(&charge).execute(&mut *tx).await?;
+            Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+        },
+    )
+    .await;
+}
+
+#[tokio::test]
+async fn a_refusal_comes_before_the_charge() {
+    compare("…orders and charges", async |mut op, Shop { store, bank, cents, is_wrong }| {
+        if is_wrong {
+            let charge = charge_card(&mut op, &bank, cents).await?;
+            let mut tx = store.begin(op).await?;
+            if sqlx::query(TAKE_UNIT).execute(&mut *tx).await?.rows_affected() == 0 {
+                return Err(Problem::new(StatusCode::CONFLICT, "Sold out"));
+            }
+            sqlx::query(ADD_ORDER).bind(&charge).execute(&mut *tx).await?;
+            return Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into());
+        }
+        let taken = store
+            .step(&mut op, "take unit", async |tx| {
+                Ok(sqlx::query(TAKE_UNIT).execute(&mut **tx).await?.rows_affected())
+            })
+            .await?;
+        if taken == 0 {
+            return Err(Problem::new(StatusCode::CONFLICT, "Sold out"));
+        }
+        let charge = charge_card(&mut op, &bank, cents).await?;
+        book(op, &store, &charge).await
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn what_can_change_is_recorded() {
+    exhibit(SqliteHarness::start, "…another input under the same key", async |trial, is_wrong| {
+        let shop = Shop::open(trial, trial.provider("bank"), is_wrong).await;
+        let state = (shop.clone(), trial.changing(500, 700));
+        let app = app(trial, &state, async |mut op, (Shop { store, bank, is_wrong, .. }, current_price)| {
+            if is_wrong {
+                let cents = current_price();
+                let charge = charge_card(&mut op, &bank, cents).await?;
+                return book(op, &store, &charge).await;
+            }
+            let cents = op.record("price", current_price()).await?;
+            let charge = charge_card(&mut op, &bank, cents).await?;
+            book(op, &store, &charge).await
+        });
+        shop.books_its_charges(trial, &app).await
+    })
+    .await;
+}
+
+/// The process stops right after its response, so only what is in the outbox can still run.
+#[test]
+fn later_work_is_queued_with_the_commit() {
+    async fn accept(op: Operation, store: SqliteStore, payout: Job<i64, ()>, is_wrong: bool) -> Answer {
+        let (id, cents) = ("po_1", 500);
+        let mut tx = store.begin(op).await?;
+        if is_wrong {
+            tokio::spawn(async move {
+                tokio::time::sleep(Duration::from_hours(1)).await;
+                payout.run(id, cents).await
+            });
+        } else {
+            tx.emit(payout.message_at(id, cents, SystemTime::now() + Duration::from_hours(1))?).await?;
+        }
+        Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
+    }
+
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let job = |store: &SqliteStore| Job::new(&Engine::new(store.clone()), "payout", async |_, _: i64| Ok(()));
+    for (is_wrong, payouts) in [(true, 0), (false, 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        let url = format!("sqlite://{}/shop.db", folder.path().display());
+        runtime().block_on(async {
+            let store = SqliteStore::connect(&url).await.unwrap();
+            store.migrate().await.unwrap();
+            let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok());
+            let payout = job(&store);
+            let handler = idem.resumable(move |op| accept(op, store.clone(), payout.clone(), is_wrong));
+            let response = Router::new().route("/", post(handler)).oneshot(request("{}")).await.unwrap();
+            assert_eq!(response.status(), 202);
+        });
+        let queued = runtime().block_on(async {
+            let store = SqliteStore::connect(&url).await.unwrap();
+            sqlx::query("SELECT 1 FROM idempotency_key_outbox").fetch_all(store.pool()).await.unwrap().len()
+        });
+        assert_eq!(queued, payouts);
+    }
+}
+
+#[tokio::test]
+async fn a_webhook_commits_only_once_its_row_exists() {
+    const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1";
+    async fn receive(store: &SqliteStore, is_wrong: bool) -> Result<StatusCode, Problem> {
+        let (event_id, charge) = ("evt_1", "ch_1");
+        let mut tx = store.pool().begin().await?;
+        if is_wrong {
+            if store.inbox().once(&mut tx, "provider", event_id).await? {
+                sqlx::query(MARK_PAID).bind(charge).execute(&mut *tx).await?;
+            }
+        } else if store.inbox().once(&mut tx, "provider", event_id).await?
+            && sqlx::query(MARK_PAID).bind(charge).execute(&mut *tx).await?.rows_affected() == 0
+        {
+            return Ok(StatusCode::SERVICE_UNAVAILABLE);
+        }
+        store.commit(tx).await?;
+        Ok(StatusCode::NO_CONTENT)
+    }
+
+    for (is_wrong, expected) in [(true, "pending"), (false, "paid")] {
+        let harness = SqliteHarness::start().await;
+        let store = harness.sqlite();
+        sqlx::query("CREATE TABLE payments (id text, state text)").execute(store.pool()).await.unwrap();
+        receive(&store, is_wrong).await.unwrap();
+        sqlx::query("INSERT INTO payments VALUES ('ch_1', 'pending')").execute(store.pool()).await.unwrap();
+        assert_eq!(receive(&store, is_wrong).await.unwrap(), 204);
+        let state =
+            sqlx::query_scalar::<_, String>("SELECT state FROM payments").fetch_one(store.pool()).await;
+        assert_eq!(state.unwrap(), expected);
+    }
+}
