@@ -45,8 +45,8 @@ fn every_statement_is_as_it_was_reviewed() {
         S::RoleOfApplication,
     ] {
         for (prefix, form) in FORMS {
-            let text = catalogue.other_driver(statement, form);
-            if form == Form::Local || text != catalogue.other_driver(statement, Form::Local) {
+            let text = catalogue.for_other_driver(statement, form);
+            if form == Form::Local || text != catalogue.for_other_driver(statement, Form::Local) {
                 texts.push((format!("{prefix}{} as text", statement.name()), text.to_owned()));
             }
         }

@@ -36,7 +36,7 @@ const OF_TOMBSTONES: &str = "cancel_stops_every_request";
 const LANES: usize = 6;
 
 /// The connections of a lane. Few, since each new one prepares every statement again.
-const BEGIN_ATTEMPTS: u32 = 4;
+const CONNECTIONS: u32 = 4;
 
 macro_rules! of_our_own {
     ($($module:ident { $($name:ident)+ })+) => {
@@ -162,7 +162,7 @@ impl Lane {
             let database = postgres().database().await;
             // Most of these plans are used only a few times.
             let options = database.options().options([("plan_cache_mode", "force_generic_plan")]);
-            let pool = PgPoolOptions::new().max_connections(BEGIN_ATTEMPTS).test_before_acquire(false);
+            let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false);
             let store = PostgresStore::new(pool.connect_lazy_with(options)).await.expect("a store");
             store.migrate().await.expect("a table");
             STORE.set(Some(store));
