@@ -18,7 +18,6 @@ use idem::prelude::*;
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
-/// A delay may be at most half of the job's retention: 15 days, unless `Job::policy` sets a longer one.
 const PERIOD: Duration = Duration::from_secs(1);
 /// The provider remembers a key for at least this long.
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
@@ -41,7 +40,9 @@ struct App {
 
 fn renewal(app: App) -> Job<Due, ()> {
     let engine = app.engine.clone();
-    Job::new(&engine, "renewal", async move |op, due| renew(op, app, due).await)
+    let job = Job::new(&engine, "renewal", async move |op, due| renew(op, app, due).await);
+    // At least twice the period. Otherwise `message_at` fails after the charge, which is then not booked.
+    job.policy(Policy::default().retention(Duration::from_hours(90 * 24)))
 }
 
 #[expect(clippy::disallowed_methods, reason = "an application may read its clock")]
@@ -63,6 +64,7 @@ async fn renew(mut op: Operation, app: App, due: Due) -> Result<(), BoxError> {
     // The invoice and the next job are committed together, so the chain cannot break.
     let mut tx = app.store.begin(op).await?;
     sqlx::query("INSERT INTO invoices VALUES ($1, $2)").bind(&id).bind(period).execute(&mut *tx).await?;
+    // A late run delays all later periods. For fixed dates, compute the time from the row.
     let next = (id, period + 1);
     tx.emit(renewal(app.clone()).message_at(&next, next.clone(), SystemTime::now() + PERIOD)?).await?;
     Ok(tx.finish(()).await?)

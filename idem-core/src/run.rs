@@ -66,7 +66,8 @@ pub(crate) struct Run {
     pub(crate) has_effects: bool,
     /// The `Operation` holds a clone, so the reference count says whether it still exists.
     pub(crate) handle: Arc<()>,
-    /// The engine is draining, and waits for the calls in flight. A batch begins no further call.
+    /// The time for the drain is over, and the engine waits only for the calls in flight. A batch begins no
+    /// further call.
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
     pub(crate) transaction_lost: Semaphore,

@@ -338,7 +338,8 @@ fn later_work_is_queued_with_the_commit() {
 
 #[tokio::test]
 async fn a_webhook_commits_only_once_its_row_exists() {
-    const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1";
+    const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1 AND state = 'pending'";
+    const FIND_PAYMENT: &str = "SELECT 1 FROM payments WHERE id = $1";
     async fn receive(store: &SqliteStore, is_wrong: bool) -> Result<StatusCode, Problem> {
         let (event_id, charge) = ("evt_1", "ch_1");
         let mut tx = store.pool().begin().await?;
@@ -346,10 +347,11 @@ async fn a_webhook_commits_only_once_its_row_exists() {
             if store.inbox().once(&mut tx, "provider", event_id).await? {
                 sqlx::query(MARK_PAID).bind(charge).execute(&mut *tx).await?;
             }
-        } else if store.inbox().once(&mut tx, "provider", event_id).await?
-            && sqlx::query(MARK_PAID).bind(charge).execute(&mut *tx).await?.rows_affected() == 0
-        {
-            return Ok(StatusCode::SERVICE_UNAVAILABLE);
+        } else if store.inbox().once(&mut tx, "provider", event_id).await? {
+            if sqlx::query(FIND_PAYMENT).bind(charge).fetch_optional(&mut *tx).await?.is_none() {
+                return Ok(StatusCode::SERVICE_UNAVAILABLE);
+            }
+            sqlx::query(MARK_PAID).bind(charge).execute(&mut *tx).await?;
         }
         store.commit(tx).await?;
         Ok(StatusCode::NO_CONTENT)

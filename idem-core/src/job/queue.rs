@@ -35,8 +35,9 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Returns the message that queues this job. Emit it with your rows: `tx.emit(payout.message(key,
-    /// input)?)`. After the commit, a relay that has [the job](Relay::job) runs it with this key and input.
+    /// Returns the message that queues this job. Emit it with your rows:
+    /// `tx.emit(payout.message(key, input)?)`. After the commit, a relay that has [the job](Relay::job) runs
+    /// it with this key and input.
     ///
     /// Several messages with one key and input run the job once, for as long as the key is kept. The topic is
     /// `idem.job.` and the job's name, with `_` for each space. **A relay of idem 0.1.4 or earlier publishes
@@ -148,7 +149,7 @@ impl Relay {
     /// Limits how many runs of this job the relay and its clones have at once; at least 1. A run counts until
     /// it has really ended, also after [`within`](Self::within). Its other messages wait without a try.
     ///
-    /// By default one job may take all [places](Self::concurrency). Other processes and the worker do not
+    /// By default one job may take all [slots](Self::concurrency). Other processes and the worker do not
     /// count.
     ///
     /// ```no_run

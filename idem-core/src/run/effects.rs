@@ -266,8 +266,8 @@ impl Run {
         }
     }
 
-    /// Gives up a call whose start record was not committed, or was committed too late. `first` says that no
-    /// earlier run has begun the effect. Returns the error for the work.
+    /// Gives up a call whose start record was not committed, or was committed too late. `first` says that
+    /// this call would have opened the effect. Returns the error for the work.
     async fn abandon_call(&self, progress: &mut Progress, name: &str, first: bool, error: Error) -> Error {
         if first {
             progress.journal.not_called(name);

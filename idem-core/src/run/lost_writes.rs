@@ -23,8 +23,9 @@ impl Run {
         self.treats_calls_as_repeats.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether a start record of this effect may be lost, so that the effect is in doubt unless the
-    /// journal has a reliable entry for it. Only at-most-once effects are unsafe to repeat.
+    /// Returns whether a start record of this effect may be lost. The effect is then in doubt, unless its
+    /// entry in the journal is open, has a result, or is known not to be done. Only at-most-once effects are
+    /// unsafe to repeat.
     pub(super) fn may_lack_start_record(&self, effect: Effect) -> bool {
         effect == Effect::at_most_once() && self.may_lack_writes.load(Ordering::Relaxed)
     }
@@ -45,7 +46,7 @@ impl Run {
             progress.journal.doubt_uncalled(label.name);
         }
         progress.objection = Some(Objection::OpenEffect);
-        // If this write fails, the next retry finds no entry either.
+        // If this write fails, the next retry finds no entry either, and puts the effect in doubt again.
         let _ = self.commit_pending(progress).await;
         let message = "an earlier attempt may have done the effect, and its start record may be lost; nothing was called";
         Error::new(ErrorKind::EffectUnknown, message).reported()

@@ -45,8 +45,8 @@ where
 /// owner counts its lease from that time.
 ///
 /// After `Unavailable`, the claim is repeated only if an earlier attempt may have happened. Otherwise a retry
-/// of the client is cheaper than an open connection. `is_own` says that this caller already had the claim, so
-/// an earlier attempt has happened.
+/// of the client is cheaper than an open connection. `is_own` says that this caller has sent the claim
+/// before, so an earlier attempt may have happened.
 ///
 /// # Errors
 /// The errors of [`retry_until_known`].

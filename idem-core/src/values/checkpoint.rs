@@ -29,8 +29,8 @@ pub struct RecoveryPoint {
     prefix: Option<Arc<(Prefix, OnceLock<Bytes>)>>,
     needs_sync: bool,
     keeps_doubt: bool,
-    /// The operation has done nothing so far. The journal sets this flag, so that sealing a long journal need
-    /// not decode it.
+    /// The operation has done nothing so far. The journal sets this flag, so that encrypting a long journal
+    /// need not decode it.
     pub(crate) is_nothing_done: bool,
 }
 
@@ -128,7 +128,7 @@ impl RecoveryPoint {
     }
 
     /// Returns whether the write has to be on the disk and on synchronous standbys before it is confirmed.
-    /// Otherwise it has to get there with the next write that does, and soon without one. Not a stable
+    /// Otherwise it has to get there with the next such write, or soon if none follows. Not a stable
     /// interface.
     #[doc(hidden)]
     pub fn needs_sync(&self) -> bool {
@@ -139,8 +139,8 @@ impl RecoveryPoint {
         Self { keeps_doubt, ..self }
     }
 
-    /// Returns whether a decision with this point only adds a note, so that the record may never be repeated.
-    /// If a store ignores this, a second write restores the doubt. Not a stable interface.
+    /// Returns whether a decision with this point only notes a stop or a retry, so that the operation stays
+    /// in doubt. If a store ignores this, a second write restores the doubt. Not a stable interface.
     #[doc(hidden)]
     pub fn keeps_doubt(&self) -> bool {
         self.keeps_doubt

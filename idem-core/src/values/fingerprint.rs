@@ -88,8 +88,8 @@ impl Fingerprints {
         Self { current, older: Vec::new() }
     }
 
-    /// Also accepts records with this fingerprint. Use it for an older version of the rules, and for an older
-    /// pepper or an older rule of your own.
+    /// Also accepts records with this fingerprint. Use it for an older version of the rules, an older rule of
+    /// your own, or an older pepper, which is a secret that is mixed into the hash.
     #[must_use]
     pub fn accept(mut self, older: Fingerprint) -> Self {
         if !self.accepts(older) {
