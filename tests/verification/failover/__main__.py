@@ -1,6 +1,6 @@
 """Promotes standbys under a running service, and counts what was lost or done twice.
 
-Only counts decide the result. Times are printed. docs/design/verification.md describes the method.
+Only counts decide the result. Times are printed. tests/verification/README.md has the method.
 """
 
 import argparse

@@ -1,6 +1,6 @@
 """Lets a service live beside its application, and counts charges, orders, errors and resources.
 
-docs/design/verification.md describes the method. Postgres is the server of IDEM_TEST_POSTGRES_URL, with
+tests/verification/README.md has the method. Postgres is the server of IDEM_TEST_POSTGRES_URL, with
 `fsync` on and nothing else in it. Needs Linux.
 """
 
