@@ -20,7 +20,7 @@ impl PostgresStore {
 
     /// Sends every statement as behind a pooler that does not track names.
     pub fn without_names(&self) {
-        self.connections.without_names();
+        self.connections.disable_named_statements();
     }
 
     /// Sends the statements for Citus to a database without it.

@@ -1,4 +1,4 @@
-//! The outbox as a relay sees it.
+//! Implements `OutboxStore`: the calls with which a relay claims messages and records their results.
 
 mod backlog;
 mod claim;
@@ -26,6 +26,7 @@ use crate::{
 };
 use claim::PassCursor;
 
+/// The name of these calls in errors.
 const RELAY: &str = "relay";
 
 #[async_trait]
@@ -81,13 +82,15 @@ impl OutboxStore for Unencrypted {
     }
 
     async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(Statement::OutboxDelete, Kind::DiscardMessages, ids).await
+        self.change_messages(Statement::OutboxDelete, Kind::DiscardMessages, ids).await
     }
 
     idem_core::__forward!(self, self.0 => outbox_depth dead_letters emit_again retry_dead_letters
         discard_dead_letters);
 }
 
+/// Sends a statement about the messages `ids` of the claim `token`. Returns the column `settled`: the number
+/// of these messages that the claim still had.
 async fn update_claimed(
     store: &PostgresStore,
     statement: Statement,

@@ -1,4 +1,5 @@
-//! Converts rows. A row that no store could have written is corrupt.
+//! Decodes the rows of Postgres into records, claims and decisions. A row that no store could have written is
+//! corrupt.
 
 pub(crate) mod claim;
 
@@ -44,7 +45,11 @@ impl Columns<'_> {
     }
 
     /// Reads a name and its data, which are null together.
-    fn named(&self, name: &'static str, data: &'static str) -> Result<Option<(String, Vec<u8>)>, StoreError> {
+    fn name_and_data(
+        &self,
+        name: &'static str,
+        data: &'static str,
+    ) -> Result<Option<(String, Vec<u8>)>, StoreError> {
         match (self.value(name)?, self.value(data)?) {
             (None, None) => Ok(None),
             (Some(name), Some(data)) => Ok(Some((name, data))),
@@ -53,13 +58,17 @@ impl Columns<'_> {
     }
 
     fn point(&self) -> Result<Option<RecoveryPoint>, StoreError> {
-        let Some((name, data)) = self.named("recovery_point", "recovery_data")? else { return Ok(None) };
+        let Some((name, data)) = self.name_and_data("recovery_point", "recovery_data")? else {
+            return Ok(None);
+        };
         let point = RecoveryPoint::new(self.count("checkpoint")?, name, data);
         point.map(Some).map_err(|error| self.corrupt("recovery_point").with_source(error))
     }
 
     fn request(&self) -> Result<Option<StoredRequest>, StoreError> {
-        let Some((route, data)) = self.named("request_route", "request_data")? else { return Ok(None) };
+        let Some((route, data)) = self.name_and_data("request_route", "request_data")? else {
+            return Ok(None);
+        };
         StoredRequest::new(route, data).map(Some).map_err(|error| self.corrupt("request").with_source(error))
     }
 

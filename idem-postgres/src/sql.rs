@@ -1,6 +1,8 @@
 //! The catalogue of all statements about keys, messages and events. Callers name a [`Statement`]. The
 //! statements of batches begin with `GroupOf`: `Seeks` are claims and reads, `Marks` are checkpoints, and
-//! `Ends` are completions.
+//! `Ends` are completions. `Look` reads the outcome that a claim would get, `Take` takes an operation over,
+//! `Wipe` replaces an expired record, `Entomb` writes tombstones, and `Place` reads the name and the time of
+//! the database.
 //!
 //! `rules.rs` has each rule once. `texts.rs` and `citus.rs` say how each statement is built from the rules,
 //! and no finished text is edited. `tests/statements.sql` shows the results.
@@ -81,7 +83,7 @@ statements! {
 }
 
 impl Statement {
-    /// The form of `fast.rs` that is tried first.
+    /// The simpler statement for the common case, which is tried first, if there is one.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few statements have one")]
     fn fast(self) -> Option<Self> {
         match self {

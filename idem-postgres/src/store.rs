@@ -42,12 +42,13 @@ pub struct PostgresStore {
     pub(crate) keyring: Option<Keyring>,
 }
 
-/// What the store knows about its table of parts.
+/// What the store knows about the table that holds the parts of long recovery points.
 #[derive(Default)]
 pub(crate) struct Parts {
+    /// The table exists, and this role has the rights to use it.
     pub(crate) is_usable: AtomicBool,
     /// The last long point was written whole, because the table or a right on it was missing.
-    pub(crate) is_missed: AtomicBool,
+    pub(crate) is_missing: AtomicBool,
 }
 
 impl PostgresStore {

@@ -1,4 +1,5 @@
-//! What `check` asks of a cluster.
+//! Checks that a Citus cluster has the tables in the right placement, and commits atomically and durably. A
+//! *worker* here is a Citus node that holds shards.
 
 use idem_core::error::{StoreError, StoreErrorKind};
 use sqlx::Connection as _;
@@ -31,7 +32,8 @@ SELECT ARRAY(
                                   WHERE current_setting(s) = 'off'$$), string_to_table(result, ' ') setting
     WHERE success AND NOT (setting = 'fsync' AND $2)) AS lossy";
 
-/// Why a store, of whose tables Citus has at least one, must not be used.
+/// Returns why the store must not be used, if there is a reason. Call it if Citus has at least one of its
+/// tables.
 pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, StoreError> {
     if let Some(reason) = store.lacks_citus(Kind::Check).await? {
         return Ok(Some(reason));
@@ -48,7 +50,7 @@ pub(crate) async fn refusal(store: &PostgresStore) -> Result<Option<String>, Sto
         )));
     }
     if store.connections.citus().distribution() != Some(by) {
-        // A new connection tells the store.
+        // The store learns of the distribution from a new connection.
         drop(store.connections.connect().await.map_err(|failure| failure.into_error("check"))?.close().await);
     }
     let rows = store

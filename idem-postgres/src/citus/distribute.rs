@@ -14,7 +14,7 @@ use crate::{
 };
 
 const CALL: &str = "distribute";
-/// Between two attempts, which together take about a minute.
+/// The pause between two attempts, which together take about a minute.
 const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
 
@@ -68,6 +68,7 @@ impl PostgresStore {
         Ok(format!("{}{script}COMMIT;\n", migration.strip_suffix("COMMIT;\n").unwrap_or("BEGIN;\n")))
     }
 
+    /// Returns the script that distributes the remaining tables, or `None` if none remains.
     async fn pending(&self, by: Distribution) -> Result<Option<String>, StoreError> {
         let refused = |reason| Err(StoreError::new(StoreErrorKind::Invalid, CALL).because(reason));
         if let Some(reason) = self.lacks_citus(Kind::Distribute).await? {
@@ -80,7 +81,8 @@ impl PostgresStore {
         }
     }
 
-    /// Tables with a single shard came with Citus 12, and so did this catalog.
+    /// Returns the reason for a refusal if the server lacks Citus 12. Tables with a single shard came with
+    /// that version, and so did the catalog `pg_dist_schema`.
     pub(super) async fn lacks_citus(&self, kind: Kind) -> Result<Option<String>, StoreError> {
         let sql = "SELECT WHERE to_regclass('pg_catalog.pg_dist_schema') IS NOT NULL";
         let rows = self.call(kind).inspect(sql, |query| query).await?;

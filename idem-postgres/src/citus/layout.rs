@@ -97,7 +97,7 @@ impl<'a> Layout<'a> {
         if suffix.is_empty() { self.settings.qualified() } else { self.settings.beside(suffix) }
     }
 
-    /// The column of the keys, or the usual one if they have none.
+    /// The column by which the keys are distributed, or the scope if they are not distributed by key.
     pub(super) fn distribution(&self) -> Distribution {
         let is_by_key = self.placement("") == Some(&Placement::Keys.name(Distribution::Key));
         if is_by_key { Distribution::Key } else { Distribution::Scope }

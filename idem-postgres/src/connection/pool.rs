@@ -36,7 +36,7 @@ use crate::{
 use checkout::Checkout;
 use opening::Opener;
 use own::OwnConnection;
-use size::usual;
+use size::base_size;
 
 /// The connections that only this store uses, and the statements that it sends. Each connection takes a slot
 /// of the application's pool.
@@ -67,7 +67,7 @@ struct State {
     opening: usize,
     /// The number of connections whose callers have given up, and whose backends may wait for a standby.
     abandoned: usize,
-    /// The moment at which an additional connection last gave its slot back.
+    /// The moment at which an additional connection, one above the base size, last gave its slot back.
     last_returned: Option<Instant>,
     /// The moment at which a call last waited long. While this field is set, a task closes the additional
     /// connections in time.
@@ -88,7 +88,8 @@ impl Connections {
         let opener = Opener::new(pool, settings);
         let backpressure_after = opener.server.reply_timeout().min(Duration::from_secs(1));
         let pool_size = usize::try_from(pool.options().get_max_connections()).unwrap_or(usize::MAX);
-        let slots_for_transactions = |has_batches| pool_size.saturating_sub(usual(pool_size, has_batches));
+        let slots_for_transactions =
+            |has_batches| pool_size.saturating_sub(base_size(pool_size, has_batches));
         let bulkhead = Bulkhead::new(slots_for_transactions(true), slots_for_transactions(false));
         let shared = Arc::new(Shared {
             job_commits: JobCommits::default(),
@@ -127,7 +128,7 @@ impl Connections {
             return true;
         }
         let state = shared.state();
-        let is_next = state.waiting.is_empty() && (state.opening > 0 || state.open < shared.usual());
+        let is_next = state.waiting.is_empty() && (state.opening > 0 || state.open < shared.base_size());
         state.idle.is_empty() && !is_next
     }
 
@@ -154,8 +155,9 @@ impl Connections {
         &self.0.opener.citus
     }
 
+    /// Makes the store behave as behind a pooler that does not track prepared statements.
     #[cfg(feature = "__test")]
-    pub(crate) fn without_names(&self) {
+    pub(crate) fn disable_named_statements(&self) {
         self.0.opener.is_pooled.store(true, Ordering::Relaxed);
         self.0.opener.has_named_statements.store(false, Ordering::Relaxed);
     }
@@ -196,6 +198,7 @@ impl Connections {
     /// Opens a connection to learn which server is the primary, if commits need the confirmation of a standby
     /// and no primary is known yet.
     pub(crate) async fn learn_primary(&self) -> Result<(), Failure> {
+        // `started` is the start time of the known primary, or 0 if no connection has reached one.
         if self.server().standby.is_synchronous() && self.server().started() == 0 {
             drop(self.connect().await?);
         }

@@ -29,9 +29,10 @@ use crate::{
 /// A sweep flags the operations that are in progress for longer than this. Most operations end before,
 /// without a further write.
 const LATE_AFTER: Duration = Duration::from_mins(1);
-/// The records that one statement reads to find them, and the number of statements in one sweep.
-const STEP: i64 = 10_000;
-const STEPS: usize = 1000;
+/// The number of records that one statement reads to find such operations.
+const FLAG_BATCH_SIZE: i64 = 10_000;
+/// The maximum number of such statements in one sweep.
+const MAX_FLAG_BATCHES: usize = 1000;
 
 #[async_trait]
 impl Admin for Unencrypted {
@@ -109,8 +110,8 @@ impl Admin for Unencrypted {
             Decision::Resume(point) => ("in_progress", None, Some(point)),
         };
         // Every attempt of this call uses the same id, so that a repeated statement writes the same.
-        let fresh = Uuid::from_bytes(AttemptId::random().to_bytes());
-        let wait = self.settings.lock_timeout_for(None);
+        let attempt = Uuid::from_bytes(AttemptId::random().to_bytes());
+        let lock_timeout = self.settings.lock_timeout_for(None);
         let (statement, split) = match point {
             Some(point) if self.splits(Kind::Resolve, point).await? => {
                 (Statement::ResolveParts, Some(Split::whole(point)))
@@ -119,10 +120,10 @@ impl Admin for Unencrypted {
         };
         let data = split.as_ref().map(|split| &*split.head).or(point.map(|point| &**point.data()));
         let written = self.verdict(Kind::Resolve, statement, |query| {
-            let query = fenced(query, &seen.id, seen.fence(), &wait)
+            let query = fenced(query, &seen.id, seen.fence(), &lock_timeout)
                 .bind(bigint(seen.version))
                 .bind(status)
-                .bind(fresh)
+                .bind(attempt)
                 .bind(micros(retention))
                 .bind(response.map(|it| i16::try_from(it.status()).unwrap_or(i16::MAX)))
                 .bind(response.map(|it| it.encode_headers().to_vec()))
@@ -146,7 +147,7 @@ impl Admin for Unencrypted {
 
     async fn drop_answers(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
         check_span("drop_answers", "age", older_than)?;
-        self.drop_old(older_than, limit).await
+        self.drop_old_responses(older_than, limit).await
     }
 
     /// Needs the privilege `DELETE` on the table of decisions.
@@ -175,13 +176,14 @@ impl Admin for Unencrypted {
     }
 }
 
-/// Flags the operations that take long. Several steps may be needed after a rush, or after a time without
-/// sweeps.
+/// Flags the operations that take long. Several batches may be needed after a burst of requests, or after a
+/// time without sweeps.
 async fn flag_late(store: &PostgresStore) -> Result<(), StoreError> {
     let late_after = LATE_AFTER + store.settings.lock_timeout;
-    for _ in 0..STEPS {
+    for _ in 0..MAX_FLAG_BATCHES {
         let call = store.call(Kind::Sweep);
-        let rows = call.fetch(Statement::Flag, |query| query.bind(STEP).bind(micros(late_after))).await?;
+        let rows =
+            call.fetch(Statement::Flag, |query| query.bind(FLAG_BATCH_SIZE).bind(micros(late_after))).await?;
         let there_are_more = rows.first().map(|row| Columns::of(row, "sweep").value("there_are_more"));
         if there_are_more.transpose()? != Some(true) {
             break;

@@ -30,31 +30,31 @@ pub(crate) async fn claim(
     priority: Priority,
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let (call, bound) = (store.call(Kind::Claim).with_priority(priority, since), Values::of(store, request));
+    let (call, values) = (store.call(Kind::Claim).with_priority(priority, since), Values::of(store, request));
     let (name, start_record) = (request.id.name(), StartRecord::of(&store.connections, request));
     let bind = |query| {
-        bound
-            .stored_request(bound.first(query))
+        values
+            .bind_stored_request(values.bind_claim(query))
             .bind(&name)
             .bind(start_record.name())
             .bind(start_record.data())
             .bind(start_record.window)
     };
     for _ in 0..ATTEMPTS {
-        let judged = match call.send(Statement::Claim, bind).await {
-            Ok(rows) => first(&rows, request)?,
+        let found = match call.send(Statement::Claim, bind).await {
+            Ok(rows) => read_found(&rows, request)?,
             Err(failure) if failure.is_transient() => Found::Again,
             // Another insert of this key or a long transaction on its row is under way. Read the row without
             // waiting.
-            Err(Failure::Locked(error)) => match first(&bound.look(&call).await?, request)? {
+            Err(Failure::Locked(error)) => match read_found(&values.look(&call).await?, request)? {
                 Found::Outcome(outcome) => Found::Outcome(outcome),
                 Found::Write(..) | Found::Again => return Err(Failure::Locked(error).into_error("claim")),
             },
             Err(failure) => return Err(failure.into_error("claim")),
         };
-        let outcome = match judged {
+        let outcome = match found {
             Found::Outcome(outcome) => Some(outcome),
-            Found::Write(write, seen) => bound.write(store, &call, write, seen).await?,
+            Found::Write(write, seen) => values.write(store, &call, write, seen).await?,
             Found::Again => None,
         };
         match outcome {
@@ -73,15 +73,15 @@ pub(crate) async fn under_overload(
     since: Instant,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
     let rows = Values::of(store, request).look(&store.call(Kind::Claim)).await?;
-    match first(&rows, request)? {
+    match read_found(&rows, request)? {
         Found::Outcome(outcome) => Ok(Some(outcome)),
         Found::Write(Write::Reissue, _) => {
             claim(store, request, Priority::Completion, Instant::now()).await.map(Some)
         }
         Found::Write(..) | Found::Again => {
             let refused = |why| StoreError::new(StoreErrorKind::Unavailable, "claim").because(why);
-            // An operation that is resumed may have charged, and its transaction shows whether its scope and
-            // route work again.
+            // A resumed operation skips this admission, because it may have charged already, and because its
+            // transaction shows whether its scope and route work again.
             if !rows.first().is_some_and(is_resumed) {
                 let deadline = since + store.connections.queue_timeout(Priority::NewClaim);
                 store.connections.overload().admit(request, deadline).await.map_err(refused)?;
@@ -90,7 +90,7 @@ pub(crate) async fn under_overload(
                 .connections
                 .overload()
                 .store_breaker
-                .admit(Box::pin(FencedTx::trial(store)))
+                .admit(Box::pin(FencedTx::probe(store)))
                 .await
                 .map(|()| None)
                 .map_err(|failure| {
@@ -108,13 +108,14 @@ pub(crate) async fn look(
     request: &ClaimRequest,
 ) -> Result<Option<ClaimOutcome>, StoreError> {
     let rows = Values::of(store, request).look(&store.call(Kind::Look)).await?;
-    Ok(match first(&rows, request)? {
+    Ok(match read_found(&rows, request)? {
         Found::Outcome(outcome) => Some(outcome),
         Found::Write(..) | Found::Again => None,
     })
 }
 
-fn first(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
+/// Decodes the result of the first statement. Without a row, the claim has to start again.
+fn read_found(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
     rows.first()
         .map_or(Ok(Found::Again), |row| judge(row, &request.id, request.mark.as_ref().map(|it| &it.0)))
 }
@@ -132,27 +133,30 @@ impl<'a> Values<'a> {
         Self { request, fingerprints, lock_timeout: store.settings.lock_timeout_for(Some(request.lease)) }
     }
 
-    fn named<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+    fn bind_key_and_attempt<'q>(&self, query: Bound<'q>) -> Bound<'q> {
         let ClaimRequest { id, attempt, .. } = self.request;
         query.bind(id.scope().as_str()).bind(id.key().as_str()).bind(Uuid::from_bytes(attempt.to_bytes()))
     }
 
-    fn first<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+    /// Binds `$1` to `$8`, which the statements `Claim` and `Look` share.
+    fn bind_claim<'q>(&self, query: Bound<'q>) -> Bound<'q> {
         let ClaimRequest { fingerprints, lease, retention, .. } = self.request;
-        let query = self.named(query).bind(fingerprints.current().to_bytes()).bind(&self.fingerprints);
+        let query =
+            self.bind_key_and_attempt(query).bind(fingerprints.current().to_bytes()).bind(&self.fingerprints);
         query.bind(micros(*lease)).bind(micros(*retention)).bind(&self.lock_timeout)
     }
 
     /// Binds the stored request, for statements that begin an operation.
-    fn stored_request<'q>(&self, query: Bound<'q>) -> Bound<'q> {
+    fn bind_stored_request<'q>(&self, query: Bound<'q>) -> Bound<'q> {
         let stored_request = self.request.request.as_ref();
         query
             .bind(stored_request.map(StoredRequest::route))
             .bind(stored_request.map(|stored_request| &stored_request.data()[..]))
     }
 
+    /// Reads and classifies the record, without a write and without a wait for its lock.
     async fn look(&self, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
-        call.fetch(Statement::Look, |query| self.first(query)).await
+        call.fetch(Statement::Look, |query| self.bind_claim(query)).await
     }
 
     /// Writes the row if it still has the fence that was seen. Returns `None` if the row has changed.
@@ -171,7 +175,7 @@ impl<'a> Values<'a> {
         };
         let sent = call
             .send(statement, |query| {
-                let query = self.named(query);
+                let query = self.bind_key_and_attempt(query);
                 let query = match write {
                     Write::Wipe => query
                         .bind(fingerprints.current().to_bytes())
@@ -184,7 +188,7 @@ impl<'a> Values<'a> {
                     .bind(Uuid::from_bytes(seen.operation.to_bytes()))
                     .bind(bigint(seen.token));
                 match write {
-                    Write::Wipe => self.stored_request(query),
+                    Write::Wipe => self.bind_stored_request(query),
                     Write::Reissue | Write::Take => query,
                 }
             })

@@ -1,4 +1,4 @@
-//! Reads and adds the rows of all tables, for a copy.
+//! Exports and imports the rows of all tables, to copy one store into another.
 
 use std::time::SystemTime;
 
@@ -27,11 +27,11 @@ fn no_table(kind: Kind) -> StoreError {
 #[expect(clippy::wildcard_enum_match_arm, reason = "the enums are open")]
 impl PostgresStore {
     pub(super) async fn export(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
-        let (kind, (one, two)) = (Kind::ExportRows, after.map_or(("", ""), Row::key));
+        let (kind, (first_column, second_column)) = (Kind::ExportRows, after.map_or(("", ""), Row::key));
         let last = after.and_then(|row| if let Row::Message(it) = row { Some(it) } else { None });
         let (call, [limit, bytes]) =
             (self.call(kind), [Row::PAGE, Row::PAGE_BYTES].map(|it| bigint(it as u64)));
-        let by_key = |query: Bound<'static>| query.bind(one).bind(two).bind(limit);
+        let by_key = |query: Bound<'static>| query.bind(first_column).bind(second_column).bind(limit);
         let rows = match table {
             Table::Records => call.fetch(Statement::ExportRecords, |query| by_key(query).bind(bytes)).await?,
             Table::Decisions => call.fetch(Statement::ExportDecided, by_key).await?,

@@ -17,7 +17,8 @@ use crate::{
     store::PostgresStore,
 };
 
-/// A scope with fewer records is read as a whole. In a larger one, its records are near each other in time.
+/// A scope with fewer records is read as a whole. The records of a larger scope are dense enough to be found
+/// through the index on the creation time.
 const SMALL_SCOPE: i64 = 10_000;
 
 fn columns(row: &PgRow) -> Columns<'_> {
@@ -66,7 +67,7 @@ impl PostgresStore {
                 return Ok((Statement::ListInScope, None));
             }
         }
-        // The generic plan may sort all that it reads, so even a list without a filter needs its end.
+        // The generic plan may sort all that it reads, so even a list without a filter needs a bound in time.
         let records = if filter.is_selective() { Filter::WINDOW } else { filter.limit };
         let bind = |query: Bound<'static>| {
             query.bind(stamp(filter.since)).bind(stamp(filter.before.0)).bind(i64::from(records))

@@ -1,5 +1,5 @@
-//! Long recovery points. Their start is appended to a table of parts, so a checkpoint writes only what is
-//! new.
+//! Stores long recovery points in *parts*. The beginning of such a point, which later checkpoints do not
+//! change, is appended to a table of parts, so a checkpoint writes only what is new.
 //!
 //! The record's `recovery_data` then has a header and the rest. The header is [`MAGIC`], the fencing token of
 //! the writer, and the length of all parts, as big-endian `u64`s. Code that knows no parts finds it corrupt,
@@ -51,8 +51,8 @@ impl Split {
         needs_parts(point).then(|| Self::whole(point))
     }
 
-    /// Puts all data into one part. A digest stands for the token: so nothing is appended to the part, and
-    /// two writes have the same head only if they have the same data.
+    /// Puts all data into one part. The header has a digest of the data in place of the fencing token. So
+    /// nothing is appended to the part, and two writes have the same head only if they have the same data.
     pub(crate) fn whole(point: &RecoveryPoint) -> Self {
         let digest = Sha256::digest(point.data()).first_chunk().map_or(0, |first| u64::from_be_bytes(*first));
         Self { head: header(digest | (1 << 63), point.data().len()), part: point.data().clone(), after: None }
@@ -82,13 +82,14 @@ impl PostgresStore {
         rows.first().map_or(Ok(false), |row| Columns::of(row, kind.label()).value("allowed"))
     }
 
-    /// The migration may come while this process runs, so only a yes is remembered.
+    /// Returns whether this role can use the table of parts. The migration that creates the table may come
+    /// while this process runs, so only a yes is remembered.
     pub(crate) async fn has_parts(&self, kind: Kind) -> Result<bool, StoreError> {
         if !self.parts.is_usable.load(Relaxed)
             && self.parts_allow(kind, &["SELECT", "INSERT", "DELETE"]).await?
         {
             self.parts.is_usable.store(true, Relaxed);
-            self.parts.is_missed.store(false, Relaxed);
+            self.parts.is_missing.store(false, Relaxed);
         }
         Ok(self.parts.is_usable.load(Relaxed))
     }
@@ -99,7 +100,7 @@ impl PostgresStore {
             return Ok(false);
         }
         let has_parts = Box::pin(self.has_parts(kind)).await?;
-        if !self.parts.is_missed.swap(!has_parts, Relaxed) && !has_parts {
+        if !self.parts.is_missing.swap(!has_parts, Relaxed) && !has_parts {
             warn!(
                 table = self.settings.beside("part"),
                 "long journals are slow and limited to 1 MiB: migrate, and grant SELECT, INSERT and DELETE on this table"

@@ -117,6 +117,7 @@ impl PostgresStore {
         Search::search(self, wanted).await
     }
 
+    /// Completes each long recovery point with its parts, and leaves out the records that are gone by then.
     pub(super) async fn with_parts(&self, found: Vec<Record>) -> Result<Vec<Record>, StoreError> {
         let mut records = Vec::new();
         for record in found {

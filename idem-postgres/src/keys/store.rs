@@ -96,7 +96,7 @@ impl KeyStore for Unencrypted {
     async fn ended(&self, _claim: &Claim) {}
 
     async fn key_status(&self, id: &KeyId) -> Result<KeyStatus, StoreError> {
-        let read = self.read_now(Kind::KeyStatus, id).await?;
+        let read = self.read_with_time(Kind::KeyStatus, id).await?;
         Ok(read.map_or(KeyStatus::Unknown, |(record, now)| state::status(Some(&record), now)))
     }
 
@@ -106,7 +106,7 @@ impl KeyStore for Unencrypted {
     }
 
     fn max_recovery_data(&self) -> usize {
-        if self.parts.is_missed.load(Relaxed) {
+        if self.parts.is_missing.load(Relaxed) {
             RecoveryPoint::MAX_DATA
         } else {
             RecoveryPoint::MAX_LONG_DATA

@@ -19,18 +19,18 @@ use crate::{
 };
 
 /// The records of a scope that one statement erases.
-const AT_ONCE: i64 = 1000;
+const ERASE_PAGE_SIZE: i64 = 1000;
 
 /// The records that [`Statement::Entomb`] replaces if they have not changed, as its arrays.
 #[derive(Default)]
-struct Seen {
+struct SeenVersions {
     scopes: Vec<String>,
     keys: Vec<String>,
     operations: Vec<Uuid>,
     versions: Vec<i64>,
 }
 
-impl Seen {
+impl SeenVersions {
     fn of(record: &Record) -> Self {
         Self {
             scopes: vec![record.id.scope().as_str().to_owned()],
@@ -62,7 +62,7 @@ fn kept_changing(kind: Kind) -> StoreError {
 
 impl PostgresStore {
     /// Reads a record with all that its status depends on, and the server's time.
-    pub(super) async fn read_now(
+    pub(super) async fn read_with_time(
         &self,
         kind: Kind,
         id: &KeyId,
@@ -79,14 +79,15 @@ impl PostgresStore {
     pub(super) async fn cancel(&self, id: &KeyId, retention: Duration) -> Result<KeyStatus, StoreError> {
         let (kind, response) = (Kind::CancelKey, StoredResponse::cancelled());
         for _ in 0..ATTEMPTS {
-            let is_written = if let Some((record, now)) = self.read_now(kind, id).await? {
+            let is_written = if let Some((record, now)) = self.read_with_time(kind, id).await? {
                 let status = state::status(Some(&record), now);
                 if status != KeyStatus::Unknown {
                     return Ok(status);
                 }
                 let times = [now, record.expires_at.max(now + retention)].map(Some);
                 let has_parts = self.has_parts(kind).await?;
-                self.write_tombstones(kind, has_parts, &Seen::of(&record), &response, times).await? > 0
+                self.write_tombstones(kind, has_parts, &SeenVersions::of(&record), &response, times).await?
+                    > 0
             } else {
                 let bind = |query: Bound<'static>| {
                     let query = query.bind(id.scope().as_str()).bind(id.key().as_str());
@@ -101,7 +102,11 @@ impl PostgresStore {
         Err(kept_changing(kind))
     }
 
-    pub(super) async fn drop_old(&self, older_than: Duration, limit: u32) -> Result<u64, StoreError> {
+    pub(super) async fn drop_old_responses(
+        &self,
+        older_than: Duration,
+        limit: u32,
+    ) -> Result<u64, StoreError> {
         let kind = Kind::DropAnswers;
         let bind = |query: Bound<'static>| query.bind(micros(older_than)).bind(i64::from(limit));
         let rows = self.call(kind).fetch(Statement::OldAnswers, bind).await?;
@@ -110,24 +115,24 @@ impl PostgresStore {
             .await
     }
 
-    /// Applies `state::tombstone` to listed records, or `state::dropped` if they are listed for their age.
-    /// Only failed records are read in full. One that may have done something, or is damaged, gets the
-    /// response `of_failure`.
+    /// Replaces the listed records by tombstones, as `state::tombstone` does, or as `state::dropped` does if
+    /// they are listed for their age. Only failed records are read in full. A failed record that may have
+    /// done something, or is damaged, gets `unfinished_response`.
     async fn replace_content(
         &self,
         kind: Kind,
         has_parts: bool,
         rows: Vec<&PgRow>,
-        of_failure: StoredResponse,
+        unfinished_response: StoredResponse,
     ) -> Result<u64, StoreError> {
-        let [mut done, mut unfinished, mut not_done] = <[Seen; 3]>::default();
+        let [mut done, mut unfinished, mut not_done] = <[SeenVersions; 3]>::default();
         let mut frees_at = None;
         for row in rows.into_iter().map(|row| Columns::of(row, kind.label())) {
             if row.value::<&str>("status")? != "failed" {
                 done.add(&row)?;
                 continue;
             }
-            match async { self.read_now(kind, &row.id()?).await }.await {
+            match async { self.read_with_time(kind, &row.id()?).await }.await {
                 Ok(Some((record, now))) if state::status(Some(&record), now) == KeyStatus::Unknown => {
                     frees_at = (kind == Kind::DropAnswers).then_some(now);
                     not_done.add(&row)?;
@@ -139,7 +144,7 @@ impl PostgresStore {
         let mut replaced = 0;
         for (seen, response, expires_at) in [
             (done, StoredResponse::expired(), None),
-            (unfinished, of_failure, None),
+            (unfinished, unfinished_response, None),
             (not_done, StoredResponse::cancelled(), frees_at),
         ] {
             replaced += self.write_tombstones(kind, has_parts, &seen, &response, [None, expires_at]).await?;
@@ -174,9 +179,9 @@ impl PostgresStore {
                 "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
             );
         }
-        // The samples are replaced even if nothing was found: an earlier call may have stopped here, or a
-        // sweep may have left samples.
-        self.replace_samples(has_parts).await;
+        // The values that `pg_stats` has sampled are replaced even if nothing was found: an earlier call may
+        // have stopped here, or a sweep may have deleted records whose values are still there.
+        self.refresh_statistics(has_parts).await;
         Ok(erased)
     }
 
@@ -187,15 +192,15 @@ impl PostgresStore {
         dry_run: bool,
         erased: &mut Erased,
     ) -> Result<(), StoreError> {
-        const READ: i64 = 5_000;
-        const DELETED: usize = 1_000;
+        const READ_PAGE_SIZE: i64 = 5_000;
+        const DELETE_BATCH_SIZE: usize = 1_000;
         let kind = Kind::EraseScope;
         operations.sort_unstable();
         let mut next = (!operations.is_empty()).then_some(Uuid::nil());
         while let Some(from) = next.take() {
             let rows = self
                 .call(kind)
-                .fetch(Statement::EmittedMessages, |query| query.bind(from).bind(READ))
+                .fetch(Statement::EmittedMessages, |query| query.bind(from).bind(READ_PAGE_SIZE))
                 .await?;
             let mut published = Vec::new();
             for row in rows.iter().map(|row| Columns::of(row, kind.label())) {
@@ -213,7 +218,7 @@ impl PostgresStore {
                     erased.unpublished += 1;
                 }
             }
-            for ids in published.chunks(DELETED) {
+            for ids in published.chunks(DELETE_BATCH_SIZE) {
                 let mut deleted = ids.len() as u64;
                 if !dry_run {
                     let rows =
@@ -230,7 +235,7 @@ impl PostgresStore {
 
     /// Takes erased content out of `pg_stats`, under a lock that stops no read or write. The server skips a
     /// table that is locked or belongs to another role with a warning, which sqlx logs.
-    async fn replace_samples(&self, has_parts: bool) {
+    async fn refresh_statistics(&self, has_parts: bool) {
         let beside = ["decision", "outbox"].into_iter().chain(has_parts.then_some("part"));
         for table in beside.map(|suffix| self.settings.beside(suffix)).chain([self.settings.qualified()]) {
             let analyze = format!("ANALYZE (SKIP_LOCKED) {table}");
@@ -252,7 +257,7 @@ impl PostgresStore {
     ) -> Result<Option<String>, StoreError> {
         let kind = Kind::EraseScope;
         for _ in 0..ATTEMPTS {
-            let bind = |query: Bound<'static>| query.bind(scope.as_str()).bind(after).bind(AT_ONCE);
+            let bind = |query: Bound<'static>| query.bind(scope.as_str()).bind(after).bind(ERASE_PAGE_SIZE);
             let rows = self.call(kind).fetch(Statement::OfScope, bind).await?;
             let (mut ended, mut open) = (Vec::new(), Vec::new());
             for row in &rows {
@@ -264,11 +269,11 @@ impl PostgresStore {
                 }
             }
             let found = ended.len() as u64;
-            let of_failure = state::erased_failure(scope);
+            let unfinished_response = state::erased_failure(scope);
             let replaced = if dry_run {
                 found
             } else {
-                self.replace_content(kind, has_parts, ended, of_failure).await?
+                self.replace_content(kind, has_parts, ended, unfinished_response).await?
             };
             erased.records += replaced;
             if replaced == found {
@@ -289,7 +294,7 @@ impl PostgresStore {
         &self,
         kind: Kind,
         has_parts: bool,
-        seen: &Seen,
+        seen: &SeenVersions,
         response: &StoredResponse,
         times: [Option<SystemTime>; 2],
     ) -> Result<u64, StoreError> {

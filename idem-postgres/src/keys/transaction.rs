@@ -49,8 +49,8 @@ impl FencedTx {
         application_tx: Option<Transaction<'static, Postgres>>,
         patience: &mut Patience,
     ) -> Result<Self, StoreError> {
-        let wait = store.settings.lock_timeout_for(None);
-        let bind = |query: Bound<'static>| fenced(query, claim.id(), claim.fence(), &wait);
+        let lock_timeout = store.settings.lock_timeout_for(None);
+        let bind = |query: Bound<'static>| fenced(query, claim.id(), claim.fence(), &lock_timeout);
         let (connections, failed) = (&store.connections, |failure: Failure| failure.into_error(BEGINNING));
         let (is_begun_here, knew_role) = (application_tx.is_none(), connections.roles().is_set_by_pool());
         let ((tx, fence), permit) = if let Some(application_tx) = application_tx {
@@ -77,7 +77,8 @@ impl FencedTx {
         if let Err(error) = judge_fence(fence.value("read_committed")?, fence.value("held")?) {
             drop((tx, permit));
             let error = unless_hidden(store, claim, error).await;
-            // From now on the store changes the role that the pool has set.
+            // The store has just learnt that the pool sets a role that hides the record. The next attempt
+            // switches that role.
             if is_begun_here && !knew_role && connections.roles().is_set_by_pool() {
                 return Box::pin(Self::begin(store, claim, step, None, patience)).await;
             }
@@ -94,9 +95,10 @@ impl FencedTx {
     }
 
     /// Finds out whether a transaction can begin, with the fence of a record that cannot exist.
-    pub(crate) async fn trial(store: &PostgresStore) -> Result<(), Failure> {
-        let wait = store.settings.lock_timeout_for(None);
-        let fence = |query: Bound<'static>| query.bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&wait);
+    pub(crate) async fn probe(store: &PostgresStore) -> Result<(), Failure> {
+        let lock_timeout = store.settings.lock_timeout_for(None);
+        let fence =
+            |query: Bound<'static>| query.bind("").bind("").bind(Uuid::nil()).bind(0_i64).bind(&lock_timeout);
         let begun = timeout(
             store.settings.call_timeout,
             Tx::begin(&store.connections, Statement::Fence, false, fence),
@@ -207,6 +209,8 @@ async fn permit(
     }
 }
 
+/// Turns the result of the fence statement into an error, unless the transaction is at READ COMMITTED and the
+/// caller still holds the key.
 pub(crate) fn judge_fence(read_committed: bool, held: bool) -> Result<(), StoreError> {
     if !read_committed {
         return Err(StoreError::new(StoreErrorKind::Invalid, BEGINNING)

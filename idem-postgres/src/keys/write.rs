@@ -54,10 +54,10 @@ impl Write<'_> {
         let query = fenced(query, claim.id(), claim.fence(), &settings.lock_timeout_for(lease));
         match self {
             Self::Renew(span) | Self::Release(span) => query.bind(micros(span)),
-            Self::Checkpoint(point, repeat) => checkpointed(query, point, point.data(), repeat),
+            Self::Checkpoint(point, repeat) => bind_checkpoint(query, point, point.data(), repeat),
             Self::Part(point, repeat, start) => {
                 let split = Split::of(point, claim, start);
-                checkpointed(query, point, &split.head, repeat).bind(&*split.part).bind(&split.after)
+                bind_checkpoint(query, point, &split.head, repeat).bind(&*split.part).bind(&split.after)
             }
             Self::Complete(response, retention) => query
                 .bind(i16::try_from(response.status()).unwrap_or(i16::MAX))
@@ -67,7 +67,8 @@ impl Write<'_> {
         }
     }
 
-    /// Also binds what only the fast forms take. A completion writes the `deferred` results with it.
+    /// Like [`bind`](Self::bind), and adds the parameters that only the statements of `sql/fast.rs` take.
+    /// `deferred` has results of effects that a completion writes together with the response.
     pub(crate) fn bind_fast<'q>(
         self,
         query: Bound<'q>,
@@ -98,17 +99,18 @@ pub(crate) fn fenced<Q: Bind>(query: Q, id: &KeyId, fence: Fence, lock_timeout: 
 }
 
 /// Binds the values of a checkpoint, `$6` to `$10`.
-fn checkpointed<Q: Bind>(query: Q, point: &RecoveryPoint, data: &[u8], repeat: Repeat) -> Q {
+fn bind_checkpoint<Q: Bind>(query: Q, point: &RecoveryPoint, data: &[u8], repeat: Repeat) -> Q {
     let (name, window) = repetition(repeat);
     query.bind(bigint(point.checkpoint())).bind(point.name()).bind(data).bind(name).bind(micros(window))
 }
 
-/// A way to the server: a connection of the store, or an open transaction of any driver.
+/// Sends fenced writes: on a connection of the store, or in an open transaction of any driver.
 pub(crate) trait Writer: Send {
     /// Returns `false` if nothing was written because a part of a long point does not follow the last one.
     fn write(&mut self, write: Write<'_>) -> impl Future<Output = Result<bool, StoreError>> + Send;
 
-    /// Sends one write after the other, until one leaves no gap. The last one never does.
+    /// Tries the writes in order until one is written. A write is refused if its part of a long recovery
+    /// point does not follow the stored parts, which cannot happen to the last write.
     fn write_first(&mut self, writes: &[Write<'_>]) -> impl Future<Output = Result<(), StoreError>> + Send {
         async move {
             for &write in writes {
@@ -139,8 +141,9 @@ impl Writer for (&PostgresStore, &Claim) {
 }
 
 impl PostgresStore {
-    /// Returns the writes of a checkpoint. The next one is sent only after the verdict `gap`: a long point is
-    /// written from what is new, and else from its beginning.
+    /// Returns the alternative writes of a checkpoint. For a long recovery point, the first appends only the
+    /// new bytes. The second writes the point from its beginning, and is sent only if the new bytes do not
+    /// follow the stored parts (the verdict `gap`).
     pub(crate) async fn checkpoints<'a>(
         &self,
         point: &'a RecoveryPoint,

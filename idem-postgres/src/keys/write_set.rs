@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// How often a write set runs again after a commit that got no reply and was rolled back.
-const REPEATS: usize = 3;
+const MAX_REPEATS: usize = 3;
 
 /// Statements and messages that are committed together with the response, or not at all.
 ///
@@ -103,10 +103,11 @@ impl WriteSet {
         };
         let (claim, retention) = (Arc::clone(operation.claim()), operation.retention());
         let mut counter = MessageCounter::new(&claim, "");
-        let queues_in = messages.iter().any(Message::is_job).then(|| store.connections.clone());
+        // If a job is queued, the relays of these connections are woken after the commit.
+        let to_wake = messages.iter().any(Message::is_job).then(|| store.connections.clone());
         let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
         let (patience, sent) = (operation.patience(), Arc::new(OnceLock::new()));
-        let (mut repeats, again) = (0..REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
+        let (mut repeats, again) = (0..MAX_REPEATS, (store.clone(), patience.clone(), Arc::clone(&sent)));
         let again = move || {
             let (store, patience, sent) = again.clone();
             let writes: Arc<Writes> = repeats.next().and(sent.get().cloned())?;
@@ -117,7 +118,7 @@ impl WriteSet {
             sent.get_or_init(|| Arc::new(writes)).commit(&store, patience).await
         };
         let completed = operation.complete_or_repeat(response, commit, again).await?;
-        if let Some(connections) = queues_in {
+        if let Some(connections) = to_wake {
             connections.job_commits().wake();
         }
         Ok(completed)

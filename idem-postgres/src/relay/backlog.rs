@@ -1,10 +1,12 @@
 //! Keeps the cost of a long backlog of one order key linear.
 //!
-//! A claim looks for the first unpublished message of each key. While any transaction has an old snapshot,
-//! that search walks over all published messages. So a pass lists the backlog of a busy key once, and claims
-//! then look only from a floor on. A late commit may put a message below the floor. No listed message has to
-//! follow that message, since the listed ones were committed first. So only listed messages may be claimed
-//! with a floor.
+//! A claim looks for the first unpublished message of each order key. While any transaction has an old
+//! snapshot, that search walks over all published messages. So a pass lists the backlog of a busy key once,
+//! and later searches begin at the key's *floor*: the sequence number of the first message that is still in
+//! the list.
+//!
+//! A late commit may put a message below the floor. No listed message has to follow that message, since the
+//! listed ones were committed first. So only listed messages may be claimed with a floor.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -18,20 +20,21 @@ use crate::{
     sql::Statement,
 };
 
-/// A key is listed after so many claimed messages.
-const BUSY: u64 = 200;
+/// The backlog of an order key is listed after this many of its messages were claimed.
+const BUSY_AFTER: u64 = 200;
 /// With more order keys than this, the counts of those without a list are forgotten.
-const KEYS: usize = 10_000;
+const MAX_KEYS: usize = 10_000;
 
 #[derive(Default)]
 pub(super) struct Backlogs(BTreeMap<String, Backlog>);
 
 #[derive(Default)]
 struct Backlog {
+    /// The number of messages of this order key that the pass has claimed.
     claimed: u64,
     /// The value of `claimed` when the list was read.
     listed_at: u64,
-    /// Numbers and ids, from the first message of the last claim on.
+    /// The sequence numbers and ids of the listed messages, from the first message of the last claim on.
     listed: VecDeque<(i64, MessageId)>,
 }
 
@@ -42,14 +45,18 @@ impl Backlogs {
     }
 
     /// Lists the busy keys. Each list is several times as long as the last, so that there are few of them.
-    pub(super) async fn read_ahead(&mut self, store: &PostgresStore, batch: u32) -> Result<(), StoreError> {
-        if self.0.len() > KEYS {
+    pub(super) async fn list_busy_keys(
+        &mut self,
+        store: &PostgresStore,
+        batch: u32,
+    ) -> Result<(), StoreError> {
+        if self.0.len() > MAX_KEYS {
             self.0.retain(|_, it| !it.listed.is_empty());
         }
         // The last claim and the next one have to be in the list.
         let is_short = |it: &Backlog| it.listed.len() < 2 * batch as usize;
         for (key, it) in &mut self.0 {
-            if is_short(it) && it.claimed >= it.listed_at + BUSY {
+            if is_short(it) && it.claimed >= it.listed_at + BUSY_AFTER {
                 let limit = bigint(8 * it.claimed);
                 let bind = |query: Bound<'static>| query.bind(key).bind(limit);
                 let rows = store.call(Kind::Relay).fetch(Statement::OutboxBacklog, bind).await?;
@@ -64,15 +71,17 @@ impl Backlogs {
         Ok(())
     }
 
-    /// Raises the floors. Takes out and returns the messages of each key that has an unlisted one.
-    pub(super) fn verify(&mut self, messages: &mut Vec<ClaimedMessage>) -> Vec<MessageId> {
+    /// Raises the floors to the claimed messages. If an order key has a list and one of its claimed messages
+    /// is not in that list, all messages of the key are removed from `messages`. Returns their ids, for the
+    /// caller to release.
+    pub(super) fn remove_unlisted(&mut self, messages: &mut Vec<ClaimedMessage>) -> Vec<MessageId> {
         let mut by_key: BTreeMap<&str, Vec<MessageId>> = BTreeMap::new();
         for message in messages.iter().map(ClaimedMessage::message) {
             if let Some(key) = message.order_key() {
                 by_key.entry(key).or_default().push(message.id());
             }
         }
-        let mut unproven = BTreeSet::new();
+        let mut maybe_out_of_order = BTreeSet::new();
         for (key, ids) in by_key {
             let it = self.0.entry(key.to_owned()).or_default();
             it.claimed += ids.len() as u64;
@@ -83,10 +92,10 @@ impl Backlogs {
             let mut listed = it.listed.iter();
             if !ids.iter().all(|claimed| listed.any(|(_, id)| id == claimed)) {
                 it.listed.clear();
-                unproven.extend(ids);
+                maybe_out_of_order.extend(ids);
             }
         }
-        messages.retain(|it| !unproven.contains(&it.message().id()));
-        Vec::from_iter(unproven)
+        messages.retain(|it| !maybe_out_of_order.contains(&it.message().id()));
+        Vec::from_iter(maybe_out_of_order)
     }
 }

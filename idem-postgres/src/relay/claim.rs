@@ -8,15 +8,15 @@ use idem_core::{
 };
 use uuid::Uuid;
 
-use super::{RELAY, backlog::Backlogs, due_times::Times};
+use super::{RELAY, backlog::Backlogs, due_times::StoreDueTimes};
 use crate::{
     Outgoing, PostgresStore,
     connection::{Bound, Columns, Kind, micros},
     sql::Statement,
 };
 
-/// A pass looks at all due messages again after so many batches.
-const BATCHES: u32 = 10;
+/// After this many batches the cursor is reset, so that the pass finds messages that were committed late.
+const BATCHES_PER_RESCAN: u32 = 10;
 
 /// The cursor of a relay's pass through the due messages.
 ///
@@ -26,10 +26,12 @@ const BATCHES: u32 = 10;
 pub(super) struct PassCursor {
     /// The latest due time of the last batch, in microseconds since 1970.
     from: Option<i64>,
+    /// The number of batches since the cursor was last reset.
     batches: u32,
     /// The order keys that are left out, because another transaction held one of their rows.
     blocked_keys: BTreeSet<String>,
     backlogs: Backlogs,
+    /// Whether the pass has claimed a message since its state was last cleared.
     has_claimed: bool,
 }
 
@@ -53,7 +55,7 @@ impl PassCursor {
         request: &BatchRequest,
         watermarks: &Watermarks,
     ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        self.backlogs.read_ahead(store, request.limit).await?;
+        self.backlogs.list_busy_keys(store, request.limit).await?;
         let mut batch = self.search(store, request, watermarks).await?;
         // A message that was committed late may lie before the cursor, and block its order key.
         if batch.due_until.is_none() && self.has_claimed {
@@ -63,22 +65,24 @@ impl PassCursor {
         if batch.due_until.is_none() {
             return Ok(None);
         }
-        self.batches = (self.batches + 1) % BATCHES;
+        self.batches = (self.batches + 1) % BATCHES_PER_RESCAN;
         self.from = batch.due_until.filter(|_| self.batches > 0);
         self.has_claimed |= !batch.messages.is_empty();
         if batch.blocked_keys.is_empty() {
             self.blocked_keys.clear();
         }
         self.blocked_keys.append(&mut batch.blocked_keys);
-        let unproven = self.backlogs.verify(&mut batch.messages);
-        if !unproven.is_empty() {
-            store.release_messages(request.token, &unproven).await?;
+        // A search that began at a floor may have skipped an earlier message of the same order key.
+        let maybe_out_of_order = self.backlogs.remove_unlisted(&mut batch.messages);
+        if !maybe_out_of_order.is_empty() {
+            store.release_messages(request.token, &maybe_out_of_order).await?;
         }
         Ok(Some(batch.messages))
     }
 
-    /// Claims from the cursor on. Without a cursor, the search begins at the watermark, behind the backlog
-    /// that the relay cannot take.
+    /// Claims from the cursor on. Without a cursor, the search begins at the *watermark*, if there is one: a
+    /// due time before which an earlier search found only messages that this relay cannot take, such as those
+    /// of a paused topic.
     async fn search(
         &self,
         store: &PostgresStore,
@@ -86,35 +90,39 @@ impl PassCursor {
         watermarks: &Watermarks,
     ) -> Result<Batch, StoreError> {
         if let Some(from) = self.from {
-            return self.take(store, request, from).await;
+            return self.claim_from(store, request, from).await;
         }
-        let watermark = watermarks.watermark(request, &Times(store)).await?;
-        let batch = self.take(store, request, watermark.unwrap_or_default()).await?;
-        // The keys that were left out may be free again.
+        let watermark = watermarks.watermark(request, &StoreDueTimes(store)).await?;
+        let batch = self.claim_from(store, request, watermark.unwrap_or_default()).await?;
+        // A search that left blocked keys out must not raise the watermark, since these keys may be free
+        // again.
         if self.blocked_keys.is_empty() {
-            watermarks.note_search(request, watermark, batch.due_from, &Times(store)).await;
+            watermarks.note_search(request, watermark, batch.due_from, &StoreDueTimes(store)).await;
         }
         Ok(batch)
     }
 
-    async fn take(
+    /// Sends one claim for the messages that are due at or after `from`, in microseconds since 1970.
+    async fn claim_from(
         &self,
         store: &PostgresStore,
         request: &BatchRequest,
         from: i64,
     ) -> Result<Batch, StoreError> {
-        let without: Vec<_> = self.blocked_keys.iter().cloned().collect();
-        let (keys, floors) = self.backlogs.floors();
+        let blocked_keys: Vec<_> = self.blocked_keys.iter().cloned().collect();
+        // The *floor* of an order key is the sequence number at which the search for its first unpublished
+        // message begins.
+        let (keys_with_floor, floors) = self.backlogs.floors();
         let bind = |query: Bound<'static>| {
             query
                 .bind(request.token)
                 .bind(micros(request.lease))
                 .bind(i64::from(request.limit))
                 .bind(request.skip_dead_letters)
-                .bind(&without)
+                .bind(&blocked_keys)
                 .bind(from)
                 .bind(&request.paused_topics)
-                .bind(&keys)
+                .bind(&keys_with_floor)
                 .bind(&floors)
                 .bind(&request.first_tries)
                 .bind(&request.only_topics)
@@ -126,7 +134,7 @@ impl PassCursor {
             batch.due_from = Some(batch.due_from.map_or(due_at, |from| from.min(due_at)));
             batch.due_until = batch.due_until.max(Some(due_at));
             if columns.value("claimed")? {
-                batch.messages.push(claimed(&columns)?);
+                batch.messages.push(claimed_message(&columns)?);
             } else {
                 batch.blocked_keys.insert(columns.value("order_key")?);
             }
@@ -135,7 +143,8 @@ impl PassCursor {
     }
 }
 
-fn claimed(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
+fn claimed_message(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
+    // The statement has already counted this claim as a try.
     let tries = row.value::<i32>("tries")?.unsigned_abs().saturating_sub(1);
     let message = Outgoing::new(
         row.value::<Uuid>("id")?.into(),
@@ -148,7 +157,9 @@ fn claimed(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
         Some(order_key) => message.ordered_by(order_key),
         None => message,
     };
-    let claimed = ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, row.value("unsettled")?);
+    // The column `unsettled` says that the previous claim of the message ended without a result.
+    let was_abandoned = row.value("unsettled")?;
+    let claimed = ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, was_abandoned);
     let delay = u64::try_from(row.value::<i64>("delay")?).unwrap_or_default();
     Ok(claimed.remaining_delay(Duration::from_micros(delay)))
 }

@@ -1,4 +1,5 @@
-//! What a relay needs to know to begin its claims behind a backlog.
+//! Reads the due times from which a relay computes its *watermark*: the due time at which its claims begin,
+//! so that they do not read again the many earlier messages that the relay cannot take.
 
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ use crate::{
     sql::Statement,
 };
 
-/// These reads decide nothing, so no standby has to confirm them.
+/// These reads only choose where a search begins, so no standby has to confirm them.
 const KIND: Kind = Kind::OutboxDepth;
 
-pub(super) struct Times<'s>(pub(super) &'s PostgresStore);
+pub(super) struct StoreDueTimes<'s>(pub(super) &'s PostgresStore);
 
 #[async_trait]
-impl DueTimes for Times<'_> {
+impl DueTimes for StoreDueTimes<'_> {
     async fn first_of_keys(
         &self,
         keys: &[String],

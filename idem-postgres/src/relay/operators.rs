@@ -1,4 +1,4 @@
-//! What an operator can ask of an outbox, and do with a dead letter.
+//! The calls with which an operator measures the outbox, and lists, retries or discards dead letters.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// [`PostgresStore::outbox_depth`] counts up to this number.
-const COUNTED: i64 = 100_000;
+const MAX_COUNTED: i64 = 100_000;
 
 impl PostgresStore {
     /// Counts the waiting messages and the dead letters, and reads the age of the oldest waiting message.
@@ -21,7 +21,7 @@ impl PostgresStore {
     /// As for every read of the store.
     pub async fn outbox_depth(&self) -> Result<Depth, StoreError> {
         let call = self.call(Kind::OutboxDepth);
-        let rows = call.fetch(Statement::OutboxDepth, |query| query.bind(COUNTED)).await?;
+        let rows = call.fetch(Statement::OutboxDepth, |query| query.bind(MAX_COUNTED)).await?;
         let row = rows.first().map(|row| Columns::of(row, "outbox_depth"));
         row.map_or(Ok(Depth { waiting: 0, dead: 0, oldest: Duration::ZERO }), |row| {
             Ok(Depth {
@@ -62,7 +62,7 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(Statement::OutboxAgain, Kind::EmitAgain, ids).await
+        self.change_messages(Statement::OutboxAgain, Kind::EmitAgain, ids).await
     }
 
     /// Publishes dead letters again. Other messages do not change. Returns how many it published again.
@@ -70,7 +70,7 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
+        self.change_messages(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
     }
 
     /// Deletes dead letters, so that later messages of their order keys can be published. Returns how many it
@@ -79,10 +79,11 @@ impl PostgresStore {
     /// # Errors
     /// As for every write of the store. After `Unknown`, call it again.
     pub async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
+        self.change_messages(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
     }
 
-    pub(super) async fn change(
+    /// Sends a statement about the messages `ids`, and returns the count in its column `messages`.
+    pub(super) async fn change_messages(
         &self,
         statement: Statement,
         kind: Kind,

@@ -1,4 +1,4 @@
-//! The notifications that shorten the pause of a relay.
+//! Wakes a waiting relay through `LISTEN` when the outbox is notified.
 
 use std::future::pending;
 
@@ -7,8 +7,9 @@ use tracing::debug;
 
 use crate::PostgresStore;
 
-/// Returns after a notification. A lost listener is replaced in the next pause, and so is a listener on a
-/// former primary.
+/// Returns after a notification. `listening` holds the listener, with the start time of the primary that it
+/// is connected to. The next call replaces a listener that was lost, or whose server is not the primary any
+/// more.
 pub(super) async fn notified(store: &PostgresStore, listening: &mut Option<(i64, PgListener)>) {
     // A small pool means that connections are scarce.
     let may_listen = store.pool().options().get_max_connections() > 2;

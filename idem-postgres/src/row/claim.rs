@@ -9,7 +9,7 @@ use sqlx::postgres::PgRow;
 
 use crate::connection::{Columns, Connections, micros};
 
-/// The result of the first statement.
+/// What the first statement of a claim has found.
 pub(crate) enum Found {
     Outcome(ClaimOutcome),
     /// The row has to be written: the kind of write, and the fence that was seen.
@@ -40,8 +40,8 @@ impl StartRecord {
     pub(crate) fn of(connections: &Connections, request: &ClaimRequest) -> Self {
         match request.mark.clone() {
             Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
-            // While a standby is away, claims are committed and not confirmed. With the start record of an
-            // at-most-once effect, each would end in doubt.
+            // While a synchronous standby is away, claims are committed and not confirmed. With the start
+            // record of an at-most-once effect, each such claim would end in doubt.
             Some((point, Repeat::Never)) if !connections.server().standby.is_synchronous() => {
                 Self { point: Some(point), window: None }
             }
@@ -58,7 +58,9 @@ impl StartRecord {
     }
 }
 
-/// Reads the judgement of one row.
+/// Decodes the column `judged`, in which the statement has classified the record. `marked` is a new record
+/// with a start record, and `mine` is held by the caller's own attempt. A `live` record has another owner,
+/// and the lease of a `stale` one has expired.
 pub(crate) fn judge(
     row: &PgRow,
     id: &KeyId,
@@ -85,7 +87,7 @@ pub(crate) fn judge(
     })
 }
 
-/// Whether the judgement is that of an open operation that the claim would take over.
+/// Whether the claim would take over an operation in progress whose lease has expired.
 pub(crate) fn is_resumed(row: &PgRow) -> bool {
     Columns::of(row, "claim").value::<&str>("judged").is_ok_and(|judged| judged == "stale")
 }

@@ -20,6 +20,10 @@ use crate::{
 /// `$1` as this role sees them.
 ///
 /// Citus puts its trigger on every table that it plans the statements of.
+///
+/// `log` is the table of migrations, and `grants` are the `GRANT` statements that this role still needs.
+/// `filtered` are the tables in which row level security hides rows. `hidden` says that a schema which this
+/// role may not use has such tables, and `others` are the other schemas of the search path that have them.
 const SERVER: &str = "
 WITH t AS MATERIALIZED (
   SELECT c.oid AS id, format('%I.%I', n.nspname, c.relname) AS name, t.suffix, t.rights, c.relpersistence
@@ -118,25 +122,26 @@ impl PostgresStore {
         let others = if settings.schema_found { names("others")? } else { Vec::new() };
         let cluster = if is("distributed")? { Box::pin(citus::refusal(self)).await? } else { None };
 
-        // A refusal has the text that follows its reason.
+        // Each entry is a detail and a reason. The detail is `Some` if the check fails, and is appended to
+        // the reason.
         let when = |refused: bool| refused.then(String::new);
-        let these = |names: Vec<String>| (!names.is_empty()).then(|| format!(": {}", names.join("; ")));
+        let listing = |names: Vec<String>| (!names.is_empty()).then(|| format!(": {}", names.join("; ")));
         let refusals = [
             (when(!is("commits")?), "synchronous_commit is off, so a crash can lose claims: turn it on"),
             (when(is("standby")?), "the server is a standby: connect to the primary"),
             (when(is("read_only")?), "the session is read-only: turn default_transaction_read_only off"),
             (when(!is("unicode")?), "the encoding is not UTF8: create the database with ENCODING 'UTF8'"),
             (when(server_version < OLDEST), "the server is older than Postgres 14: upgrade it"),
-            (these(grants), "this role lacks privileges"),
+            (listing(grants), "this role lacks privileges"),
             (applied.unknown_to(VERSION), ""),
             ((applied.is_empty() && is("has_keys")?).then(|| unlisted(settings)), ""),
             (applied.too_old().map(str::to_owned), ""),
             (
-                these(names("filtered")?),
+                listing(names("filtered")?),
                 "row level security hides rows from this role: disable it, or give the role BYPASSRLS",
             ),
             (
-                these(others),
+                listing(others),
                 "another schema of the search path has such tables too: name the right one with Settings::schema",
             ),
             (cluster, ""),

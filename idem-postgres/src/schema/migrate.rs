@@ -40,7 +40,7 @@ const LOCK_TIMEOUT: &str = "100ms";
 /// The pause between two attempts, which together take about a minute.
 const PAUSE: Duration = Duration::from_millis(500);
 const ATTEMPTS: usize = 120;
-/// The attempts for migrations that the store works without.
+/// After this many attempts, a migration that the store works without is left pending.
 const FEW_ATTEMPTS: usize = 8;
 
 const IN_USE: &str =
@@ -49,9 +49,11 @@ const IN_USE: &str =
 /// The oldest tables that this code works with. The migrations after them may wait.
 const OLDEST_TABLES: usize = 1;
 
-/// Takes the place of the first migration for the tables of 7dc7878. It alone rewrites a table.
+/// Replaces the first migration for tables that commit 7dc7878 of idem has created. No other migration
+/// rewrites a table.
 const CONVERSION: &str = include_str!("migrate/from_7dc7878.sql");
-/// 7dc7878 had its own numbers, and no `oldest_code`.
+/// The version of the tables of commit 7dc7878, which numbered its migrations differently, and had no
+/// `oldest_code`.
 const LEGACY_VERSION: usize = 4;
 
 impl PostgresStore {
@@ -128,7 +130,7 @@ impl PostgresStore {
                     tracing::warn!(%error, "a migration is pending, and this role may not apply it: run `idem migrate`");
                     return Ok(());
                 }
-                // Nor may a backup keep it from starting.
+                // A backup that uses the tables must not keep the service from starting either.
                 Err(Failure::Locked(_))
                     if attempt >= FEW_ATTEMPTS
                         && migrations.len() == VERSION
@@ -183,7 +185,8 @@ pub(super) fn unlisted(settings: &Settings) -> String {
     )
 }
 
-/// The statements are unnamed and in one transaction, so a pooler keeps the connection until its end.
+/// Applies the missing migrations, or returns `None` if another process migrates. The statements are unnamed
+/// and in one transaction, so a pooler keeps the connection until its end.
 async fn migrate(
     mut transaction: PgTransaction<'_>,
     settings: &Settings,
@@ -244,7 +247,7 @@ fn script(settings: &Settings, migrations: &[Migration], applied: Applied) -> St
     missing.collect()
 }
 
-/// The content of this table. Without tables, both versions are 0.
+/// What the log of migrations says. Without tables, both versions are 0.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Applied {
     /// The version of the tables.
@@ -256,7 +259,7 @@ pub(crate) struct Applied {
 }
 
 impl Applied {
-    /// The statement that reads it from the table with this quoted name.
+    /// The statement that reads the versions from the log with this quoted name.
     pub(crate) fn sql(log: &str) -> String {
         format!(
             "SELECT coalesce(max(version), 0) AS tables, max((to_jsonb(m) ->> 'oldest_code')::int) AS oldest_code

@@ -25,7 +25,8 @@ pub enum Replication {
     Synchronous,
 }
 
-/// Senders of logical changes are no standbys.
+/// Counts the WAL senders. Only the `physical` ones are standbys. `stand_ins` are consumers of logical
+/// changes that the server accepts as synchronous standbys.
 const SENDERS: &str = "
 SELECT count(*) AS senders, count(*) FILTER (WHERE NOT is_logical) AS physical,
   count(*) FILTER (WHERE is_logical AND sync_state IN ('sync', 'quorum', 'potential')) AS stand_ins
@@ -33,7 +34,7 @@ FROM pg_stat_get_wal_senders(), LATERAL (
   SELECT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = pid AND slot_type = 'logical') AS is_logical) l";
 
 /// The longest wait for a standby.
-const WITHIN: Duration = Duration::from_secs(5);
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Option<Warning>), StoreError> {
     let row = |sql: String| async move {
@@ -49,7 +50,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     let origin = origin.map_err(|error| after_sending(error).into_error("check"))?;
     let server = Columns::of(&server, "check");
     let needed = server.count("needed")?;
-    let (senders, physical, has_stand_in) = match row(SENDERS.to_owned()).await {
+    let (senders, physical, has_logical_standby) = match row(SENDERS.to_owned()).await {
         Ok(row) => {
             let count = |name| Columns::of(&row, "check").count(name);
             // A role without `pg_read_all_stats` sees no states, and can only count.
@@ -69,7 +70,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
         Some(Warning::CannotConfirm)
     } else if senders < needed || !confirms(store, origin).await? {
         Some(Warning::StandbyAbsent)
-    } else if has_stand_in {
+    } else if has_logical_standby {
         let replication = if physical == 0 { Replication::None } else { Replication::Asynchronous };
         return Ok((replication, Some(Warning::StandbyLogical)));
     } else {
@@ -78,8 +79,12 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     Ok((Replication::Synchronous, warning))
 }
 
+/// Returns whether the standbys confirm a commit in time.
 async fn confirms(store: &PostgresStore, origin: Origin) -> Result<bool, StoreError> {
     let checkout = store.connections.check_out(Priority::Normal, Instant::now()).await;
     let mut checkout = checkout.map_err(|failure| failure.into_error("check"))?;
-    Ok(checkout.confirm(origin, Instant::now() + store.settings.call_timeout.min(WITHIN)).await.is_ok())
+    Ok(checkout
+        .confirm(origin, Instant::now() + store.settings.call_timeout.min(CONFIRM_TIMEOUT))
+        .await
+        .is_ok())
 }

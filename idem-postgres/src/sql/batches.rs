@@ -1,9 +1,12 @@
 //! The statements of batches.
 //!
-//! Each statement takes arrays, one row for each call. The planner cannot turn the `LEFT JOIN` round, so each
-//! key is looked up by the primary key, however large the table is. Rows are written in the order of their
-//! keys, so two batches cannot wait for each other. A batch waits at most 50 ms for a row that another
-//! transaction holds. Then nothing was done, and each call goes alone.
+//! Each statement takes arrays, with one element for each call. The planner cannot swap the sides of the
+//! `LEFT JOIN`, so each key is looked up by the primary key, however large the table is. Rows are written in
+//! the order of their keys, so two batches cannot wait for each other. A batch waits at most 50 ms for a row
+//! that another transaction holds. Then nothing was done, and each call is sent alone.
+//!
+//! In all statements, `t` has the time, `r` is a call, `n` is its number in the batch, `k` is its record, and
+//! `at` is the physical address of that record. Durations are in microseconds.
 
 use super::{
     STANDBYS,
@@ -11,20 +14,32 @@ use super::{
     session::unless_synced,
 };
 
+/// The start of each statement: `t` sets the lock timeout and reads the clock.
 pub(super) const BEGIN: &str = "WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)";
 
-/// The operands of the rules in the row `r` of a batch.
+/// The columns of a call `r` that hold its recovery point.
 pub(super) const POINT: [&str; 3] = ["r.checkpoint", "r.name", "r.data"];
+/// The columns of a call `r` that hold its response.
 pub(super) const RESPONSE: [&str; 3] = ["r.code", "r.headers", "r.body"];
 
+/// The condition that the record `k` still belongs to the caller `r`.
 pub(super) fn fence() -> String {
     rules::fence("r.operation", "r.token")
 }
 
-/// Claims, and looks, which insert nothing. The same judgement as for a single claim.
+/// Claims keys, and classifies existing records by the same rules as a single claim. A call whose `is_claim`
+/// is false only reads the outcome that a claim would get, and inserts nothing.
 ///
 /// Only keys that the snapshot does not show are inserted, because an insert would wait for any transaction
 /// that holds the key's row. A key that another transaction has inserted meanwhile returns no row.
+///
+/// * `f`: each call, joined with its record if there is one.
+/// * `new`: the id of the operation, if the call begins one.
+/// * `by`, `print`: the caller's attempt and fingerprint. The record's are `attempt` and `fingerprint`.
+/// * `route`, `data`: the stored request. `name`: the operation's name in logs.
+/// * `point`, `journal`, `span`: the name, the data and the window of the first effect's start record.
+/// * `judged`: the class of the record, such as `new` or `completed`. An inserted row is identified by its
+///   `attempt`, and any other row by `n`.
 pub(super) fn claims(table: &str) -> String {
     let begin = rules::begin(table, "t.now", rules::NewOperation::in_row("f", "by"), |values| {
         format!(
@@ -61,8 +76,12 @@ FROM f k, t WHERE k.status IS NOT NULL")
 /// Writes checkpoints that change nothing but the checkpoint itself. Returns the numbers of the rows that it
 /// wrote.
 ///
-/// A window is counted from before the wait for a locked row. So it ends at most 50 ms too early, and never
-/// too late. The commit waits for the disk and the standbys only if `$10`.
+/// `name` and `data` are the recovery point. `repeat` says whether a later run may repeat the open effect,
+/// and `span` is the effect's window. A window is counted from before the wait for a locked row. So it ends
+/// at most 50 ms too early, and never too late.
+///
+/// `$10` says whether any checkpoint of the batch has to be durable. Only then does the commit wait for the
+/// disk and the standbys.
 pub(super) fn checkpoints(table: &str) -> String {
     let until =
         rules::repeat_until("r.repeat", "k.repeat_until", "r.now + r.span * interval '1 microsecond'");

@@ -93,6 +93,7 @@ impl Catalogue {
     }
 
     fn text(&self, statement: Statement, form: Form, parameters: Parameters) -> Text {
+        // Only some statements have a text of their own on Citus.
         let own = if form == Form::Citus { citus::text(statement, &self.tables, parameters) } else { None };
         own.unwrap_or_else(|| texts::text(statement, &self.tables, form, parameters))
     }

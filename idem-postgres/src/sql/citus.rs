@@ -1,8 +1,9 @@
 //! The forms that take the place of statements on distributed tables. Plain Postgres runs them too.
 //!
-//! Citus sends a SELECT to a worker as a whole if every part names one shard and none is an INSERT. Otherwise
-//! it runs each part of the `WITH` by itself, in their order and in one transaction. A setting or a clock
-//! then belongs to the worker only inside a part that reads the shard.
+//! In this file, a *worker* is a Citus node that holds shards. Citus sends a SELECT to a worker as a whole if
+//! every part names one shard and none is an INSERT. Otherwise it runs each part of the `WITH` by itself, in
+//! their order and in one transaction. A setting or a clock then belongs to the worker only inside a part
+//! that reads the shard.
 
 mod batches;
 
@@ -56,10 +57,11 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
     })
 }
 
-/// Begins an operation after a look has found none. The primary key decides, and the loser looks again.
+/// Begins an operation after the read `Look` has found no record. The primary key decides, and the loser
+/// reads again.
 ///
-/// A lone INSERT cannot take a lock timeout to the worker. The look comes first, so that it waits only for a
-/// claim that is not committed yet, and a replay waits for nothing.
+/// A lone INSERT cannot take a lock timeout to the worker. The read comes first, so that the insert waits
+/// only for a claim that is not committed yet, and a replay waits for nothing.
 fn insert(table: &str) -> String {
     let begin =
         rules::begin(table, "statement_timestamp()", rules::NewOperation::in_parameters(), |values| {
@@ -93,7 +95,8 @@ FROM w, pg_am WHERE amname = 'heap'"
 }
 
 sql! {
-    /// By primary key, since the address of a row means nothing outside its shard.
+    /// Deletes at most `$1` expired parts whose records are gone. It deletes by primary key, since the
+    /// address of a row means nothing outside its shard.
     sweep_parts(table, part) "
 WITH o AS MATERIALIZED (
   SELECT scope, key, operation, checkpoint FROM {part} p
@@ -118,7 +121,8 @@ SELECT scope, key, operation, version, in_doubt, recovery_point, request_route, 
 FROM r WHERE place <= $1 ORDER BY lease_until"
 }
 
-/// `t` sets the lock timeout and `n` restores it. Both read the inbox only to be sent to its worker.
+/// Inserts markers into the inbox, and returns the new events as `fresh`. `t` sets the lock timeout and `n`
+/// restores it. Both read the inbox only to be sent to its worker.
 fn once(inbox: &str, parameters: Parameters) -> Text {
     let [consumer, events, retention, wait] = parameters.from(1, ONCE_TYPES);
     let with = format!("

@@ -2,7 +2,8 @@
 
 use super::rules::{RECORD, micros, time};
 
-/// The first `limit` rows in this order, up to the one that reaches `bytes` by its column `size`.
+/// Selects the first `limit` rows in this order, and ends with the row at which the sum of the column `size`
+/// reaches `bytes`.
 fn page(rows: &str, order: &str, [limit, bytes]: [&str; 2]) -> String {
     format!(
         "
@@ -46,6 +47,7 @@ fn messages_where(outbox: &str, condition: &str) -> String {
     )
 }
 
+/// Reads a page of the unpublished messages that have an order key, in the order of each key.
 pub(super) fn queues(outbox: &str) -> String {
     let after = "published_at IS NULL AND order_key IS NOT NULL AND (order_key, seq, id) > ($1, $2, $3)";
     page(&messages_where(outbox, after), "order_key, seq, id", ["$4", "$5"])
@@ -55,14 +57,16 @@ pub(super) fn these_messages(outbox: &str) -> String {
     messages_where(outbox, "id = ANY ($1::uuid[])")
 }
 
-/// `$1` is the lowest id.
+/// Reads a page of all messages, from the id `$1` on.
 pub(super) fn messages(outbox: &str) -> String {
     page(&messages_where(outbox, "id >= $1"), "id", ["$2", "$3"])
 }
 
 /// Adds records, each with the first part `part` of a long point if it has one.
 ///
-/// An open operation is flagged as late, since the sweep may have passed the time of its creation.
+/// `point` and `journal` are the name and the data of the recovery point. An operation in progress gets the
+/// flag `is_late`, by which stuck operations are found, since the sweep that sets this flag may have passed
+/// the time of its creation.
 pub(super) fn add_records(table: &str, part: &str) -> String {
     let [claimed_at, lease_until, repeat_until, created_at, ended_at, expires_at] =
         ["claimed_at", "lease_until", "repeat_until", "created_at", "ended_at", "expires_at"].map(time);
@@ -93,7 +97,8 @@ parts AS (
 SELECT count(*) AS added FROM ins")
 }
 
-/// The tokens only order the entries. They are below 1, so no later decision has the same.
+/// Adds the decisions about one key. Their fencing tokens are made up, and only order the entries. They are
+/// below 1, so no later decision has the same token.
 pub(super) fn add_decisions(decision: &str) -> String {
     let decided_at = time("at");
     format!("

@@ -1,8 +1,11 @@
 //! Fast forms of an owner's statements, for the common case.
 //!
-//! The server spends more time on setting up the parts of a `WITH` than on one row. So these have none, and
-//! judge nothing: they succeed, or return no row and have written nothing. Then the statement of `keys.rs`
-//! follows, with the same values. Citus and other drivers get only that one.
+//! The server spends more time on setting up the clauses of a `WITH` than on one row. So these statements
+//! have none, and give no reason for a failure: they succeed, or return no row and have written nothing. Then
+//! the full statement of `keys.rs` follows, with the same values. Citus and other drivers get only the full
+//! statement.
+//!
+//! `k` is the record. `$1` to `$4` are the scope, the key, the operation and the fencing token.
 
 use super::{
     BACKEND, STANDBYS, keys, rules,
@@ -16,11 +19,13 @@ fn owned() -> String {
     format!("k.scope = $1 AND k.key = $2 AND {fence}\n  AND set_config('lock_timeout', $5, true) IS NOT NULL")
 }
 
-/// A checkpoint that need not check whether a window has passed. Its commit waits for the disk and the
-/// standbys only if `$11`.
+/// Writes a checkpoint that need not check whether a window has passed. `$6` to `$8` are its number, name and
+/// data, `$9` says whether the open effect may be repeated, and `$10` is the window. `$11` says whether the
+/// checkpoint has to be durable. Only then does the commit wait for the disk and the standbys.
 ///
-/// A window is counted from the start of the statement, so it is left out if the row may be locked. `xmax` is
-/// the last transaction that has locked it, and the one that wrote the row has ended.
+/// A window is counted from the start of the statement, so a checkpoint with a window is not written here if
+/// the row may be locked. `xmax` is the last transaction that has locked the row. If that is `xmin`, which
+/// wrote the row, it has ended.
 pub(super) fn checkpoint(table: &str) -> String {
     let until =
         rules::repeat_until("$9", "k.repeat_until", "statement_timestamp() + $10 * interval '1 microsecond'");
@@ -36,7 +41,8 @@ RETURNING 'written' AS verdict, {unsynced}"
     )
 }
 
-/// Ends the operation with a response, and with the deferred results `$10` to `$12` unless they are null.
+/// Ends the operation with the response `$6` to `$8` and the retention `$9`. Unless they are null, `$10` to
+/// `$12` are a recovery point with results whose write was deferred until the response.
 pub(super) fn complete(table: &str) -> String {
     let now = "statement_timestamp()";
     let set = rules::complete(["$6", "$7", "$8"], now, &format!("{now} + $9 * interval '1 microsecond'"));

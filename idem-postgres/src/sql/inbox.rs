@@ -7,7 +7,8 @@ use super::{
 
 pub(super) const ONCE_TYPES: [&str; 4] = ["text", "text[]", "int8", "text"];
 
-/// Marks the events `$2` for the consumer `$1`, and returns those that were not marked before.
+/// Inserts markers of the events `$2` for the consumer `$1`, and returns as `fresh` the events that had none.
+/// `$3` is the retention, and `$4` is the lock timeout.
 ///
 /// Atomic because the primary key decides which insert wins. If another transaction has inserted a row
 /// without committing it, the statement waits until the row is committed or free. At READ COMMITTED an

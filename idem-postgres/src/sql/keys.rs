@@ -8,6 +8,13 @@
 //!
 //! `lock_timeout` is set only for the statement's own transaction. The session keeps no state, so a pooler
 //! works.
+//!
+//! The statements share their aliases. `k` is the record, `t` sets the lock timeout, `l` locks the record,
+//! `c` adds the clock, `j` checks the conditions and computes the new values, and `u` updates. `$1` and `$2`
+//! are the scope and the key. The writes of an owner take the operation `$3`, the fencing token `$4` and the
+//! lock timeout `$5`. Durations are in microseconds.
+//!
+//! "Row 2" and the like refer to the table of claim outcomes in `docs/reference/contract.md`.
 
 use super::{
     BACKEND, Form, STANDBYS, parts, rules,
@@ -15,14 +22,18 @@ use super::{
     text::{Parameters, Text},
 };
 
-/// Rows 1, 3, 3a, 5, 6 and 9 of the claim table in one round trip.
+/// Inserts a record for a free key, or classifies the existing record in the column `judged`. One round trip
+/// decides each claim that changes no existing record (rows 1, 3, 3a, 5, 6 and 9).
 ///
 /// Atomic because the primary key decides which insert wins. The second half reads with the statement's
 /// snapshot. If a row was committed after it, the insert does nothing and the read finds nothing. Then the
 /// result is empty, and the statement is sent again. A replay, a conflict and a mismatch write nothing: no
 /// transaction id, no WAL, no lock.
 ///
-/// `$12` to `$14` are the name, the data and the window of the first effect's start record.
+/// `$3` is the attempt, `$4` is the current fingerprint, and `$5` are the fingerprints in all versions. `$6`
+/// to `$8` are the lease, the retention and the lock timeout. `$9` and `$10` are the stored request, and
+/// `$11` is the operation's name. `$12` to `$14` are the name, the data and the window of the first effect's
+/// start record. With a start record, a new row is `marked` instead of `new`.
 pub(super) fn claim(table: &str) -> String {
     let begin = rules::begin(table, "now", rules::NewOperation::in_parameters(), |values| {
         format!("SELECT {values}\n  FROM t WHERE lock_timeout IS NOT NULL")
@@ -43,11 +54,12 @@ SELECT {judge}, {STANDBYS}
 FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)")
 }
 
-/// Judges without an insert: for callers that only look, and for a claim whose insert waited too long for
-/// another insert.
+/// Classifies the record without an insert: for callers that only read, and for a claim whose insert waited
+/// too long for another insert. It takes `$1` to `$8` of [`claim`], and the `IS NOT NULL` conditions give the
+/// unused parameters their types.
 pub(super) fn look(table: &str, form: Form) -> String {
     let judge = rules::judge("$3", "$5::bytea[]");
-    // A worker's standbys are not those that the store confirms.
+    // The standbys of a Citus worker are not those that the store confirms.
     let columns = if form == Form::Citus { judge } else { format!("{judge}, {STANDBYS}") };
     format!(
         "
@@ -59,7 +71,9 @@ FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND
 }
 
 sql! {
-    /// Rows 7 and 8: a further owner takes the operation `$7` over, after the token `$8`.
+    /// Takes over the operation `$7`, which has failed or whose lease has expired, if it still has the
+    /// fencing token `$8` (rows 7 and 8). `$3` to `$6` are the attempt, its fingerprints, the lease and the
+    /// lock timeout. The column `was` is the previous status.
     ///
     /// Atomic because the row is locked first, and all conditions are judged on the locked version. The new
     /// owner gets the values of this version.
@@ -81,7 +95,9 @@ u AS (
   RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
 SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
 
-    /// Row 2: a new operation replaces an ended one whose retention is over.
+    /// Replaces the ended operation `$8` with the fencing token `$9`, whose retention is over, by a new
+    /// operation (row 2). `$3` to `$7` are the attempt, the fingerprint, the lease, the retention and the
+    /// lock timeout. `$10` and `$11` are the stored request.
     ///
     /// Atomic for the same reason as [`take`].
     wipe(table) "
@@ -104,7 +120,8 @@ u AS (
   RETURNING k.operation, k.token, k.fingerprint)
 SELECT operation, token, fingerprint FROM u"
 
-    /// Row 4: the reply to the caller's own claim was lost. Renews its lease.
+    /// Renews the lease of the caller's own claim, whose reply was lost (row 4). The parameters are those of
+    /// [`take`].
     ///
     /// This is a write and not a read, so it waits for any transaction that still holds the row, and its
     /// result is final.
@@ -122,7 +139,7 @@ u AS (
 SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
 }
 
-/// Extends the lease from the moment when the row is locked. Zero ends it at that moment.
+/// Extends the lease to `$6` after the moment when the row is locked. Zero ends the lease at that moment.
 pub(super) fn renew(table: &str) -> String {
     let fence = rules::fence("$3", "$4");
     format!("
@@ -143,6 +160,9 @@ SELECT 'written' AS verdict FROM u")
 
 /// Writes a checkpoint if its number is above the last one. Checks the window of a repeated start record on
 /// the locked row. With the table of parts, it also writes a part of a long point.
+///
+/// The verdict is `written`, `same` if this checkpoint is stored already, `used` if its number is taken,
+/// `too_late` if the window has passed, or `gap` if the part does not follow the stored parts.
 pub(super) fn checkpoint(table: &str, part: Option<(&str, Form)>, parameters: Parameters) -> Text {
     let Owner { key, fence, wait, .. } = &Owner::of(parameters);
     let [number, name, data, repeat, window, new_part, after] =
@@ -218,6 +238,8 @@ WHERE {key} AND {same} AND NOT EXISTS (SELECT FROM u)"
 
 /// Ends the operation as failed, so that it may be tried again, unless an effect is open. A retention of zero
 /// frees the key: the next claim replaces the row. Atomic for the same reason as [`complete`].
+///
+/// `$6` is the retention.
 pub(super) fn release(table: &str) -> String {
     let fence = rules::fence("$3", "$4");
     format!("
@@ -250,6 +272,9 @@ WHERE k.scope = $1 AND k.key = $2 AND k.operation = $3 AND k.token = $4 AND NOT 
 ///
 /// Above READ COMMITTED, the row may look as it did before the transaction waited for it. Then the statement
 /// locks nothing.
+///
+/// The column `held` says that the caller still owns the key, and `has_written` that the transaction had
+/// written before this statement.
 pub(super) fn fence(table: &str, parameters: Parameters) -> Text {
     let with = locked_by_owner(table, parameters, "IS NOT NULL AS has_written");
     let idle_timeout = idle_timeout("h.lease_until", "h.lease_until - clock_timestamp()");
@@ -262,7 +287,8 @@ FROM t, h");
     Text::query(with, select)
 }
 
-/// The parts of [`fence`] that lock the row. `xid` turns the id of the transaction into a column of `t`.
+/// The clauses of [`fence`] that lock the row. `h` always has one row, whose `lease_until` is null if the
+/// caller does not own the key. `xid` is the SQL that turns the id of the transaction into a column of `t`.
 pub(super) fn locked_by_owner(table: &str, parameters: Parameters, xid: &str) -> String {
     let Owner { key, fence, wait, .. } = Owner::of(parameters);
     format!(
@@ -283,6 +309,8 @@ pub(super) fn idle_timeout(held: &str, lease_left: &str) -> String {
     format!("CASE WHEN {held} IS NOT NULL THEN {} END AS idle_timeout", idle_limit(lease_left))
 }
 
+/// Makes the server end this transaction if it idles for the rest of the lease, or for a second if that is
+/// longer. A shorter limit that is already set stays.
 pub(super) fn idle_limit(lease_left: &str) -> String {
     format!(
         "set_config('idle_in_transaction_session_timeout', LEAST(
@@ -291,8 +319,8 @@ pub(super) fn idle_limit(lease_left: &str) -> String {
     )
 }
 
-/// On Citus, nests the lock timeout, the lock and the clock of a write in its part `c`, so that they run on
-/// the worker. The row stays locked while the other parts judge and write.
+/// On Citus, nests the lock timeout, the lock and the clock of a write in its clause `c`, so that they run on
+/// the Citus worker. The row stays locked while the other clauses check and write.
 pub(super) fn on_shard(form: Form, locked: String) -> String {
     match form {
         Form::Local => locked,
@@ -300,12 +328,13 @@ pub(super) fn on_shard(form: Form, locked: String) -> String {
     }
 }
 
-/// What each write of an owner makes of its parameters `$1` to `$5`.
+/// The SQL fragments that each write of an owner builds from its parameters `$1` to `$5`.
 struct Owner {
     key: String,
     fence: String,
-    /// The operation and the token, in any state.
+    /// The condition that the record has this operation and fencing token, in any state.
     same: String,
+    /// The placeholder of the lock timeout.
     wait: String,
 }
 

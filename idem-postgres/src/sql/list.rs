@@ -8,8 +8,9 @@ use super::{
 /// The records of `from` that match a filter: the earliest start `$1`, the cursor `$2` and `$3`, the state
 /// `$4`, the scope `$5`, the fingerprint `$6` and the limit `$9`.
 ///
-/// The route is `$7`, and `$8` as JSON. The start of a long journal is in another table, so the caller checks
-/// it. On the table itself, it reads the index on `created_at` backwards.
+/// The route is `$7`, and `$8` is the route as JSON. The start of a long journal is in another table, so the
+/// caller checks the route of such a record. If `from` is the table itself, the statement reads the index on
+/// `created_at` backwards.
 pub(super) fn matching(from: &str) -> String {
     let (since, before) = (time("$1::bigint"), time("$2::bigint"));
     format!(
@@ -29,11 +30,12 @@ pub(super) fn in_scope(table: &str) -> String {
 }
 
 pub(super) fn in_progress(table: &str, late: &str, form: Form) -> String {
-    matching(&may_be_open(table, late, form))
+    matching(&maybe_in_progress(table, late, form))
 }
 
-/// Has every operation in progress, and few others. `operators::stuck` says why.
-fn may_be_open(table: &str, late: &str, form: Form) -> String {
+/// A subquery with every operation in progress, and few others. The sweep has set `is_late` on those that
+/// were created before its cursor `looked_until`, and all newer records are read.
+fn maybe_in_progress(table: &str, late: &str, form: Form) -> String {
     let looked_until = format!("coalesce((SELECT min(looked_until) FROM {late}), '-infinity')");
     match form {
         Form::Local => format!(
@@ -44,7 +46,8 @@ fn may_be_open(table: &str, late: &str, form: Form) -> String {
     }
 }
 
-/// The start of the record that comes `$3` records before the time `$2`, unless that is before the time `$1`.
+/// Finds the earliest creation time that a page has to read: that of the record which comes `$3` records
+/// before the time `$2`. Returns no row if that is before the time `$1`.
 pub(super) fn window(table: &str) -> String {
     let (since, before) = (time("$1::bigint"), time("$2::bigint"));
     format!(
@@ -74,7 +77,7 @@ SELECT count(*) AS newest,
   (SELECT count(*) FROM {} k
    WHERE k.status = 'in_progress' AND k.lease_until > statement_timestamp()) AS running
 FROM (SELECT status FROM {table} WHERE created_at > 'epoch' ORDER BY created_at DESC LIMIT $1) n",
-        may_be_open(table, late, form)
+        maybe_in_progress(table, late, form)
     )
 }
 

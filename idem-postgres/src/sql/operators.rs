@@ -13,6 +13,15 @@ use super::{
 ///
 /// It recognises the row that the same decision has written, so it can be sent again after a lost reply. It
 /// also writes the entry in the log of decisions, so that both are committed or neither.
+///
+/// * `$1` to `$6`: the scope, the key, the operation, the fencing token, the lock timeout and the version.
+/// * `$7` to `$9`: the new status, a new attempt id and the retention.
+/// * `$10` to `$12`: the response. `$13` to `$15`: the number, the name and the data of the recovery point.
+/// * `$16` to `$18`: the decision, its author and its reason, for the log.
+/// * `$19`: whether the operation stays in doubt. `$20`: the part of a long recovery point.
+///
+/// `l` locks the record, `c` adds the clock, and `j` gives the verdict: `written`, `same` if this decision is
+/// stored already, or `lost`.
 pub(super) fn resolve(table: &str, decision: &str, part: Option<&str>, form: Form) -> String {
     let locked = on_shard(
         form,
@@ -122,6 +131,10 @@ sql! {
     ///
     /// `l` skips locked rows. If it skipped one, the next call reads the same rows again. If another sweep
     /// has the row of `late`, or has just changed it, nothing is done.
+    ///
+    /// The one row of `late`, read as `s`, is the cursor. Records that were created before `looked_until`
+    /// have been read. `written_by` and `written_at` are the transaction and the time at which the wait
+    /// began. `r` are the records that are read, `u` sets their flag `is_late`, and `w` moves the cursor.
     flag(table, late) "
 WITH s AS (
   SELECT looked_until, CASE WHEN written_by < pg_snapshot_xmin(pg_current_snapshot())
@@ -173,7 +186,8 @@ SELECT scope, key, operation, version, in_doubt, recovery_point, request_route,
 FROM r WHERE place <= $1 ORDER BY lease_until"
 }
 
-/// Numbers the stuck operations `s` of each kind.
+/// Numbers the stuck operations `s` in the column `place`, separately for each *kind*: each combination of
+/// `in_doubt`, recovery point and route.
 pub(super) const RANKED: &str = "r AS (
   SELECT s.*, row_number() OVER (PARTITION BY in_doubt, recovery_point, request_route ORDER BY lease_until) AS place FROM s)";
 

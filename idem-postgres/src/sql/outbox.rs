@@ -15,6 +15,8 @@ use super::{BACKEND, Form, text::Parameters};
 ///
 /// It runs in the caller's transaction, so the messages are committed together with the caller's rows. If an
 /// id exists already, a repeated transaction has sent the same message again, and the row stays as it is.
+///
+/// `m` is a new message, `place` is its position in the call, and `e` is an earlier message of its order key.
 pub(super) fn add(outbox: &str, parameters: Parameters) -> String {
     let [ids, operation, topics, order_keys, content_types, headers, payloads, times] = parameters
         .from(1, ["uuid[]", "uuid", "text[]", "text[]", "text[]", "bytea[]", "bytea[]", "bigint[]"]);
@@ -34,11 +36,20 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-/// Claims at most `$3` due messages for the time `$2` under the token `$1`, without the order keys `$5`. Only
-/// messages that are due from the time `$6`, in microseconds since 1970, are read. The topics `$7` are left
-/// out, except for the messages of the topics `$10` that have not failed yet. Unless `$11` is null, so are
-/// all topics but those. The order keys `$8` are searched only from the numbers `$9` on; `backlog.rs` says
-/// when that is right.
+/// Claims a batch of due messages. The parameters are:
+///
+/// * `$1`, `$2`, `$3`: the token of the claim, its lease in microseconds, and the size of the batch.
+/// * `$4`: whether later messages of an order key may pass a dead letter.
+/// * `$5`: the order keys that are left out.
+/// * `$6`: the earliest due time that is read, in microseconds since 1970.
+/// * `$7`: the paused topics, which are left out. `$10`: the topics whose messages are claimed all the same
+///   if they have not failed yet. `$11`: the only topics that are claimed, or null for all.
+/// * `$8`, `$9`: order keys and their *floors*, the sequence numbers at which the search for their first
+///   messages begins. The caller releases the messages for which a floor may have broken the order.
+///
+/// `p` are the picked messages, `f` are those that may be claimed, and `u` claims them. The column
+/// `unsettled` says that the previous claim of a message ended without a result. `delay` is positive if a
+/// delayed job was claimed before its time.
 ///
 /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped.
 /// There is no cursor. A committed message is due until it is marked, no matter how late its commit is or
@@ -54,8 +65,8 @@ ON CONFLICT (id) DO NOTHING")
 /// rows have, the planner would search the whole table for each message. `h` is joined, so that the server
 /// remembers it for each key.
 ///
-/// It names its server, so that a standby can confirm the first claim after a restart behind a pooler. On
-/// Citus, a worker would name itself.
+/// The result identifies the server, so that a standby can confirm the first claim after a restart behind a
+/// pooler. On Citus it does not, since a Citus worker would identify itself.
 pub(super) fn claim(outbox: &str, form: Form) -> String {
     let backend = if form == Form::Local { format!(",\n  {BACKEND}") } else { String::new() };
     format!("
@@ -95,8 +106,8 @@ FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id")
 }
 
 sql! {
-    /// Marks the messages `$2` as published if the claim `$1` still has them, and keeps them for the time
-    /// `$3`.
+    /// Marks the messages `$2` as published if the claim with the token `$1` still has them, and keeps them
+    /// for the time `$3`. The column `settled` counts the changed messages.
     ///
     /// Atomic because the token is a condition of the one UPDATE. A relay whose messages another relay has
     /// claimed marks nothing.
@@ -132,7 +143,7 @@ SELECT id FROM u"
 SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER BY seq, id LIMIT $2"
 
     /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are
-    /// dead letters. With `$2`, a dead letter is not the first.
+    /// dead letters. If `$2` is true, dead letters are skipped, and the next message counts as the first.
     first_due(outbox) "
 SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
   SELECT e.due_at, e.dead_at FROM {outbox} e
@@ -194,8 +205,8 @@ WITH d AS (DELETE FROM {outbox} WHERE id = ANY ($1::uuid[]) AND published_at IS 
 SELECT count(*) AS messages FROM d"
 
     /// Counts the waiting messages and the dead letters, each up to `$1`, and reads the age of the oldest
-    /// waiting message. A delayed job waits only from its time on. The order makes the planner use the index,
-    /// which ends before those.
+    /// waiting message. A delayed job waits only from its time on. The `ORDER BY` makes the planner use the
+    /// index, and the scan ends before the jobs whose time has not come.
     depth(outbox) "
 WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
 SELECT count(*) AS waiting,

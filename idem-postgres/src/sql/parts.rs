@@ -1,15 +1,17 @@
-//! The statements of long recovery points, and what the ordinary writes add for them.
+//! The statements for long recovery points, whose beginning is stored as *parts* in a table of its own. The
+//! record then has a header with the length of the parts.
 
 use super::{rules::RECORD, text::Parameters};
 
-/// The verdict of a checkpoint whose part does not follow the header that its writer expects. A failover may
-/// have lost that one.
+/// The verdict `gap`: the record does not have the header `after` that the writer of a part expects. A
+/// failover may have lost the previous part.
 pub(super) fn gap(after: &str) -> String {
     format!("WHEN {after}::bytea IS NOT NULL AND substr(recovery_data, 1, length({after}::bytea)) IS DISTINCT FROM {after}
          THEN 'gap' ")
 }
 
-/// Writes a part under the lock, the fence and the verdict of the record, in the same commit.
+/// Writes a part in the same commit as the record, if the verdict of the clause `j` is `written`. A first
+/// part, whose `after` is null, replaces all earlier parts.
 pub(super) fn written(part: &str, parameters: Parameters, [checkpoint, data, after]: [&str; 3]) -> String {
     let [scope, key, operation] = parameters.from(1, ["text", "text", "uuid"]);
     format!(",
@@ -22,8 +24,8 @@ added AS (
   WHERE j.verdict = 'written' AND {data}::bytea <> '')")
 }
 
-/// One snapshot for the record and its parts. A write that waited for the record may have missed a part that
-/// it was to replace, so the parts count from the last first one.
+/// Reads the record and its parts in one snapshot. A write that waited for the record may have missed a part
+/// that it was to replace, so the parts count from the latest part with `is_first`.
 pub(super) fn find(table: &str, part: &str) -> String {
     let own = "p.scope = $1 AND p.key = $2 AND p.operation = k.operation";
     format!(
@@ -35,6 +37,8 @@ FROM {table} k WHERE k.scope = $1 AND k.key = $2"
 }
 
 sql! {
+    /// Deletes at most `$1` expired parts whose records are gone.
+    ///
     /// An operation id is never used again, so a part without its record stays without one. `OFFSET 0` keeps
     /// the planner from reading all records, and the rows are deleted by their address for the same reason;
     /// no part is ever updated.

@@ -1,5 +1,6 @@
-//! The rules of the state machine in SQL, which `take` and `wipe` restate. The single, batched and Citus
-//! forms pass their operands to them. The record is always `k`, and spans are in microseconds.
+//! The rules of the state machine as SQL fragments. The single, batched and Citus statements pass their
+//! operands to them. Only `keys::take` and `keys::wipe` repeat rules in their own text. The record is always
+//! `k`, and durations are in microseconds.
 
 use idem_core::store::state::TOMBSTONE;
 
@@ -18,12 +19,20 @@ pub(super) fn time(micros: &str) -> String {
     format!("'epoch'::timestamptz + {micros} * interval '1 microsecond'")
 }
 
-/// Judges the row `k` at `t.now` by the claim table, from top to bottom. It takes the caller's attempt and
-/// its fingerprints. The caller takes its outcome from the result, or sends a second statement, which writes
-/// the row and judges everything again.
+/// Classifies the record `k` at `t.now` for a claim with this attempt and these fingerprints. The caller
+/// takes its outcome from the result, or sends a second statement, which writes the row and checks everything
+/// again. The column `judged` is the first of these that applies:
 ///
-/// A row with an unknown state, or with a lease that has no end, is `impossible`: it is neither free nor
-/// over.
+/// * `expired`: the operation has ended, and its retention is over.
+/// * `mismatch`: the key was used for another request. `not_comparable`: the caller has no fingerprint of the
+///   record's version. A tombstone is `completed` for every request.
+/// * `mine`: the caller's own attempt holds the key.
+/// * `completed`, `failed`: the operation has ended in this way.
+/// * `live`: another owner holds the lease, for the time `lease_left`.
+/// * `stale`: the lease has expired, and the work may be repeated.
+/// * `in_doubt`: the lease has expired, and the work must not be repeated, from the time `since` on.
+///
+/// A row with an unknown state, or whose lease has no end, is `impossible`, so no claim takes it.
 pub(super) fn judge(attempt: &str, fingerprints: &str) -> String {
     let tombstone = tombstone();
     format!(
@@ -61,9 +70,12 @@ pub(super) struct NewOperation {
     fingerprint: String,
     lease: String,
     retention: String,
+    /// The route and the data of the stored request.
     route: String,
     data: String,
+    /// The operation's name in logs.
     name: String,
+    /// The name, the data and the window of the first effect's start record, or nulls.
     point: String,
     journal: String,
     window: String,
@@ -89,7 +101,8 @@ impl NewOperation {
         }
     }
 
-    /// The values of a batch's member, which are the columns of a row.
+    /// The values of one call in a batch, which are the columns of `row`. The column `new` is the operation's
+    /// id, `print` is the fingerprint, and `span` is the window.
     pub(super) fn in_row(row: &str, attempt_column: &str) -> Self {
         let column = |name: &str| format!("{row}.{name}");
         Self {
@@ -148,7 +161,8 @@ pub(super) fn begin(
     )
 }
 
-/// The judgement of a row that [`begin`] has inserted.
+/// The column `judged` of a row that [`begin`] has inserted: `marked` if it has a start record, or else
+/// `new`.
 pub(super) const BEGUN: &str = "CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END";
 
 /// Assigns a recovery point and its number.
@@ -156,8 +170,8 @@ fn point([number, name, data]: [&str; 3]) -> String {
     format!("checkpoint = {number}, recovery_point = {name}, recovery_data = {data}")
 }
 
-/// Assigns the results that have waited for the response, unless the operands are null. They leave no effect
-/// open.
+/// Assigns the recovery point with the results of effects whose write was deferred until the response, unless
+/// the operands are null. Such a point leaves no effect open.
 pub(super) fn deferred([number, name, data]: [&str; 3]) -> String {
     let point = point([
         &format!("coalesce({number}, k.checkpoint)"),
@@ -182,7 +196,7 @@ pub(super) fn repeat_until(repeat: &str, old: &str, window_end: &str) -> String 
     )
 }
 
-/// Ends an operation with a response. The stored request goes, and the expiry never moves back.
+/// Ends an operation with a response. The stored request is deleted, and the expiry never moves back.
 pub(super) fn complete([code, headers, body]: [&str; 3], now: &str, kept_until: &str) -> String {
     format!(
         "SET status = 'completed', response_code = {code}, response_headers = {headers}, response_body = {body},

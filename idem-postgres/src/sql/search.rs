@@ -43,12 +43,14 @@ pub(super) fn content(table: &str, part: Option<&str>, form: Form) -> String {
     )
 }
 
-/// The records whose recovery point has the result `$1`, and one of the beginnings `$2` and `$3`.
+/// The records whose recovery point contains the result `$1`, and one of the texts `$2` and `$3`, which name
+/// a route.
 pub(super) fn effect(table: &str, part: Option<&str>, form: Form) -> String {
     let [result, one, two] = ["$1", "$2", "$3"].map(|text| has_recorded(text, part));
     records(&format!("{} k WHERE {result} AND ({one} OR {two})", newest(table, form)), 5)
 }
 
+/// The newest records, to which a search of contents is limited.
 fn newest(table: &str, form: Form) -> String {
     let window = format!("FROM {table} ORDER BY created_at DESC LIMIT {}", Wanted::WINDOW);
     match form {
@@ -79,4 +81,5 @@ sql! {
 FROM {decision} d ORDER BY d.decided_at DESC, token DESC LIMIT 100"
 }
 
+/// Reads the name and the time of the database.
 pub(super) const PLACE: &str = "SELECT current_database()::text AS database, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint AS now";

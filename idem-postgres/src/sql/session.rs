@@ -1,8 +1,8 @@
-//! What the store asks of a session, and sets in it.
+//! The SQL that reads the identity and the settings of a session, and changes its durability and its role.
 
 use super::text::{Parameters, Text};
 
-/// The columns from which `Backend::of` reads.
+/// The columns that identify a session: its process id, and the start time of its server.
 pub(crate) const BACKEND: &str =
     "pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started";
 
@@ -11,10 +11,11 @@ pub(crate) const BACKEND: &str =
 pub(crate) const BACKEND_AS_TEXT: &str = "pg_backend_pid() AS pid,
   ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint AS started";
 
-/// The column from which `Standby::note` reads. A reload changes the setting while connections live.
+/// The column that names the synchronous standbys. Statements read it each time, since a reload changes the
+/// setting while connections live.
 pub(crate) const STANDBYS: &str = "current_setting('synchronous_standby_names') AS standbys";
 
-/// Makes the commit of this transaction last, whatever the session has set.
+/// Makes the commit of this transaction durable, whatever the session has set.
 pub(super) const DURABLE: &str = "CASE WHEN current_setting('synchronous_commit') = 'off' THEN set_config('synchronous_commit', 'on', true) END";
 
 /// Lets the commit of this transaction return before the disk has it, unless it `needs_sync`. The server
@@ -40,9 +41,10 @@ SELECT pg_current_xact_id()::text AS xid, current_database() AS database, pg_bac
     Text::query(String::new(), select)
 }
 
-/// Takes the role of the login for this transaction, if another role lacks the right `$3` on the table `$2`
-/// in the schema `$1`, or is subject to its row-level security. Then it returns that role. Without a right to
-/// the schema, the name of the table is an error.
+/// Switches to the login role for this transaction, if the current role lacks the right `$3` on the table
+/// `$2` in the schema `$1`, or is subject to its row-level security. The column `theirs` is then the
+/// application's role, which has to be restored. The schema is checked first, since without a right to it the
+/// name of the table is an error.
 pub(super) fn role_of_store(parameters: Parameters) -> Text {
     let [schema, table, right] = parameters.from(1, ["text", "text", "text"]);
     let with = format!(

@@ -1,12 +1,14 @@
-//! What a statement is built from, and its parts before they are joined.
+//! The inputs of a statement (table names and parameters), and its text before the clauses are joined.
 
 use crate::settings::Settings;
 
 /// The quoted, schema-qualified names of a store's tables.
 pub(super) struct Tables {
     pub(super) keys: String,
+    /// Holds the cursor up to which the sweep has flagged long-running operations.
     pub(super) late: String,
     pub(super) decision: String,
+    /// Holds the parts of long recovery points.
     pub(super) part: String,
     pub(super) inbox: String,
     pub(super) outbox: String,
@@ -30,7 +32,7 @@ pub(super) enum Parameters {
 }
 
 impl Parameters {
-    /// The parameters from this number on.
+    /// Returns the placeholders for parameters of these SQL types, numbered from `first` on.
     pub(super) fn from<const N: usize>(self, first: usize, types: [&str; N]) -> [String; N] {
         let mut number = first - 1;
         types.map(|name| {

@@ -1,7 +1,7 @@
-//! The statements that ask for a key, cancel it, and take the content of records and scopes away.
+//! The statements that read the status of a key, cancel a key, and erase the content of records and scopes.
 //!
 //! A record becomes a tombstone in two statements: one reads it, and [`replace`] writes it if its version is
-//! still the same. What the first one has judged cannot end by the passing of time.
+//! still the same. The passing of time alone cannot invalidate what the first statement has found.
 
 use super::rules::{self, RECORD};
 
@@ -12,8 +12,8 @@ sql! {
 FROM {table} k WHERE k.scope = $1 AND k.key = $2"
 }
 
-/// Cancels a key without a record, for the time `$3`. The primary key decides between this insert and a
-/// claim.
+/// Cancels a key without a record, by inserting a tombstone with the retention `$3`, the name `$4` and the
+/// response `$5` to `$7`. The primary key decides between this insert and a claim.
 pub(super) fn cancel(table: &str) -> String {
     let (tombstone, now) = (rules::tombstone(), "statement_timestamp()");
     format!("
@@ -82,8 +82,8 @@ d AS (
 SELECT count(*) AS swept FROM d"
 }
 
-/// Deletes the parts or the decisions of the scope `$1`, except those of records for which `kept` holds.
-/// Counts them, and deletes none if `$2` is false.
+/// Deletes the rows of the scope `$1` from `beside`, the table of parts or of decisions, except those of
+/// records for which the condition `kept` holds. Counts the rows, and deletes none if `$2` is false.
 pub(super) fn erase_beside(table: &str, beside: &str, kept: &str) -> String {
     format!("
 WITH p AS MATERIALIZED (

@@ -2,8 +2,12 @@
 
 use super::{BACKEND, STANDBYS, batches, rules, session::DURABLE};
 
-/// The first statement. It writes each response under its fence, so the records stay locked until the commit,
-/// and counts them. The limits bound what one write set, or a paused process, can cost the others.
+/// The first statement of a shared transaction. It writes each response under its fence, so the records stay
+/// locked until the commit, and counts them in `ended`. The timeouts bound what one write set, or a paused
+/// process, can cost the others.
+///
+/// `r` is a write set, and `k` is its record. `checkpoint`, `point` and `data` are the number, the name and
+/// the data of a recovery point that is written with the response, or null.
 ///
 /// The connection is the application's, without the store's settings for the planner. The condition that is
 /// always true makes the planner expect one key, so it plans as for a single completion, and only once.
@@ -32,16 +36,18 @@ SELECT has_written, (SELECT count(*) FROM u) AS ended, {BACKEND}, {STANDBYS} FRO
     )
 }
 
-/// Whether a statement with the words `$1` leaves its session as it is, and is checked when it ends.
+/// Whether an application's statement may run in a shared transaction: it must leave its session as it is,
+/// and must defer no check to the commit. `$1` are the words of its text. `reached` are the tables that it
+/// may touch, and `called` are the functions that it may call.
 ///
 /// Each word counts as the name of a function and of a table, in any schema. Partitions and the tables that a
 /// foreign key changes count too. A function in SQL or a procedural language can do anything, whatever it
 /// declares.
 ///
 /// Of the words `$2`, only the table on the search path counts. The words `$3` must not name two tables,
-/// since a hook may choose between them. `$4`: the statement only inserts. `$5` are functions that must not
-/// be called. A unique index must not have a column from the time of the transaction, or one member's row
-/// would replace another's.
+/// since a hook of the pool may choose between them. `$4` says that the statement only inserts. `$5` are
+/// functions that must not be called. A unique index must not have a column from the time of the transaction,
+/// or the row of one write set would replace that of another.
 pub(super) const SHARABLE: &str = "
 WITH RECURSIVE reached (id) AS (
   SELECT oid FROM pg_class WHERE relname = ANY ($1::text[]::name[]) AND relkind IN ('r', 'p', 'v', 'f')

@@ -20,17 +20,18 @@ use crate::{
 };
 
 const POOL_SIZE: u32 = 32;
-/// Room for the short-lived connections, and for an operator.
-const SPARE: u32 = 5;
+/// The connections that the pool leaves free, for the store's short-lived ones and for an operator.
+const SPARE_CONNECTIONS: u32 = 5;
 /// How long the default pool waits for a connection, and for a rollback.
 const POOL_TIMEOUT: Duration = Duration::from_secs(5);
-const TESTED_FOR: Duration = Duration::from_millis(20);
+/// A connection that has been idle for this long is pinged before the pool hands it out.
+const PING_AFTER_IDLE: Duration = Duration::from_millis(20);
 
 impl PostgresStore {
-    /// Connects a store that has its own pool of at most 32 connections. Beside any pool, a store has up to
-    /// three short-lived ones. If Postgres allows this role fewer than 37 connections, the pool leaves a
-    /// fifth of them free, and at most five. It cannot see the limit of a pooler, so behind one choose the
-    /// size with [`connect_with`](Self::connect_with).
+    /// Connects a store that has its own pool of at most 32 connections. Every store may also open up to
+    /// three short-lived connections outside its pool. If Postgres allows this role fewer than 37
+    /// connections, the pool leaves a fifth of them free, and at most five. The store cannot see the limit of
+    /// a pooler, so behind one choose the size with [`connect_with`](Self::connect_with).
     ///
     /// The URL may name several [`Hosts`]. The pool then follows the primary.
     ///
@@ -41,8 +42,10 @@ impl PostgresStore {
         let store = Self::connect_at_most(url, POOL_SIZE).await?;
         // A role that may not read the catalogs keeps the whole pool.
         let limit = Box::pin(store.connections.limit()).await.ok().flatten();
-        let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE) else { return Ok(store) };
-        let size = limit.saturating_sub((limit / 5).clamp(1, SPARE));
+        let Some(limit) = limit.filter(|limit| *limit < POOL_SIZE + SPARE_CONNECTIONS) else {
+            return Ok(store);
+        };
+        let size = limit.saturating_sub((limit / 5).clamp(1, SPARE_CONNECTIONS));
         tracing::warn!(limit, size, "Postgres allows this role few connections, so the pool is smaller");
         drop(timeout(POOL_TIMEOUT, store.pool().close()).await);
         Self::connect_at_most(url, size).await
@@ -50,9 +53,10 @@ impl PostgresStore {
 
     async fn connect_at_most(url: &str, size: u32) -> Result<Self, StoreError> {
         let (hosts, pool): (Hosts, _) = (url.parse()?, Self::pool_options());
+        // With several hosts, one connection outside the pool watches the primary.
         let most = size.saturating_sub(hosts.are_several().into()).max(1);
         let server = Arc::new(OnceLock::new());
-        let pool = adopting(pool.max_connections(most), Arc::clone(&server));
+        let pool = reopen_in_shared_runtime(pool.max_connections(most), Arc::clone(&server));
         let store = Self::connect_with(hosts, pool, Settings::new()).await?;
         server.get_or_init(|| Arc::downgrade(store.connections.server()));
         store.write_sets.sharable.note_no_hooks();
@@ -98,7 +102,7 @@ impl PostgresStore {
     pub fn pool_options() -> PgPoolOptions {
         let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
             Box::pin(async move {
-                if age.idle_for >= TESTED_FOR {
+                if age.idle_for >= PING_AFTER_IDLE {
                     connection.ping().await?;
                 }
                 Ok(true)
@@ -117,10 +121,13 @@ impl PostgresStore {
     }
 }
 
-/// Replaces a connection that the application has opened in a worker of actix-web, since transactions of
-/// other workers get it next.
-fn adopting(pool: PgPoolOptions, server: Arc<OnceLock<Weak<Server>>>) -> PgPoolOptions {
+/// Adds a hook that replaces each connection that was opened in a single-threaded runtime, such as a worker
+/// of actix-web, by a connection in the shared runtime. A socket depends on the runtime that opened it, and
+/// transactions of other threads get the connection next.
+fn reopen_in_shared_runtime(pool: PgPoolOptions, server: Arc<OnceLock<Weak<Server>>>) -> PgPoolOptions {
     pool.after_connect(move |connection, _| {
+        // `is_left` holds if the caller is in a single-threaded runtime, on another thread than the one that
+        // created the store. Only then does `open` use the process's shared runtime.
         let server = server.get().and_then(Weak::upgrade).filter(|server| server.home.is_left());
         Box::pin(async move {
             let Some(server) = server else { return Ok(()) };

@@ -11,7 +11,8 @@ use crate::{
     sql::Sql,
 };
 
-/// `$1` is the name of the log of migrations. It is in every schema that has tables of a store.
+/// Finds the schemas that have the table `$1`, the log of migrations, which every store has. This role may
+/// use the schemas `found`, and may not use those in `hidden`.
 const FIND: &str = "
 SELECT current_schema()::text AS first, current_schemas(false)::text[] AS path,
   ARRAY(SELECT n.nspname::text FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -26,7 +27,7 @@ pub(crate) async fn resolve(connections: &Connections, settings: Settings) -> Re
     if settings.schema.is_some() {
         return Ok(settings);
     }
-    let rows = found(connections, &settings).await.map_err(|failure| failure.into_error("connect"))?;
+    let rows = find_schemas(connections, &settings).await.map_err(|failure| failure.into_error("connect"))?;
     let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "connect"))?;
     let columns = Columns::of(row, "connect");
     let (found, path): (Vec<String>, Vec<String>) = (columns.value("found")?, columns.value("path")?);
@@ -48,7 +49,7 @@ pub(crate) async fn resolve(connections: &Connections, settings: Settings) -> Re
     }
 }
 
-async fn found(connections: &Connections, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
+async fn find_schemas(connections: &Connections, settings: &Settings) -> Result<Vec<PgRow>, Failure> {
     let log = format!("{}_{LOG}", settings.table);
     let mut checkout = connections.check_out(Priority::Normal, Instant::now()).await?;
     let (sql, deadline) = (Sql::new(FIND.to_owned(), None), Instant::now() + settings.call_timeout);

@@ -89,7 +89,7 @@ impl Connections {
                 state.idle.extend(checkout.own.take());
             }
         }
-        let needs_more = state.open < self.0.usual() || has_waited_long && state.opening == 0;
+        let needs_more = state.open < self.0.base_size() || has_waited_long && state.opening == 0;
         // A quarter of the pool stays for transactions.
         let has_room = state.open + state.abandoned < self.0.pool_size - self.0.pool_size / 4;
         if needs_more
@@ -99,7 +99,7 @@ impl Connections {
             state.open += 1;
             state.opening += 1;
             let is_first_additional =
-                state.open > self.0.usual() && state.last_long_wait.replace(Instant::now()).is_none();
+                state.open > self.0.base_size() && state.last_long_wait.replace(Instant::now()).is_none();
             drop(state);
             if is_first_additional {
                 self.runtime().spawn(close_additional(Arc::downgrade(&self.0)));

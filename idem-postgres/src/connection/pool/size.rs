@@ -1,4 +1,7 @@
 //! Grows and shrinks the store's set of connections, and replaces those that are broken or old.
+//!
+//! The *base size* is the number of connections while no call waits long. An *additional* connection is one
+//! above the base size.
 
 use std::{mem, sync::Weak, time::Duration};
 
@@ -7,9 +10,9 @@ use tokio::time::{Instant, sleep_until};
 use super::{Connections, Shared, State, own::OwnConnection};
 use crate::connection::Failure;
 
-/// The usual number of connections. One sends a batch while the other waits for its commit, and more would
-/// only make the batches smaller.
-const USUAL: usize = 2;
+/// The base size of a store that sends batches. One connection sends a batch while the other waits for its
+/// commit, and more would only make the batches smaller.
+const BASE_SIZE: usize = 2;
 
 /// After a call has waited for this long, the store opens an additional connection. While the application's
 /// pool has no free slot, the store closes one additional connection in each such interval, and the slot goes
@@ -48,7 +51,8 @@ impl Connections {
         if !own.is_ready {
             state.last_broken = Some(Instant::now());
         }
-        let is_additional = state.open - state.opening > shared.usual() && !shared.keeps_additional(&state);
+        let is_additional =
+            state.open - state.opening > shared.base_size() && !shared.keeps_additional(&state);
         let is_due = |since: Option<Instant>| since.is_none_or(|since| since.elapsed() >= LONG_WAIT);
         let is_spare = is_due(state.last_returned) && (state.waiting.is_empty() || self.server().is_busy());
         if own.may_be_running && self.server().standby.is_synchronous() {
@@ -56,7 +60,7 @@ impl Connections {
             state.abandoned += 1;
             drop(state);
             self.abandon(own);
-        } else if is_additional && (state.idle.len() >= shared.usual() || is_spare) || state.is_closed {
+        } else if is_additional && (state.idle.len() >= shared.base_size() || is_spare) || state.is_closed {
             state.open -= 1;
             state.last_returned = Some(Instant::now());
         } else if own.is_ready && own.opened.elapsed() < shared.opener.lifetime() {
@@ -77,8 +81,8 @@ impl Shared {
             && !self.opener.server.is_busy()
     }
 
-    pub(super) fn usual(&self) -> usize {
-        usual(self.pool_size, self.has_batches())
+    pub(super) fn base_size(&self) -> usize {
+        base_size(self.pool_size, self.has_batches())
     }
 }
 
@@ -92,7 +96,7 @@ pub(super) async fn close_additional(shared: Weak<Shared>) {
         if shared.keeps_additional(&state) {
             continue;
         }
-        while state.open - state.opening > shared.usual() && state.idle.pop().is_some() {
+        while state.open - state.opening > shared.base_size() && state.idle.pop().is_some() {
             state.open -= 1;
         }
         state.last_long_wait = None;
@@ -102,8 +106,8 @@ pub(super) async fn close_additional(shared: Weak<Shared>) {
 
 /// The number of connections while no call waits long. Without batches, each call needs a connection for
 /// itself.
-pub(super) fn usual(pool_size: usize, has_batches: bool) -> usize {
-    if has_batches { USUAL.min(pool_size / 2) } else { pool_size / 2 }.max(1)
+pub(super) fn base_size(pool_size: usize, has_batches: bool) -> usize {
+    if has_batches { BASE_SIZE.min(pool_size / 2) } else { pool_size / 2 }.max(1)
 }
 
 /// A connection that is being opened. If its task ends early, the connection does not count any more.
@@ -122,7 +126,7 @@ impl Drop for Opening {
         match mem::replace(&mut self.opened, Err(failure)) {
             Ok(own)
                 if !state.is_closed
-                    && (state.open <= self.connections.0.usual()
+                    && (state.open <= self.connections.0.base_size()
                         || !state.waiting.is_empty()
                         || self.connections.0.keeps_additional(&state)) =>
             {

@@ -1,16 +1,26 @@
-//! The statements of batches for the calls of one scope, with the parameters and results of the local ones.
+//! The statements of batches on Citus, for the calls of one scope. They have the parameters and results of
+//! the local statements.
+//!
+//! `t` has the time, `r` is a call, `n` is its number in the batch, and `k` is its record. `span` is the
+//! window of an effect, in microseconds.
 
 use crate::sql::{
     batches::{BEGIN, POINT, RESPONSE, fence},
     rules::{self, BEGUN},
 };
 
+/// The scope that all calls of the batch share.
 const SCOPE: &str = "($1::text[])[1]";
 
-/// `f` runs on the worker, and its lock timeout lasts for the insert that follows in the same transaction.
+/// Claims keys, or only reads their outcomes where `is_claim` is false. `f` classifies the records. It runs
+/// on the Citus worker, and its lock timeout lasts for the insert that follows in the same transaction.
 ///
-/// A worker lacks the planner settings of the store's connections, and may take a large scope for a small
-/// one. The limit makes it look up each key.
+/// `new` is the id of a new operation, and `print` is the caller's fingerprint. `route` and `data` are the
+/// stored request, and `point` and `journal` are the name and the data of the first effect's start record.
+/// `judged` is the class of the record, such as `new` or `completed`.
+///
+/// A Citus worker lacks the planner settings of the store's connections, and may take a large scope for a
+/// small one. `LIMIT 1` makes it look up each key.
 pub(super) fn claims(table: &str) -> String {
     let begin = rules::begin(table, "f.now", rules::NewOperation::in_row("r", "attempt"), |values| {
         format!("SELECT {values}
