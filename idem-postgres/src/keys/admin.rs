@@ -160,9 +160,9 @@ impl Admin for Unencrypted {
         counted(&rows, Kind::SweepDecisions, "swept")
     }
 
-    /// Needs the privilege `DELETE` on the table of decisions. One statement reads the whole outbox, within
-    /// [`Settings::call_timeout`](crate::Settings::call_timeout). Each table then gets that time for an
-    /// `ANALYZE`, whose failure is only a warning in the log.
+    /// Needs the privilege `DELETE` on the table of decisions. It reads the whole outbox, in pages. Each
+    /// table then gets [`Settings::call_timeout`](crate::Settings::call_timeout) for an `ANALYZE`, whose
+    /// failure is only a warning in the log.
     async fn erase_scope(&self, scope: &Scope, dry_run: bool) -> Result<Erased, StoreError> {
         self.erase(scope, dry_run).await
     }
