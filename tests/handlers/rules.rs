@@ -120,13 +120,16 @@ async fn an_unknown_outcome_is_no_decline() {
     .await;
 }
 
+/// What the provider has said about a charge.
+type Found = Result<Option<String>, BoxError>;
+
 /// Crash-tests a charge at a provider without keys, which a worker reconciles with `finding`. With
 /// `is_down`, its first question fails.
 async fn without_keys(
     trial: &Trial<SqliteHarness>,
     effect: Effect,
     is_down: bool,
-    finding: fn(Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError>,
+    finding: fn(Found) -> Result<Finding<String>, BoxError>,
 ) -> Checked {
     let shop = Shop::open(trial, trial.provider("bank").without_keys(), false).await;
     let bank = shop.bank.clone();
@@ -144,7 +147,7 @@ async fn without_keys(
     shop.books_its_charges(trial, &app).await
 }
 
-fn certain(found: Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError> {
+fn certain(found: Found) -> Result<Finding<String>, BoxError> {
     Ok(found?.map_or(Finding::DidNotHappen, Finding::Happened))
 }
 
@@ -164,7 +167,7 @@ async fn a_provider_without_keys_is_called_at_most_once() {
 #[tokio::test]
 async fn a_failed_question_is_no_finding() {
     #[expect(clippy::unnecessary_wraps, reason = "it stands for a reconciliation")]
-    fn guessed(found: Result<Option<String>, BoxError>) -> Result<Finding<String>, BoxError> {
+    fn guessed(found: Found) -> Result<Finding<String>, BoxError> {
         Ok(found.unwrap_or(None).map_or(Finding::DidNotHappen, Finding::Happened))
     }
     exhibit(SqliteHarness::start, "…twice", async |trial, is_wrong| {

@@ -8,7 +8,7 @@ use crate::{
     sometimes::Sometimes,
     store::RECONCILER,
     verdict,
-    world::{At, Attempt, Fence, Reply, Statement, WorkResult, World},
+    world::{At, Attempt, Fence, Reply, Said, Statement, World},
 };
 
 /// An attempt's number in `World::attempts`; its id is one more.
@@ -95,7 +95,7 @@ impl Model {
             // The call was not made, so the mark is withdrawn.
             let uncalled = attempt.journal.0[usize::from(effect)] == Mark::Open && !attempt.again;
             let withdraw = At::Withdraw { effect, skip: 0 };
-            return Some(if uncalled { withdraw } else { At::Answered(WorkResult::InProgress) });
+            return Some(if uncalled { withdraw } else { At::Answered(Said::InProgress) });
         }
         let old = world.clock >= attempt.marked + self.bounds.call_within;
         let marks = self.effects[usize::from(effect)].is_keyed()
@@ -124,7 +124,7 @@ impl Model {
             world.broken.note(Promise::S2);
         }
         // A copy of the first claim that arrives after the sweep begins a second life, which nobody was told about.
-        let was_told = world.attempts[0].at == At::Answered(WorkResult::Failed) && life == 1;
+        let was_told = world.attempts[0].at == At::Answered(Said::Failed) && life == 1;
         let is_call =
             self.bounds.handler == Handler::Stored || self.bounds.handler == Handler::Priced && effect == 1;
         if is_call && self.is_worker(number) && was_told {
@@ -141,7 +141,7 @@ impl Model {
             // From now on only the reconciler may give this effect a result.
             world.life().results[usize::from(effect)] = RECONCILER;
         }
-        let (clock, was_told) = (world.clock, world.attempts[0].at == At::Answered(WorkResult::Failed));
+        let (clock, was_told) = (world.clock, world.attempts[0].at == At::Answered(Said::Failed));
         let attempt = &mut world.attempts[number];
         let by = id(number);
         let unknown = std::mem::take(&mut attempt.unknown);
@@ -175,32 +175,32 @@ impl Model {
             }
             (_, Reply::Write(seen)) => At::Take(seen),
             (_, Reply::StartAgain) => At::Claim,
-            (_, Reply::Completed { life, response }) => said(WorkResult::Replay { life, response }),
-            (_, Reply::InProgress) => said(WorkResult::InProgress),
-            (_, Reply::InDoubt) => said(WorkResult::InDoubt),
-            (_, Reply::Mismatch) => said(WorkResult::Mismatch),
-            (_, Reply::Unavailable) => said(WorkResult::Unavailable),
+            (_, Reply::Completed { life, response }) => said(Said::Replay { life, response }),
+            (_, Reply::InProgress) => said(Said::InProgress),
+            (_, Reply::InDoubt) => said(Said::InDoubt),
+            (_, Reply::Mismatch) => said(Said::Mismatch),
+            (_, Reply::Unavailable) => said(Said::Unavailable),
             // The client gets the refusal of the provider, unless the engine knows that the operation has done more.
             (At::ReleaseLease, Reply::Done) if attempt.refused && self.breaks(Rule::ValuesAreNotDone) => {
-                said(WorkResult::Failed)
+                said(Said::Failed)
             }
             (At::ReleaseLease, Reply::Done)
                 if self.bounds.handler == Handler::Stored && self.hears_not_done(number, attempt) =>
             {
-                said(WorkResult::Failed)
+                said(Said::Failed)
             }
-            (At::ReleaseLease, _) => said(WorkResult::LeaseReleased),
+            (At::ReleaseLease, _) => said(Said::LeaseReleased),
             (_, Reply::Lost) if self.breaks(Rule::LoserNeverClaims) => At::Claim,
-            (_, Reply::Lost) => said(WorkResult::InProgress),
+            (_, Reply::Lost) => said(Said::InProgress),
             (At::Mark(_), Reply::TooLate) => {
                 self.reached(Sometimes::TooLate);
                 self.fail(number, attempt)
             }
             (At::Release | At::Free, Reply::Invalid) => {
                 world.broken.note(Promise::S16);
-                said(WorkResult::Fault)
+                said(Said::Fault)
             }
-            (_, Reply::TooLate | Reply::Invalid | Reply::Fault) => said(WorkResult::Fault),
+            (_, Reply::TooLate | Reply::Invalid | Reply::Fault) => said(Said::Fault),
             (at, Reply::Done) => self.done(at, by, attempt, sent, clock),
         };
         self.judge_answer(world, number);
@@ -253,10 +253,10 @@ impl Model {
                     self.fail(number, attempt)
                 }
             }
-            At::Complete => At::Answered(WorkResult::Success { life: attempt.fence.life, response: by }),
-            At::Release => At::Answered(WorkResult::Failed),
-            At::Free => At::Answered(WorkResult::Freed),
-            At::ReleaseLease => At::Answered(WorkResult::LeaseReleased),
+            At::Complete => At::Answered(Said::Success { life: attempt.fence.life, response: by }),
+            At::Release => At::Answered(Said::Failed),
+            At::Free => At::Answered(Said::Freed),
+            At::ReleaseLease => At::Answered(Said::LeaseReleased),
             At::Claim | At::Take(_) | At::Answered(_) | At::Dead => at,
         }
     }
@@ -326,9 +326,9 @@ impl Model {
                 At::Call(effect)
             }
             At::Call(effect) => self.call_unknown(number, attempt, effect),
-            At::Complete if self.breaks(Rule::UnknownIsNoFailure) => At::Answered(WorkResult::Failed),
+            At::Complete if self.breaks(Rule::UnknownIsNoFailure) => At::Answered(Said::Failed),
             At::Complete if self.breaks(Rule::UnknownIsNoSuccess) => {
-                At::Answered(WorkResult::Success { life: attempt.fence.life, response: id(number) })
+                At::Answered(Said::Success { life: attempt.fence.life, response: id(number) })
             }
             at => at,
         };
@@ -347,7 +347,7 @@ impl Model {
                 At::Withdraw { effect, skip: 0 }
             }
             Kind::AtMostOnce | Kind::WholeHandler if self.breaks(Rule::OpenNotRepeated) => At::Call(effect),
-            Kind::WholeHandler if self.breaks(Rule::DoubtAtOnce) => At::Answered(WorkResult::LeaseReleased),
+            Kind::WholeHandler if self.breaks(Rule::DoubtAtOnce) => At::Answered(Said::LeaseReleased),
             // The mark stays open, so the operation is in doubt at once.
             Kind::AtMostOnce | Kind::WholeHandler => self.fail(number, attempt),
         }
@@ -358,8 +358,8 @@ impl Model {
         let Attempt { at: At::Answered(said), fence, lease, .. } = world.attempts[number] else { return };
         let row = world.row.filter(|row| (row.operation, row.token) == (fence.operation, fence.token));
         let kept = match said {
-            WorkResult::LeaseReleased => row.is_some_and(|row| row.is_live(world.clock)),
-            WorkResult::Freed => row.is_some_and(|row| !row.is_over(world.clock)),
+            Said::LeaseReleased => row.is_some_and(|row| row.is_live(world.clock)),
+            Said::Freed => row.is_some_and(|row| !row.is_over(world.clock)),
             _ => false,
         };
         if kept {
@@ -370,17 +370,13 @@ impl Model {
             self.reached(Sometimes::DoubtAtOnce);
         }
         match said {
-            WorkResult::Replay { .. } => self.reached(Sometimes::Replayed),
-            WorkResult::InProgress => self.reached(Sometimes::InProgress),
-            WorkResult::Mismatch => self.reached(Sometimes::Mismatch),
-            WorkResult::InDoubt => self.reached(Sometimes::InDoubt),
-            WorkResult::Unavailable => self.reached(Sometimes::NotComparable),
-            WorkResult::Freed => self.reached(Sometimes::Freed),
-            WorkResult::Success { .. }
-            | WorkResult::Failed
-            | WorkResult::LeaseReleased
-            | WorkResult::Unknown
-            | WorkResult::Fault => {}
+            Said::Replay { .. } => self.reached(Sometimes::Replayed),
+            Said::InProgress => self.reached(Sometimes::InProgress),
+            Said::Mismatch => self.reached(Sometimes::Mismatch),
+            Said::InDoubt => self.reached(Sometimes::InDoubt),
+            Said::Unavailable => self.reached(Sometimes::NotComparable),
+            Said::Freed => self.reached(Sometimes::Freed),
+            Said::Success { .. } | Said::Failed | Said::LeaseReleased | Said::Unknown | Said::Fault => {}
         }
     }
 }

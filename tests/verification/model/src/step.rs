@@ -9,7 +9,7 @@ use crate::{
     rule::Rule,
     sometimes::Sometimes,
     verdict,
-    world::{At, Reconciler, Reply, Statement, WorkResult, World},
+    world::{At, Reconciler, Reply, Said, Statement, World},
 };
 
 impl Model {
@@ -114,7 +114,7 @@ impl Model {
             }
             (Action::GiveUp(_), _) => {
                 self.reached(Sometimes::SaidUnknown);
-                At::Answered(WorkResult::Unknown)
+                At::Answered(Said::Unknown)
             }
             (Action::GoPast(_), _) => {
                 for effect in attempt.journal.open() {
@@ -189,7 +189,7 @@ impl Model {
             Reply::Claimed { fence, .. } if self.breaks(Rule::ReissueCompares) => {
                 (attempt.fence, attempt.lease) = (fence, clock + self.bounds.lease);
             }
-            _ => attempt.at = At::Answered(WorkResult::InProgress),
+            _ => attempt.at = At::Answered(Said::InProgress),
         }
         Some(())
     }
