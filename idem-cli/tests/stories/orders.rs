@@ -110,7 +110,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         self.says("doubts", 0, &["stopped: idem retry", "stopped by anna: fraud"]).await;
         self.says("list --state=blocked", 0, &["stopped"]).await;
         let parts =
-            ["is stopped", "the ledger is away", "order: stopped by anna: fraud", " retry ", " answer "];
+            ["is stopped", "the ledger is away", "retry: stopped by anna: fraud", " retry ", " answer "];
         let shown = self.says("show me@order", 0, &parts).await;
         assert!(!shown.contains("Correct the handler"), "{shown}");
 
