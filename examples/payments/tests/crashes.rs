@@ -103,7 +103,8 @@ async fn an_abandoned_payment_is_cancelled_and_frees_its_order() {
         }
         let bank = trial.provider("bank").without_keys().allow_repeats();
         let app = App { store: store.clone(), provider: serve(bank.clone()).await? };
-        let job = deadline::job(&trial.engine(), app);
+        let job = deadline::job(&trial.engine(), app.clone());
+        trial.worker(service(trial.engine(), app).1);
         trial.run(|| job.run("ch_0", "ch_0".to_owned())).await?;
 
         let rows = sqlx::query_as("SELECT state, (SELECT count(*) FROM orders) FROM payments");
