@@ -1,5 +1,8 @@
 //! Builds the worker's handler for HTTP routes, the *finisher*. It rebuilds a stored request, and sends the
 //! request to the service, so that an abandoned operation ends without its client.
+//!
+//! `wiring` tracks the wrappers that were made, so that a worker with a whole router can tell which routes
+//! are not wrapped.
 
 use std::{
     future::poll_fn,

@@ -96,10 +96,12 @@ pub(crate) struct Settings {
     pub(crate) key: KeyHeader,
     pub(crate) fingerprint: FingerprintRule,
     pub(crate) max_request: usize,
+    /// The memory that all request bodies may use together.
     pub(crate) budget: Arc<Budget>,
     pub(crate) cors_warning: Arc<Once>,
     /// The response headers that `keep_header` adds to those that are stored and replayed.
     pub(crate) replayed_headers: Vec<HeaderName>,
+    /// How rejections look: the settings of `mismatch_status` and `described_by`.
     pub(crate) style: Style,
     pub(crate) stores_requests: bool,
     /// The name under which requests are stored, if it is not the name of their route.
@@ -107,9 +109,11 @@ pub(crate) struct Settings {
     /// Rebuilds the extensions of a stored request.
     pub(crate) restore: Option<Restore>,
     pub(crate) doubt_unseen: bool,
+    /// The start record with which every run of the route begins, if it is known. The claim may commit it.
     pub(crate) first_start_record: FirstStartRecord,
     /// The request headers that are stored for the worker, but are not part of the fingerprint.
     pub(crate) stored_headers: Vec<HeaderName>,
+    /// Tracks the wrappers that were made, so that a worker with a whole router finds the unwrapped routes.
     pub(crate) wiring: Wiring,
     pub(crate) is_layer: bool,
 }
@@ -192,6 +196,7 @@ impl Idempotency {
     /// Returns the settings of a new wrapper for the handler `H`.
     #[track_caller]
     pub(crate) fn for_wrapper<H>(self, is_layer: bool) -> Self {
+        // A layer without a `covered_if` rule covers only the methods that write: POST and PATCH.
         let needs_write = is_layer && self.settings.covered.is_none();
         let wiring = self.settings.wiring.for_wrapper::<H>(needs_write);
         self.set(|settings| {

@@ -1,4 +1,6 @@
 //! Implements `OutboxStore`: the calls with which a relay claims messages and records their results.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 mod backlog;
 mod claim;

@@ -1,5 +1,9 @@
 //! Implements `KeyStore`. The pure functions of `idem_core::store::state` decide each call under the write
 //! lock.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store. `queue` commits all calls
+//! that wait for the write lock in one transaction. While another transaction has that lock, `queue.leases`
+//! extends leases in a second database file.
 
 mod admin;
 mod erase;

@@ -1,4 +1,6 @@
 //! [`KeyStore`] for an encrypted store: seals what the engine writes, and opens what the engine reads.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,4 +1,6 @@
 //! Claims a key and starts its run.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::sync::Arc;
 

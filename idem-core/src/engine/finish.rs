@@ -1,4 +1,6 @@
 //! Ends a run as the [verdict](crate::verdict) says, and builds what its caller gets.
+//!
+//! A handler that runs at most once counts as a single effect, whose name is `HANDLER`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! A run with more options than `Engine::run` has.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::{
     any::TypeId,

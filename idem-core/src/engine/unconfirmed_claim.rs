@@ -1,4 +1,6 @@
 //! A claim whose reply was lost: it may be committed, although no work has started.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::sync::Arc;
 

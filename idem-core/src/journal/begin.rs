@@ -1,4 +1,6 @@
 //! What a run may begin, given what earlier runs have recorded.
+//!
+//! The *frozen* entries are the final ones of a long journal, which are encoded only once.
 
 use serde_json::value::RawValue;
 

@@ -50,7 +50,8 @@ impl JobCommits {
         }
     }
 
-    /// Waits for a commit since the last call with this cursor. The first call returns at once.
+    /// Waits for a commit since the last call with this cursor, in which a relay keeps the store's state
+    /// between two calls. The first call returns at once.
     pub async fn wait(&self, cursor: &mut Cursor) {
         match cursor.state::<Option<watch::Receiver<()>>>() {
             // `self` owns the sender, so the channel stays open.

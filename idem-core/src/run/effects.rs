@@ -1,4 +1,6 @@
 //! Runs an effect: commits a start record, makes the call, and commits the result.
+//!
+//! A handler that runs at most once counts as a single effect, whose name is `HANDLER`.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Ends an operation in a transaction of the store.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 mod outcome;
 mod step;

@@ -1,4 +1,6 @@
 //! Finds the lane of a stuck operation.
+//!
+//! A handler that runs at most once counts as a single effect, whose name is `HANDLER`.
 
 use std::sync::{Arc, PoisonError};
 
@@ -38,6 +40,7 @@ impl WaitsFor {
 
 /// Returns the name of the first open effect, or else that of the last effect.
 fn effect_of(stuck: &Stuck) -> Option<&str> {
+    // `point` is that name, after prefixes that say whether the operation is blocked or stopped.
     let point = stuck.point.as_deref().map(|name| name.strip_prefix(BLOCKED).unwrap_or(name));
     point.map(|name| name.strip_prefix(STOPPED).unwrap_or(name))
 }

@@ -1,4 +1,7 @@
 //! Wrappers that run a handler of actix-web once for each key: at most once, or resumably.
+//!
+//! `wiring` tracks the wrappers that were made, so that a worker with a whole router can tell which routes
+//! are not wrapped.
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 

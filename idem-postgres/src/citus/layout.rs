@@ -1,4 +1,6 @@
 //! The placement that each table needs on Citus, and the placement that it has.
+//!
+//! The beginning of a long journal is stored in pieces, called *parts*, in a table of their own.
 
 use idem_core::error::StoreError;
 

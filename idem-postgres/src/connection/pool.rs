@@ -1,4 +1,6 @@
 //! The pool of the store's own connections, which occupy slots of the application's pool.
+//!
+//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 pub(super) mod call;
 mod catalogue;

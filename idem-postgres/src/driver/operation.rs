@@ -1,4 +1,7 @@
 //! The steps and the end of an operation in a transaction of another driver.
+//!
+//! The *verdict* of a statement says whether it has written, or why not. `Patience` decides how long a run
+//! keeps trying to begin its transaction.
 
 use std::{
     borrow::Cow,

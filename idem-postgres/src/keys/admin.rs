@@ -1,4 +1,8 @@
 //! The store's functions for operators and workers.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store. The beginning of a long
+//! journal is stored in pieces, called *parts*, in a table of their own. The record then keeps only a `head`
+//! that refers to them. The *verdict* of a statement says whether it has written, or why not.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -1,5 +1,7 @@
 //! The claim. One statement decides most claims. For the others, a second statement writes the row that the
 //! first one found.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::time::Duration;
 

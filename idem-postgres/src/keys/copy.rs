@@ -1,4 +1,6 @@
 //! Exports and imports the rows of all tables, to copy one store into another.
+//!
+//! The beginning of a long journal is stored in pieces, called *parts*, in a table of their own.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,6 @@
 //! The lists of the console.
+//!
+//! The beginning of a long journal is stored in pieces, called *parts*, in a table of their own.
 
 use std::time::SystemTime;
 

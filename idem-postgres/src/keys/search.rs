@@ -1,4 +1,6 @@
 //! The searches of operators. These reads may take long, and no request needs them.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 use std::{ops::Range, time::SystemTime};
 

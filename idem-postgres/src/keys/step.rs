@@ -1,4 +1,6 @@
 //! A transaction in the middle of an operation, which is committed once.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{
     borrow::Cow,

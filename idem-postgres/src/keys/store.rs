@@ -1,4 +1,6 @@
 //! `KeyStore` for Postgres.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 

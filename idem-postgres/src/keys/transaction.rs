@@ -1,5 +1,7 @@
 //! A transaction that records a step or ends an operation. The fence comes first, then your work, then the
 //! record and the commit.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{pin::pin, sync::Arc};
 

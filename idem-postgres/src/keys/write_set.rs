@@ -1,4 +1,6 @@
 //! A completion whose statements are known in advance, so that waiting operations can share one transaction.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{
     fmt,

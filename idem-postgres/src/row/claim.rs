@@ -1,4 +1,6 @@
 //! What single and batched claims share: the start record that they carry, and the outcome that they get.
+//!
+//! The `mark` of a claim is a start record that is committed together with it.
 
 use idem_core::{
     KeyId,

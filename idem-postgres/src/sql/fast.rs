@@ -6,6 +6,8 @@
 //! statement.
 //!
 //! `k` is the record. `$1` to `$4` are the scope, the key, the operation and the fencing token.
+//!
+//! The *verdict* of a statement says whether it has written, or why not.
 
 use super::{
     BACKEND, STANDBYS, keys, rules,

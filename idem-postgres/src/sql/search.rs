@@ -1,4 +1,6 @@
 //! The statements for the searches of operators. Each returns the newest records that match.
+//!
+//! The beginning of a long journal is stored in pieces, called *parts*, in a table of their own.
 
 use idem_core::admin::Wanted;
 
@@ -68,7 +70,8 @@ fn has_recorded(text: &str, part: Option<&str>) -> String {
     let [in_record, in_part] = ["k.recovery_data", "p.data"]
         .map(|data| format!("position(convert_to({text}, 'UTF8') IN {data}) > 0"));
     let Some(part) = part else { return in_record };
-    // A part ends between two entries, and the header of a long point begins with a zero.
+    // No entry of a journal spans two parts, so each part is searched alone. The data of a record with parts
+    // begins with a zero byte.
     format!(
         "({in_record} OR substr(k.recovery_data, 1, 1) = decode('00', 'hex') AND EXISTS (
   SELECT FROM {part} p WHERE p.scope = k.scope AND p.key = k.key AND p.operation = k.operation AND {in_part}))"

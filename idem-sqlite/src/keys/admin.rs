@@ -1,4 +1,6 @@
 //! Implements `Admin`: the calls of workers and operators.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Replaces records by tombstones, because they are old or because their scope is erased.
+//!
+//! The beginning of a long journal is stored in pieces, called *parts*, in a table of their own.
 
 use std::{collections::BTreeSet, time::Duration};
 

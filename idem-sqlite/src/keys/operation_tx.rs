@@ -1,4 +1,6 @@
 //! The transaction that ends an operation.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{
     fmt,

@@ -1,4 +1,6 @@
 //! Implements `Search` for operators. SQL finds the candidates, and [`Wanted::matches`] decides.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 use std::{ops::Range, time::SystemTime};
 

@@ -1,5 +1,7 @@
 //! The transaction of a handler, for a step or for the end of its operation. It checks the fencing token
 //! first, and writes the record last.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{future::pending, sync::Arc};
 

@@ -1,4 +1,6 @@
 //! Implements `OutboxStore`: the calls of relays and operators.
+//!
+//! `Unencrypted` is the store below its encryption, and dereferences to the store.
 
 use std::time::Duration;
 

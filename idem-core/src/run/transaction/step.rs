@@ -1,4 +1,6 @@
 //! Commits a step of an operation in a transaction of the store.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
 
 use std::{fmt, future::pending, sync::Arc};
 

@@ -1,4 +1,6 @@
 //! Opens the store's own connections.
+//!
+//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::{
     mem,

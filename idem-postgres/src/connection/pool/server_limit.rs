@@ -1,4 +1,6 @@
 //! Copes with a server that allows fewer connections than the application's pool has slots.
+//!
+//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::{sync::Arc, time::Duration};
 

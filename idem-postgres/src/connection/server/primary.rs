@@ -1,4 +1,6 @@
 //! The identity of the primary, which is the time of its start, and what the store does when it changes.
+//!
+//! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
