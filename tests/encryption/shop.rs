@@ -148,10 +148,13 @@ impl Shop {
         for kind in [Kind::Usual, Kind::Long, Kind::Stopped, Kind::Doubt] {
             drop(self.order(&id(), kind).await);
         }
-        // The first pass finishes one and looks the other up, and the second finishes that one.
+        // The first pass finishes one and looks the other up, and the second finishes that one. If a slow Redis
+        // has kept the hint of an ended run, that operation waits for a later pass.
         let mut settled = 0;
-        for _ in 0..2 {
-            settled += self.worker().pass().await.unwrap().settled;
+        while !self.store.stuck(10).await.unwrap().is_empty() {
+            let report = self.worker().pass().await.unwrap();
+            assert_eq!(report.unsettled, 0);
+            settled += report.settled;
         }
         assert_eq!(settled, 3);
         let decided = id();
