@@ -17,6 +17,8 @@ use uuid::Uuid;
 
 /// The bank remembers a key for at least this long.
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+/// How long `main` waits for the background work.
+const GIVE_UP_AFTER: Duration = Duration::from_mins(10);
 
 const TABLES: &str = "
     CREATE TABLE payouts (id text PRIMARY KEY, cents bigint);
@@ -109,8 +111,9 @@ async fn main() -> Result<(), BoxError> {
 
     // The relay tries the job again about a second after its failure.
     let mut poll = tokio::time::interval(Duration::from_millis(100));
+    let began = poll.tick().await;
     while sqlx::query("SELECT 1 FROM transfers").fetch_optional(store.pool()).await?.is_none() {
-        poll.tick().await;
+        assert!(poll.tick().await - began < GIVE_UP_AFTER, "the job has not booked the transfer");
     }
     worker.stop(Duration::from_secs(5)).await;
 

@@ -14,6 +14,8 @@ use tokio::sync::Mutex;
 
 /// The work and the reconciliation share this name, so both have the same type of result: the transfer's id.
 const TRANSFER: EffectName<String> = EffectName::new("bank transfer");
+/// How long `main` waits for the background work.
+const GIVE_UP_AFTER: Duration = Duration::from_mins(10);
 
 /// Stands for the bank. It has the memo of each transfer, and would pay a repeated call again.
 #[derive(Clone, Default)]
@@ -83,8 +85,9 @@ async fn main() -> Result<(), BoxError> {
         .grace(Duration::ZERO)
         .spawn();
     let mut poll = tokio::time::interval(Duration::from_millis(100));
+    let began = poll.tick().await;
     while sqlx::query("SELECT 1 FROM payouts").fetch_optional(store.pool()).await?.is_none() {
-        poll.tick().await;
+        assert!(poll.tick().await - began < GIVE_UP_AFTER, "the worker has not booked the transfer");
     }
     worker.stop(Duration::from_secs(5)).await;
 

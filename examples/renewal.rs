@@ -21,6 +21,8 @@ use uuid::Uuid;
 const PERIOD: Duration = Duration::from_secs(1);
 /// The provider remembers a key for at least this long.
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+/// How long `main` waits for the background work.
+const GIVE_UP_AFTER: Duration = Duration::from_mins(10);
 
 const TABLES: &str = "
     CREATE TABLE subscriptions (id text PRIMARY KEY, last_period bigint);
@@ -93,8 +95,9 @@ async fn main() -> Result<(), BoxError> {
     // The job of the fourth period finds nothing due, and ends the chain.
     let last = job.id((&id, 4))?;
     let mut poll = tokio::time::interval(Duration::from_millis(100));
+    let began = poll.tick().await;
     while !matches!(app.engine.status(&last).await?, idem::KeyStatus::Done(_)) {
-        poll.tick().await;
+        assert!(poll.tick().await - began < GIVE_UP_AFTER, "the chain of jobs has not ended");
     }
     worker.stop(Duration::from_secs(5)).await;
 
