@@ -319,23 +319,25 @@ fn later_work_is_queued_with_the_commit() {
 
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let job = |store: &SqliteStore| Job::new(&Engine::new(store.clone()), "payout", async |_, _: i64| Ok(()));
-    for (is_wrong, payouts) in [(true, 0), (false, 1)] {
-        let folder = tempfile::tempdir().unwrap();
-        let url = format!("sqlite://{}/shop.db", folder.path().display());
+    let next_process = runtime();
+    for (is_wrong, is_paid) in [(true, false), (false, true)] {
+        let harness = next_process.block_on(SqliteHarness::start());
         runtime().block_on(async {
-            let store = SqliteStore::connect(&url).await.unwrap();
-            store.migrate().await.unwrap();
+            let store = SqliteStore::connect(harness.url()).await.unwrap();
             let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok());
             let payout = job(&store);
             let handler = idem.resumable(move |op| accept(op, store.clone(), payout.clone(), is_wrong));
             let response = Router::new().route("/", post(handler)).oneshot(request("{}")).await.unwrap();
             assert_eq!(response.status(), 202);
         });
-        let queued = runtime().block_on(async {
-            let store = SqliteStore::connect(&url).await.unwrap();
-            sqlx::query("SELECT 1 FROM idempotency_key_outbox").fetch_all(store.pool()).await.unwrap().len()
+        next_process.block_on(async {
+            let payout = job(&harness.sqlite());
+            let relay = Relay::without_publisher(harness.sqlite()).job(&payout);
+            harness.elapse(Duration::from_hours(2)).await;
+            relay.pass().await.unwrap();
+            let status = Engine::new(harness.sqlite()).status(&payout.id("po_1").unwrap()).await.unwrap();
+            assert_eq!(matches!(status, idem::KeyStatus::Done(_)), is_paid);
         });
-        assert_eq!(queued, payouts);
     }
 }
 
