@@ -11,7 +11,7 @@ use crate::{
 /// The decision of an operator or a worker about an operation whose lease is over.
 ///
 /// To reconcile a handler that runs at most once, its scope and key must be known to the provider or be in a
-/// row of your own. [`Doubt`](crate::admin::Doubt) has an example.
+/// row of your own. For single effects, [`Doubt`](crate::admin::Doubt) builds the decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
     /// The operation ended with this response.
