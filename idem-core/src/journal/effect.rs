@@ -154,6 +154,7 @@ impl<T> From<String> for EffectName<T> {
 }
 
 /// Gives the name as text, so that `&CHARGE` can be passed to [`Operation::void`](crate::Operation::void).
+/// So `to_owned` returns only that text, without the input and the reference.
 impl<T> Deref for EffectName<T> {
     type Target = str;
 
