@@ -238,8 +238,9 @@ async fn the_worker_has_every_route() {
 
 #[tokio::test]
 async fn rows_go_through_the_transaction() {
+    // Nothing lies between the write and the response, so either can be the point that the story names.
     compare(
-        "…outside the operation's transactions",
+        "killed…orders and charges…left: 2",
         async |mut op, Shop { store, bank, cents, is_wrong }| {
             let charge = charge_card(&mut op, &bank, cents).await?;
             if is_wrong {
