@@ -57,7 +57,7 @@ async fn no_marker_is_in_the_files_of_sqlite() {
         let mut reader = store.pool().begin().await.unwrap();
         sqlx::query("SELECT * FROM idempotency_key_meta").execute(&mut *reader).await.unwrap();
         let shop = sqlite::shop::Shop::new(store, marker);
-        shop.use_every_path().await;
+        shop.use_every_path(0).await;
         assert!(
             shop.publish()
                 .await
@@ -130,7 +130,7 @@ async fn no_marker_is_in_a_dump_or_the_log_of_postgres_or_in_redis() {
         let hints = Hints::open(&redis.url()).unwrap().always_ask();
         hints.connect().await.unwrap();
         shop.engine = Engine::new(NegativeCache::new(store.clone(), hints));
-        shop.use_every_path().await;
+        shop.use_every_path(100).await;
         use_the_paths_of_postgres(&shop, &database.url()).await;
         assert!(
             shop.publish()

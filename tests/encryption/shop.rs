@@ -144,14 +144,21 @@ impl Shop {
     }
 
     /// Writes each field on each path that both stores have.
-    pub(crate) async fn use_every_path(&self) {
+    ///
+    /// The worker gets `spare_passes`, a second apart, because a slow Redis can keep the hint of an ended run.
+    pub(crate) async fn use_every_path(&self, spare_passes: usize) {
         for kind in [Kind::Usual, Kind::Long, Kind::Stopped, Kind::Doubt] {
             drop(self.order(&id(), kind).await);
         }
-        // The first pass finishes one and looks the other up, and the second finishes that one. If a slow Redis
-        // has kept the hint of an ended run, that operation waits for a later pass.
+        // The first pass finishes one and looks the other up, and the second finishes that one.
         let mut settled = 0;
-        while !self.store.stuck(10).await.unwrap().is_empty() {
+        for pass in 0..2 + spare_passes {
+            if pass >= 2 {
+                if settled == 3 {
+                    break;
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
             let report = self.worker().pass().await.unwrap();
             assert_eq!(report.unsettled, 0);
             settled += report.settled;
