@@ -28,11 +28,13 @@ const TABLES: &str = "
     CREATE TABLE shipments (payment text)";
 const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1 AND state = 'pending'";
 
-/// The provider says that a charge has succeeded.
 #[derive(Deserialize)]
-struct Event {
-    id: String,
-    charge: String,
+#[serde(tag = "type")]
+enum Event {
+    #[serde(rename = "charge.succeeded")]
+    ChargeSucceeded { id: String, charge: String },
+    #[serde(other)]
+    Other,
 }
 
 fn verify(headers: &HeaderMap, body: &[u8]) -> Option<()> {
@@ -50,18 +52,22 @@ async fn receive(store: State<SqliteStore>, headers: HeaderMap, body: Bytes) -> 
     let Ok(event) = serde_json::from_slice::<Event>(&body) else {
         return Ok(StatusCode::BAD_REQUEST);
     };
+    // Only a success ships goods. Other events get a 2xx too, or the provider keeps sending them.
+    let Event::ChargeSucceeded { id, charge } = event else {
+        return Ok(StatusCode::NO_CONTENT);
+    };
 
     let mut tx = store.pool().begin().await?;
-    if store.inbox().once(&mut tx, "provider webhooks", &event.id).await? {
-        let payment = sqlx::query("SELECT 1 FROM payments WHERE id = $1").bind(&event.charge);
+    if store.inbox().once(&mut tx, "provider webhooks", &id).await? {
+        let payment = sqlx::query("SELECT 1 FROM payments WHERE id = $1").bind(&charge);
         if payment.fetch_optional(&mut *tx).await?.is_none() {
             // The charge is not booked yet. Without a commit, the inbox forgets the event, and takes its
             // resend.
             return Ok(StatusCode::SERVICE_UNAVAILABLE);
         }
         // The condition on the state also stops a second event about the same change.
-        if sqlx::query(MARK_PAID).bind(&event.charge).execute(&mut *tx).await?.rows_affected() > 0 {
-            sqlx::query("INSERT INTO shipments VALUES ($1)").bind(&event.charge).execute(&mut *tx).await?;
+        if sqlx::query(MARK_PAID).bind(&charge).execute(&mut *tx).await?.rows_affected() > 0 {
+            sqlx::query("INSERT INTO shipments VALUES ($1)").bind(&charge).execute(&mut *tx).await?;
         }
     }
     store.commit(tx).await?;
@@ -69,8 +75,7 @@ async fn receive(store: State<SqliteStore>, headers: HeaderMap, body: Bytes) -> 
 }
 
 /// Delivers an event as the provider would. Returns the status.
-async fn deliver(router: &Router, what: &str, secret: &[u8]) -> Result<u16, BoxError> {
-    let body = r#"{"id": "evt_1", "charge": "ch_1"}"#;
+async fn deliver(router: &Router, what: &str, body: &'static str, secret: &[u8]) -> Result<u16, BoxError> {
     let signature = Hmac::<Sha256>::new_from_slice(secret)?.chain_update(body).finalize().into_bytes();
     let request = Request::post("/webhook")
         .header("signature", BASE64_STANDARD.encode(signature))
@@ -88,15 +93,23 @@ async fn main() -> Result<(), BoxError> {
     sqlx::raw_sql(TABLES).execute(store.pool()).await?;
     let router = Router::new().route("/webhook", post(receive)).with_state(store.clone());
 
-    assert_eq!(deliver(&router, "before the payment is booked", SECRET).await?, 503);
+    let succeeded = r#"{"id": "evt_1", "type": "charge.succeeded", "charge": "ch_1"}"#;
+    assert_eq!(deliver(&router, "before the payment is booked", succeeded, SECRET).await?, 503);
     sqlx::query("INSERT INTO payments VALUES ('ch_1', 'pending')").execute(store.pool()).await?;
-    assert_eq!(deliver(&router, "with a wrong signature", b"a guess").await?, 401);
-    assert_eq!(deliver(&router, "the provider's resend", SECRET).await?, 204);
-    assert_eq!(deliver(&router, "the same event again", SECRET).await?, 204);
+    assert_eq!(deliver(&router, "with a wrong signature", succeeded, b"a guess").await?, 401);
+    assert_eq!(deliver(&router, "the provider's resend", succeeded, SECRET).await?, 204);
+    assert_eq!(deliver(&router, "the same event again", succeeded, SECRET).await?, 204);
 
-    let shipments: i64 = sqlx::query_scalar("SELECT count(*) FROM shipments").fetch_one(store.pool()).await?;
-    println!("shipments: {shipments}");
-    assert_eq!(shipments, 1);
+    sqlx::query("INSERT INTO payments VALUES ('ch_2', 'pending')").execute(store.pool()).await?;
+    let failed = r#"{"id": "evt_2", "type": "charge.failed", "charge": "ch_2"}"#;
+    assert_eq!(deliver(&router, "another charge has failed", failed, SECRET).await?, 204);
+    let unrelated = r#"{"id": "evt_3", "type": "customer.created"}"#;
+    assert_eq!(deliver(&router, "an event without a charge", unrelated, SECRET).await?, 204);
+
+    let shipped: Vec<String> =
+        sqlx::query_scalar("SELECT payment FROM shipments").fetch_all(store.pool()).await?;
+    println!("shipped: {shipped:?}");
+    assert_eq!(shipped, ["ch_1"]);
     Ok(())
 }
 
