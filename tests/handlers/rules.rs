@@ -190,12 +190,13 @@ async fn a_job_takes_its_key_from_the_row() {
         let renewal = payout_job(&trial.engine(), &bank);
         let clock = trial.changing("2026-01-31", "2026-02-01");
         let (subscription, period, cents) = ("sub_1", 7, 500);
+        let attempt = 1;
         let renew = async || {
             let today = clock();
             if is_wrong {
                 renewal.run((subscription, today), cents).await?;
             } else {
-                renewal.run((subscription, period), cents).await?;
+                renewal.run((subscription, period, attempt), cents).await?;
             }
             Ok::<_, JobError>(())
         };
