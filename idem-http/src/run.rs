@@ -1,4 +1,7 @@
 //! Handles one request: checks it, and then runs the handler or responds from the key's record.
+//!
+//! The `Slot` is the request extension in which a layer further out passes its operation on. The `Judge`
+//! decides how the handler's response ends the operation.
 
 pub(crate) mod admit;
 pub(crate) mod slot;

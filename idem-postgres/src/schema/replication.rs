@@ -79,7 +79,7 @@ pub(super) async fn examine(store: &PostgresStore) -> Result<(Replication, Optio
     Ok((Replication::Synchronous, warning))
 }
 
-/// Returns whether the standbys confirm a commit in time.
+/// Returns whether the standbys confirm a commit in time. `origin` identifies their primary.
 async fn confirms(store: &PostgresStore, origin: Origin) -> Result<bool, StoreError> {
     let checkout = store.connections.check_out(Priority::Normal, Instant::now()).await;
     let mut checkout = checkout.map_err(|failure| failure.into_error("check"))?;

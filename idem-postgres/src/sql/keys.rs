@@ -159,7 +159,8 @@ SELECT 'written' AS verdict FROM u")
 }
 
 /// Writes a checkpoint if its number is above the last one. Checks the window of a repeated start record on
-/// the locked row. With the table of parts, it also writes a part of a long point.
+/// the locked row. The beginning of a long recovery point is stored as *parts* in a table of its own. If
+/// `part` names that table, the statement also writes one part.
 ///
 /// The verdict is `written`, `same` if this checkpoint is stored already, `used` if its number is taken,
 /// `too_late` if the window has passed, or `gap` if the part does not follow the stored parts.
