@@ -1,6 +1,9 @@
 //! One topic whose messages go to many receivers.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use async_trait::async_trait;
 use idem::{
@@ -28,6 +31,20 @@ impl Publisher for Webhooks {
     }
 }
 
+/// One pass is enough, so no pause has to end. But on a slow machine the topic's pauses of five seconds do end,
+/// and a pass gives up at the tenth failed retry. Only a pass that was long enough for that is repeated.
+async fn published_in_one_pass(relay: &Relay) -> u64 {
+    const NINE_PAUSES: Duration = Duration::from_secs(45);
+    for _ in 0..20 {
+        let began = Instant::now();
+        let published = relay.pass().await.unwrap().published;
+        if published > 0 || began.elapsed() < NINE_PAUSES {
+            return published;
+        }
+    }
+    0
+}
+
 macro_rules! a_sound_receiver_does_not_wait {
     ($name:ident, $kind:ident, $harness:expr) => {
         #[tokio::test(flavor = "multi_thread")]
@@ -48,15 +65,14 @@ macro_rules! a_sound_receiver_does_not_wait {
             let mut added = add("sound", 1).await;
             let ((tell, mut told), refusals) = (mpsc::unbounded_channel(), Arc::default());
             let relay = Relay::new(store.clone(), Webhooks(Arc::clone(&refusals), tell));
-            // One pass is enough, so no pause has to end.
-            assert_eq!(relay.pass().await.unwrap().published, 1);
+            assert_eq!(published_in_one_pass(&relay).await, 1);
             let worker = Worker::new(&store).with(relay).spawn();
             for _ in 0..rounds(3, 30) {
                 let before = told.recv().await.unwrap();
                 println!("{}: after {:.1?} and {before} refusals in all", stringify!($kind), added.elapsed());
                 added = add("sound", 1).await;
             }
-            worker.stop(std::time::Duration::from_mins(1)).await;
+            worker.stop(Duration::from_mins(1)).await;
         }
     };
 }

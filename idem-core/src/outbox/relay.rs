@@ -284,6 +284,8 @@ impl Relay {
     /// paused topics, and leaves the jobs for which no permit is free. It returns when all results are
     /// recorded.
     ///
+    /// A pass can also end early after ten failed batches of events with no success between them.
+    ///
     /// # Errors
     /// The errors of the store. Messages that were published but could not be marked are published again
     /// after the lease.
