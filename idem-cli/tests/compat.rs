@@ -12,7 +12,7 @@ use serde_json::Value;
 
 /// Fields whose values scripts compare. Of the others, only the type is pinned.
 const VALUES: [&str; 4] = [".state", ".decision", ".status", ".provider_key[]"];
-const COMMANDS: [&str; 27] = [
+const COMMANDS: [&str; 33] = [
     "",
     "--check",
     "doubts",
@@ -35,6 +35,12 @@ const COMMANDS: [&str; 27] = [
     "find order-in-charge",
     "find nothing",
     "log",
+    "jobs",
+    "jobs --state scheduled",
+    "jobs --state failing",
+    "jobs retry queued-held --dry-run",
+    "jobs cancel queued-delayed --dry-run",
+    "show queued-delayed",
     "outbox",
     "outbox discard --topic dead --dry-run",
     "outbox retry --topic dead --limit 1 --yes",

@@ -82,6 +82,8 @@ pub(crate) trait Statements {
     const MAKE_MESSAGES_DUE: &str;
     /// However slow a test is, no queued job is due before [`Self::MAKE_MESSAGES_DUE`].
     const POSTPONE_JOBS: &str;
+    /// Lets 15 days pass for the messages, which is more than any delay.
+    const END_DELAYS: &str;
     /// A line for each record: key, status, answer, and its messages with their content types.
     const ENDS: &str;
 
@@ -95,6 +97,8 @@ impl Statements for PostgresStore {
     const MAKE_MESSAGES_DUE: &str = "UPDATE idempotency_key_outbox SET due_at = due_at - interval '1 hour'";
     const POSTPONE_JOBS: &str =
         "UPDATE idempotency_key_outbox SET due_at = now() + '30 minutes' WHERE topic LIKE 'idem.job.%'";
+    const END_DELAYS: &str = "UPDATE idempotency_key_outbox
+        SET due_at = due_at - interval '15 days', created_at = created_at - interval '15 days'";
     const ENDS: &str = "SELECT concat_ws(' ', key, status, encode(response_body, 'escape'), (
         SELECT string_agg(content_type || ' ' || encode(payload, 'escape'), ' ' ORDER BY seq)
         FROM idempotency_key_outbox WHERE order_key = key)) FROM idempotency_key";
@@ -110,6 +114,8 @@ impl Statements for SqliteStore {
         "UPDATE idempotency_key SET lease_until = (unixepoch() + 3600) * 1000000 WHERE key = 'order-running'";
     const MAKE_MESSAGES_DUE: &str = "UPDATE idempotency_key_outbox SET due_at = due_at - 3600000000";
     const POSTPONE_JOBS: &str = "UPDATE idempotency_key_outbox SET due_at = (unixepoch() + 1800) * 1000000 WHERE topic LIKE 'idem.job.%'";
+    const END_DELAYS: &str = "UPDATE idempotency_key_outbox
+        SET due_at = due_at - 15 * 86400000000, created_at = created_at - 15 * 86400000000";
     const ENDS: &str = "SELECT concat_ws(' ', key, status, hex(response_body), (
         SELECT string_agg(content_type || ' ' || hex(payload), ' ' ORDER BY seq)
         FROM idempotency_key_outbox WHERE order_key = key)) FROM idempotency_key";

@@ -15,7 +15,7 @@ use tokio::sync::Notify;
 
 use crate::{
     backend::Backend,
-    client, queued,
+    client, delayed, queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
 };
@@ -136,7 +136,9 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     seen.add("missed-once calls", shop.calls());
     store.elapse(Duration::from_mins(20)).await;
     assert_eq!(shop.worker_behind_a_closed_layer().pass().await.unwrap().unsettled, 1);
+    delayed::write_held(shop, &mut seen).await;
     queued::write(shop, &mut seen).await;
+    delayed::write(shop, &mut seen).await;
     for (key, trouble) in REQUESTS {
         store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);

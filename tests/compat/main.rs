@@ -15,6 +15,7 @@ mod api;
 mod backend;
 mod client;
 mod defaults;
+mod delayed;
 mod file;
 mod history;
 #[path = "7dc7878/mod.rs"]

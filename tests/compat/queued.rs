@@ -30,7 +30,7 @@ const WAITING: [(&str, Option<&str>); 4] = [
 ];
 
 /// Each job is queued once without encryption, and once with it.
-const PREFIXES: [&str; 2] = ["", "sealed-"];
+pub(crate) const PREFIXES: [&str; 2] = ["", "sealed-"];
 
 pub(crate) async fn write<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
     for prefix in PREFIXES {
@@ -59,7 +59,12 @@ pub(crate) async fn write<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
     shop.calls();
 }
 
-async fn queue<S: Backend>(shop: &Shop<S>, key: &str, order_key: Option<String>, seen: &mut Snapshot) {
+pub(crate) async fn queue<S: Backend>(
+    shop: &Shop<S>,
+    key: &str,
+    order_key: Option<String>,
+    seen: &mut Snapshot,
+) {
     let mut message = shop.queued_job().message(key, INPUT.to_owned()).unwrap();
     if let Some(order_key) = order_key {
         message = message.ordered_by(order_key).unwrap();
@@ -69,7 +74,7 @@ async fn queue<S: Backend>(shop: &Shop<S>, key: &str, order_key: Option<String>,
     assert!(shop.store.consume(key, Some(message)).await);
 }
 
-fn relay<S: Backend>(shop: &Shop<S>) -> Relay {
+pub(crate) fn relay<S: Backend>(shop: &Shop<S>) -> Relay {
     Relay::without_publisher(shop.store.clone()).job(&shop.queued_job())
 }
 

@@ -14,6 +14,7 @@ use sqlx::AssertSqlSafe;
 
 use crate::{
     backend::Backend,
+    delayed::delayed,
     queued::queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
@@ -103,13 +104,20 @@ async fn operators_find_and_settle_records_and_consumers_know_their_events() {
 
 #[tokio::test]
 async fn a_relay_runs_queued_jobs_in_every_state_under_the_same_provider_keys() {
-    let releases: Vec<_> = Release::all().into_iter().filter(has_queued_jobs).collect();
+    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "queued-")).collect();
     assert!(!releases.is_empty());
     compare!(queued, releases);
 }
 
-fn has_queued_jobs(release: &Release) -> bool {
-    fs::read_to_string(release.folder.join("written.txt")).unwrap().contains("queued-")
+#[tokio::test]
+async fn delayed_jobs_wait_for_their_time_and_held_ones_for_the_worker() {
+    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "queued-held")).collect();
+    assert!(!releases.is_empty());
+    compare!(delayed, releases);
+}
+
+fn has_written(release: &Release, key: &str) -> bool {
+    fs::read_to_string(release.folder.join("written.txt")).unwrap().contains(key)
 }
 
 async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {

@@ -17,3 +17,6 @@ mod release_fd8e569f;
 
 #[path = "5dfdcb6c/api.rs"]
 mod release_5dfdcb6c;
+
+#[path = "523676c6/api.rs"]
+mod release_523676c6;
