@@ -36,6 +36,7 @@ const MAX_NAME_BYTES: usize = 255;
 /// # Ok::<_, Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
+#[must_use = "a message does nothing until a transaction emits it: `tx.emit(message).await?`"]
 pub struct Message {
     pub(crate) topic: String,
     pub(crate) content_type: String,
@@ -120,7 +121,6 @@ impl Message {
     /// The id then survives a lost record, as after a failover or a restore, so an inbox recognises the
     /// second message. Use it only if clients never use a key again: the same request with the same key after
     /// its retention gets the same id, and its message is dropped as a duplicate. It needs an operation.
-    #[must_use]
     pub fn stable_id(mut self) -> Self {
         self.has_stable_id = true;
         self
@@ -166,7 +166,6 @@ impl Message {
     /// Takes the trace context now, for a store that encodes the message in another task. Not a stable
     /// interface.
     #[doc(hidden)]
-    #[must_use]
     pub fn in_current_trace(self) -> Self {
         Self { content: self.content_with_trace().unwrap_or(self.content), is_trace_fixed: true, ..self }
     }
