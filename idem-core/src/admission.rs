@@ -65,6 +65,10 @@ impl Admission {
         Self { share, ..self.clone() }
     }
 
+    pub(crate) fn drains_with(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.runs, &other.runs)
+    }
+
     /// Returns a permit, or `None` if all permits are taken.
     ///
     /// # Errors

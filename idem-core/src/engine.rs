@@ -231,6 +231,11 @@ impl Engine {
         !self.admission.is_open()
     }
 
+    /// Returns whether a drain of this engine also drains the other.
+    pub(crate) fn drains_with(&self, other: &Self) -> bool {
+        self.admission.drains_with(&other.admission)
+    }
+
     /// Returns the permits of the engine, and those of this scope if scopes are limited.
     pub(crate) fn admission_of(&self, scope: Option<&Scope>) -> Admission {
         self.admission.within(self.shares.as_ref().zip(scope).map(|(shares, scope)| shares.of(scope)))

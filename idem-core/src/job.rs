@@ -1,10 +1,12 @@
 //! Work without HTTP: a name, a key and an input go in, and a result comes out.
 
+mod encode;
 mod finish;
 mod input;
+mod name;
 mod queue;
 
-use std::{any::type_name, fmt, sync::Arc};
+use std::{any::type_name, fmt, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use serde::{Serialize, de::DeserializeOwned};
@@ -12,17 +14,15 @@ use serde_json::Value;
 use tracing::warn;
 
 use crate::{
-    BoxError, Engine, Error, Fingerprint, KeyId, KeyStatus, Operation, Policy, Scope, StoredResponse,
+    BoxError, Engine, Error, Fingerprint, KeyId, KeyStatus, Operation, Policy, StoredResponse,
     engine::{Answer, Ending, Prepared, RunError},
     error::{ErrorKind, Invalid},
     event::{causes, with_advice_once},
     journal::value::round_trip,
-    store::{JOB, JOB_RETENTION, Key, StoredRequest},
+    store::{JOB, JOB_RETENTION, StoredRequest},
     worker::job_names::JobIdentity,
 };
-
-/// Precedes the digest that stands for a text which is no [`Key`].
-const DIGEST: &str = "sha256:";
+pub use name::{AllowsDelay, Delayed, JobName};
 
 const CHANGES: &str = "the result of a job is not read back from JSON unchanged, so its caller gets another value; \
     in place of `Some(None)` or `Some(())`, use an enum";
@@ -35,6 +35,9 @@ type Work<I> = Arc<dyn Fn(Operation, I) -> BoxFuture<'static, Result<Ending, Box
 /// The input `I` is stored with the claim, so a [worker](crate::worker::Worker::job) finishes a job whose
 /// process has died. The result `O` is stored too, and every later run with the key returns it. To run a job
 /// after a commit, emit its [`message`](Self::message). Cloning is cheap.
+///
+/// Most services declare a [`JobName`], and let a [`Service`](crate::service::Service) create and register
+/// its job. This example does both by hand:
 ///
 /// ```
 /// # #[cfg(feature = "__test")] {
@@ -63,6 +66,9 @@ pub struct Job<I, O> {
     work: Work<I>,
     decode: fn(&[u8]) -> serde_json::Result<O>,
     encode: fn(&I) -> serde_json::Result<Value>,
+    /// The settings of the [`JobName`] that the job was built from. `policy` has the delay in its retention.
+    longest_delay: Option<Duration>,
+    concurrency: Option<usize>,
 }
 
 /// The reason why a [`Job`] has no result. Its text names the cause, and says what to do.
@@ -137,13 +143,16 @@ where
             work: Arc::new(work),
             decode: |json| serde_json::from_slice(json),
             encode: |input| serde_json::to_value(input),
+            longest_delay: None,
+            concurrency: None,
         }
     }
 
-    /// Sets the time limits and size limits. The retention stays 30 days unless the policy sets one.
+    /// Sets the time limits and size limits. The retention stays 30 days unless the policy sets one. For a
+    /// job from a [`JobName`], the longest delay is added to it.
     #[must_use]
     pub fn policy(self, policy: Policy) -> Self {
-        Self { policy: policy.or_retention(JOB_RETENTION), ..self }
+        Self { policy: with_job_retention(policy, self.longest_delay), ..self }
     }
 
     /// Returns the scope and the key of a run, for [`Engine::status`].
@@ -151,13 +160,7 @@ where
     /// # Errors
     /// [`Invalid`] if [`run`](Self::run) does not take this key.
     pub fn id(&self, key: impl Serialize) -> Result<KeyId, Invalid> {
-        let allowed = "text, a number, or a tuple without empty parts, of at most 1024 bytes and without NUL";
-        let text = Scope::new(key).map_err(|_| Invalid::new("key", allowed))?;
-        let key = match Key::new(text.as_str()) {
-            Ok(key) if !key.as_str().starts_with(DIGEST) => key,
-            Ok(_) | Err(_) => Key::new(&format!("{DIGEST}{}", Key::digest(text.as_str()).as_str()))?,
-        };
-        Ok(KeyId::new(Scope::new(&*self.name)?, key))
+        encode::id(&self.name, key)
     }
 
     /// Cancels a key under which nothing was done, for as long as the job keeps its keys. Returns the status
@@ -178,9 +181,9 @@ where
 
     /// Runs the job once for this key, or returns the result of an earlier run.
     ///
-    /// The key is text, a number, or a tuple such as `(subscription, period)`. The input is stored as JSON of
-    /// at most 256 KiB, and the work gets the value that is read back from it. If another run has the key,
-    /// this does not wait. After a failure that has done nothing, the key is free for any input.
+    /// The key is text, a number, or a tuple such as `(subscription, period, attempt)`. The input is stored as
+    /// JSON of at most 256 KiB, and the work gets the value that is read back from it. If another run has the
+    /// key, this does not wait. After a failure that has done nothing, the key is free for any input.
     ///
     /// # Errors
     /// Each [`JobError`] means that the job is not known to be done.
@@ -193,7 +196,7 @@ where
         input: I,
     ) -> impl Future<Output = Result<O, JobError>> + Send + use<'_, I, O, K> {
         // The key is encoded outside the future, so that it need not be `Send`.
-        let prepared = self.id(key).and_then(|id| Ok((id, self.request(input)?)));
+        let prepared = self.id(key).and_then(|id| Ok((id, encode::request(&self.name, input)?)));
         async move {
             let (id, (request, input)) = prepared.map_err(|invalid| JobError::Invalid(invalid.into()))?;
             let work = Arc::clone(&self.work);
@@ -204,15 +207,6 @@ where
     fn prepare(&self, id: KeyId, request: StoredRequest) -> Prepared<'_> {
         let same = Fingerprint::of("idem job").json_body(request.data()).finish();
         self.engine.prepare(id, same, &self.policy).route(self.name.to_string()).store_request(request)
-    }
-
-    #[expect(clippy::needless_pass_by_value, reason = "the value that is read back takes its place")]
-    fn request(&self, input: I) -> Result<(StoredRequest, I), Invalid> {
-        let allowed = "at most 262144 bytes of JSON, from which it is read back unchanged";
-        let (json, input) =
-            round_trip(&input, StoredRequest::MAX_DATA).map_err(|_| Invalid::new("input", allowed))?;
-        let request = StoredRequest::new(&*self.name, json.get().to_owned());
-        Ok((request.map_err(|_| Invalid::new("name", "at most 246 bytes of text without NUL"))?, input))
     }
 
     fn outcome(&self, answer: Result<Answer, RunError<BoxError>>) -> Result<O, JobError> {
@@ -239,6 +233,13 @@ where
     }
 }
 
+/// Returns the policy with the retention of a job, which has to outlast the job's longest delay.
+fn with_job_retention(policy: Policy, longest_delay: Option<Duration>) -> Policy {
+    let policy = policy.or_retention(JOB_RETENTION);
+    let retention = policy.retention_span().saturating_add(longest_delay.unwrap_or_default());
+    policy.retention(retention)
+}
+
 fn retry_text(cause: &BoxError) -> String {
     with_advice_once(&format!("the job is not done; run it again with the same key: {}", causes(&**cause)))
 }
@@ -259,6 +260,8 @@ impl<I, O> Job<I, O> {
             work: Arc::clone(&self.work),
             decode,
             encode: self.encode,
+            longest_delay: self.longest_delay,
+            concurrency: self.concurrency,
         }
     }
 }

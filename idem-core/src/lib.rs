@@ -3,7 +3,8 @@
 //!
 //! | task | start with |
 //! |---|---|
-//! | run a job or a consumer | [`Job`] |
+//! | register routes and jobs, start and stop | [`service::Service`] |
+//! | queue or run a job | [`JobName`], [`Job`] |
 //! | run work once for each key | [`Engine`], [`Policy`], [`Operation`] |
 //! | call another system during the work | [`Operation::effect`], [`Effect`], [`Fault`] |
 //! | ask what became of a key, or cancel it | [`Engine::status`], [`Engine::cancel`] |
@@ -61,6 +62,9 @@ mod job;
 pub mod outbox;
 
 #[cfg(not(all(test, idem_schedules)))]
+pub mod service;
+
+#[cfg(not(all(test, idem_schedules)))]
 pub mod encryption;
 
 mod forward;
@@ -74,7 +78,7 @@ mod schedules;
 
 pub use engine::Engine;
 #[cfg(not(all(test, idem_schedules)))]
-pub use job::{Job, JobError};
+pub use job::{AllowsDelay, Delayed, Job, JobError, JobName};
 pub use journal::effect::{Effect, Fault};
 pub use run::operation::Operation;
 pub use store::{KeyStore, state::tombstone::KeyStatus};

@@ -46,7 +46,8 @@ enum LaneWork {
     Finish(Box<Handler>),
 }
 
-/// A background task for all work that no client waits for. Start one in each process.
+/// A background task for all work that no client waits for. Start one in each process. A
+/// [`Service`](crate::service::Service) does that, and gives it every route and job.
 ///
 /// By default it deletes expired records and updates the gauges of stuck operations. Switch on the rest by
 /// what it needs:

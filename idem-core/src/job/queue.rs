@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::sync::{Mutex, Semaphore};
 
-use super::{Job, JobError};
+use super::{Job, JobError, encode};
 use crate::{
     Error, KeyId, KeyStatus, Operation, Scope,
     admission::{Admission, Permit},
@@ -47,7 +47,7 @@ where
     /// [`Invalid`] if [`run`](Self::run) would refuse the name, the key, the input or the policy.
     #[doc(alias = "enqueue", alias = "queue")]
     pub fn message(&self, key: impl Serialize, input: I) -> Result<Message, Invalid> {
-        self.queued(key, input)?.encode()
+        encode::queued(&self.name, &self.policy, key, input)?.encode()
     }
 
     /// Like [`message`](Self::message), but the relay runs the job only once `time` has come. A time in the
@@ -70,7 +70,8 @@ where
     ///
     /// # Errors
     /// As for [`message`](Self::message). Also if `time` is more than half of the job's retention away, which
-    /// is 15 days unless [`policy`](Self::policy) sets a longer one.
+    /// is 15 days unless [`policy`](Self::policy) sets a longer one. For a job whose name declares a
+    /// [longest delay](crate::JobName::longest_delay), that delay is the limit.
     #[doc(alias = "delay", alias = "schedule", alias = "run_at")]
     pub fn message_at(
         &self,
@@ -78,35 +79,8 @@ where
         input: I,
         time: impl Into<SystemTime>,
     ) -> Result<Message, Invalid> {
-        let queued = self.queued(key, input)?;
-        let time = time.into();
-        #[expect(
-            clippy::disallowed_methods,
-            reason = "it only refuses an argument; the store decides when the job is due"
-        )]
-        let delay = time.duration_since(SystemTime::now()).unwrap_or_default();
-        let longest = self.policy.retention_span() / 2;
-        if delay > longest {
-            let allowed = format!(
-                "at most {} seconds away, half of the job's retention, so that a cancellation outlasts the delay; \
-                set a longer retention with `Job::policy`",
-                longest.as_secs()
-            );
-            return Err(Invalid::new("time", allowed).seen(delay.as_secs()));
-        }
-        // Rounded up, since a job never runs early.
-        let micros =
-            time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().div_ceil(1000);
-        QueuedJob { not_before: Some(u64::try_from(micros).unwrap_or(u64::MAX)), ..queued }.encode()
-    }
-
-    fn queued(&self, key: impl Serialize, input: I) -> Result<QueuedJob, Invalid> {
-        let id = self.id(key)?;
-        let (request, _) = self.request(input)?;
-        self.policy.check()?;
-        let input = serde_json::from_slice(request.data()).map_err(|_| Invalid::new("input", "JSON"))?;
-        let name = self.own_name().to_owned();
-        Ok(QueuedJob { name, key: id.key().as_str().to_owned(), input, not_before: None })
+        let queued = encode::queued(&self.name, &self.policy, key, input)?;
+        encode::delayed(queued, time.into(), &self.policy, self.longest_delay)
     }
 }
 
@@ -143,7 +117,10 @@ impl Relay {
         // A job has ended even if this code cannot read its result.
         let runner: Arc<dyn JobRunner> = Arc::new(job.with_decode(|_| Ok(())));
         self.jobs.insert(job.own_name().to_owned(), has_own_name.then_some(runner));
-        self
+        match job.concurrency {
+            Some(runs) if !self.job_limits.contains_key(job.own_name()) => self.job_concurrency(job, runs),
+            Some(_) | None => self,
+        }
     }
 
     /// Limits how many runs of this job the relay and its clones have at once; at least 1. A run counts until

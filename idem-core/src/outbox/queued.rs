@@ -58,7 +58,7 @@ impl AttemptError {
         Self::Dead(format!("claimed {count} times, and the last relay stopped without recording a result"))
     }
 
-    pub(super) fn cause(&self) -> &str {
+    pub(crate) fn cause(&self) -> &str {
         match self {
             Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) => cause,
             Self::Early(_) => "the job's time has not come yet",

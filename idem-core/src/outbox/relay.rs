@@ -135,7 +135,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct Relay {
     store: Arc<dyn OutboxStore>,
-    publisher: Option<Arc<dyn Publisher>>,
+    pub(crate) publisher: Option<Arc<dyn Publisher>>,
     /// The registered jobs, by name. The value is `None` if two different jobs were registered under one
     /// name.
     pub(crate) jobs: HashMap<String, Option<Arc<dyn JobRunner>>>,

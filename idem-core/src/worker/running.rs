@@ -46,6 +46,12 @@ pub struct Running {
 }
 
 impl Running {
+    /// Starts a task without a worker.
+    pub(crate) fn of_task(task: impl Task) -> Self {
+        let (stop, asked) = watch::channel(false);
+        Self { stop, parts: vec![spawn(Box::new(task).run(Stop(asked)))] }
+    }
+
     /// Stops the worker. Waits at most this long for its tasks, and then drops them.
     ///
     /// A reconciliation is dropped at once. A handler that has started continues, so drain its engine after

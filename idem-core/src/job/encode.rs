@@ -1,0 +1,101 @@
+//! The stored forms of a job's keys, inputs and messages, which a `Job` and a `JobName` share.
+//!
+//! `scope` is the job's name with the prefix [`JOB`].
+
+use std::time::{Duration, SystemTime};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    KeyId, Policy, Scope,
+    error::Invalid,
+    journal::value::round_trip,
+    outbox::{Message, queued::QueuedJob},
+    store::{JOB, Key, StoredRequest},
+};
+
+/// Precedes the digest that stands for a text which is no [`Key`].
+const DIGEST: &str = "sha256:";
+
+pub(super) fn id(scope: &str, key: impl Serialize) -> Result<KeyId, Invalid> {
+    let allowed = "text, a number, or a tuple without empty parts, of at most 1024 bytes and without NUL";
+    let text = Scope::new(key).map_err(|_| Invalid::new("key", allowed))?;
+    let key = match Key::new(text.as_str()) {
+        Ok(key) if !key.as_str().starts_with(DIGEST) => key,
+        Ok(_) | Err(_) => Key::new(&format!("{DIGEST}{}", Key::digest(text.as_str()).as_str()))?,
+    };
+    Ok(KeyId::new(Scope::new(scope)?, key))
+}
+
+/// Returns the stored input, and the value that is read back from it.
+#[expect(clippy::needless_pass_by_value, reason = "the value that is read back takes its place")]
+pub(super) fn request<I: Serialize + DeserializeOwned>(
+    scope: &str,
+    input: I,
+) -> Result<(StoredRequest, I), Invalid> {
+    let allowed = "at most 262144 bytes of JSON, from which it is read back unchanged";
+    let (json, input) =
+        round_trip(&input, StoredRequest::MAX_DATA).map_err(|_| Invalid::new("input", allowed))?;
+    let request = StoredRequest::new(scope, json.get().to_owned());
+    Ok((request.map_err(|_| Invalid::new("name", "at most 246 bytes of text without NUL"))?, input))
+}
+
+/// Returns the payload of a message. It refuses all that a run would refuse.
+pub(super) fn queued(
+    scope: &str,
+    policy: &Policy,
+    key: impl Serialize,
+    input: impl Serialize + DeserializeOwned,
+) -> Result<QueuedJob, Invalid> {
+    let id = id(scope, key)?;
+    let (request, _) = request(scope, input)?;
+    policy.check()?;
+    let input = serde_json::from_slice(request.data()).map_err(|_| Invalid::new("input", "JSON"))?;
+    let name = scope.strip_prefix(JOB).unwrap_or(scope).to_owned();
+    Ok(QueuedJob { name, key: id.key().as_str().to_owned(), input, not_before: None })
+}
+
+/// Returns the message for a later time. Without a declared `longest_delay`, the retention limits the delay.
+pub(super) fn delayed(
+    queued: QueuedJob,
+    time: SystemTime,
+    policy: &Policy,
+    longest_delay: Option<Duration>,
+) -> Result<Message, Invalid> {
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "it only refuses an argument; the store decides when the job is due"
+    )]
+    let delay = time.duration_since(SystemTime::now()).unwrap_or_default();
+    let longest = longest_delay.unwrap_or(policy.retention_span() / 2);
+    if delay > longest {
+        return Err(match longest_delay {
+            Some(_) => beyond_declared_delay(&queued.name, delay, longest),
+            None => beyond_retention(delay, longest),
+        });
+    }
+    // Rounded up, since a job never runs early.
+    let micros = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().div_ceil(1000);
+    QueuedJob { not_before: Some(u64::try_from(micros).unwrap_or(u64::MAX)), ..queued }.encode()
+}
+
+fn beyond_declared_delay(name: &str, delay: Duration, longest: Duration) -> Invalid {
+    let thousandths_of_days = |span: Duration| span.as_secs_f64() * 1000.0 / 86_400.0;
+    // They are rounded apart, so that they never look equal.
+    let delay = thousandths_of_days(delay).ceil() / 1000.0;
+    let longest = thousandths_of_days(longest).floor() / 1000.0;
+    let allowed = format!(
+        "at most {longest} days away for the job `{name}`, but is {delay} days away; if that time is right, \
+         raise the `longest_delay` of the job's name"
+    );
+    Invalid::new("time", allowed)
+}
+
+fn beyond_retention(delay: Duration, longest: Duration) -> Invalid {
+    let allowed = format!(
+        "at most {} seconds away, half of the job's retention, so that a cancellation outlasts the delay; \
+        set a longer retention with `Job::policy`",
+        longest.as_secs()
+    );
+    Invalid::new("time", allowed).seen(delay.as_secs())
+}

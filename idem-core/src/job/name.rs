@@ -1,0 +1,212 @@
+//! The constant that names a job, and queues it without an engine.
+
+use std::{
+    fmt,
+    marker::PhantomData,
+    time::{Duration, SystemTime},
+};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::{Job, encode, with_job_retention};
+use crate::{
+    BoxError, Engine, Error, KeyStatus, Operation, Policy, error::Invalid, outbox::Message, store::JOB,
+};
+
+/// The name of a job, with the types of its input `I` and its result `O`.
+///
+/// Declare one constant for each job. Any code can queue the job with it, and
+/// [`Service::job`](crate::service::Service::job) gives the name its work. Messages, keys and provider keys
+/// are those of a [`Job`] with the same name.
+///
+/// ```
+/// use std::time::{Duration, SystemTime};
+/// use idem_core::{Delayed, JobName};
+///
+/// const RECEIPT: JobName<String> = JobName::new("receipt");
+/// const RENEWAL: JobName<u64, (), Delayed> =
+///     JobName::new("renewal").longest_delay(Duration::from_hours(400 * 24));
+///
+/// // Give each of these messages to `tx.emit`.
+/// let receipt = RECEIPT.message("order 7", "a book".to_owned())?;
+/// let next_year = SystemTime::now() + Duration::from_hours(365 * 24);
+/// let renewal = RENEWAL.message_at(("subscription 7", 2, 0), 7, next_year)?;
+/// # Ok::<_, idem_core::BoxError>(())
+/// ```
+pub struct JobName<I, O = (), D = ()> {
+    name: &'static str,
+    policy: fn() -> Policy,
+    concurrency: Option<usize>,
+    longest_delay: Option<Duration>,
+    of: PhantomData<fn(I, D) -> O>,
+}
+
+/// The third type argument of a [`JobName`] that declares its [longest delay](JobName::longest_delay).
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Delayed;
+
+/// Lets [`JobName::message_at`] compile only for a name that is [`Delayed`].
+#[diagnostic::on_unimplemented(
+    message = "this job's name declares no longest delay",
+    label = "`message_at` needs one, so that the job's key is kept until its time",
+    note = "write `const NAME: JobName<Input, Output, idem::Delayed> = JobName::new(…).longest_delay(…);`"
+)]
+pub trait AllowsDelay {}
+
+impl AllowsDelay for Delayed {}
+
+impl<I, O> JobName<I, O> {
+    /// Creates a name of at most 246 bytes. It is stored with each key, so **under another name every key
+    /// runs again**. It stands for one job in the whole table, over all services that share it.
+    pub const fn new(name: &'static str) -> Self {
+        Self { name, policy: Policy::default, concurrency: None, longest_delay: None, of: PhantomData }
+    }
+
+    /// Declares how far away the time of [`message_at`](JobName::message_at) may be. There is no default.
+    /// Leave room, as for a leap year or for a customer who pays a period early.
+    ///
+    /// The job keeps keys and cancellations for its retention plus this delay, so a job that was cancelled or
+    /// has run early does not run again at its time. The sum may be at most ten years. **Give every process
+    /// a longer delay before you use it, and do not shorten it while jobs wait.**
+    pub const fn longest_delay(self, delay: Duration) -> JobName<I, O, Delayed> {
+        let Self { name, policy, concurrency, .. } = self;
+        JobName { name, policy, concurrency, longest_delay: Some(delay), of: PhantomData }
+    }
+}
+
+impl<I, O, D> JobName<I, O, D> {
+    /// Sets the time limits and size limits: `.policy(|| Policy::default().lease(…))`. The retention stays 30
+    /// days unless the policy sets one, and the longest delay is added to it.
+    #[must_use]
+    pub const fn policy(self, policy: fn() -> Policy) -> Self {
+        Self { policy, ..self }
+    }
+
+    /// Limits how many runs of this job a relay has at once, as
+    /// [`Relay::job_concurrency`](crate::outbox::Relay::job_concurrency) does; at least 1. By default one job
+    /// may take all slots.
+    #[must_use]
+    pub const fn concurrency(self, runs: usize) -> Self {
+        Self { concurrency: Some(runs), ..self }
+    }
+
+    /// Cancels a key as [`Job::cancel`] does, and returns its status afterwards: anything but `Cancelled`
+    /// means that a run has come first. A repeated cancel does not extend the first one, so never queue a
+    /// cancelled key again.
+    ///
+    /// **The cancellation commits by itself,** and stays if your transaction fails. On SQLite it would wait
+    /// for that transaction, so call it before `begin`.
+    ///
+    /// # Errors
+    /// As for [`Job::cancel`].
+    ///
+    /// # Cancel safety
+    /// A dropped call may have cancelled the key. The next call says so.
+    pub fn cancel<'a, K: Serialize>(
+        self,
+        engine: &'a Engine,
+        key: K,
+    ) -> impl Future<Output = Result<KeyStatus, Error>> + Send + use<'a, I, O, D, K> {
+        let id = encode::id(&self.scope(), key);
+        let policy = self.effective_policy();
+        async move { engine.cancel(&id?, &policy).await }
+    }
+
+    /// Checks the name and the policy, as each message and each run does.
+    pub(crate) fn check(self) -> Result<(), Invalid> {
+        encode::request(&self.scope(), ())?;
+        self.effective_policy().check()
+    }
+
+    fn scope(self) -> String {
+        format!("{JOB}{}", self.name)
+    }
+
+    fn effective_policy(self) -> Policy {
+        with_job_retention((self.policy)(), self.longest_delay)
+    }
+}
+
+impl<I, O, D> JobName<I, O, D>
+where
+    I: Serialize + DeserializeOwned + Send + 'static,
+    O: Serialize + DeserializeOwned + 'static,
+{
+    /// Returns the message that queues this job, as [`Job::message`] does. Emit it with your rows:
+    /// `tx.emit(PAYOUT.message(key, input)?)`.
+    ///
+    /// # Errors
+    /// [`Invalid`] if [`Job::run`] would refuse the name, the key, the input or the policy.
+    #[doc(alias = "enqueue", alias = "queue")]
+    pub fn message(self, key: impl Serialize, input: I) -> Result<Message, Invalid> {
+        encode::queued(&self.scope(), &self.effective_policy(), key, input)?.encode()
+    }
+
+    /// Like [`message`](Self::message), but the job runs only once `time` has come, as with
+    /// [`Job::message_at`]. It compiles only for a name that declares its
+    /// [longest delay](JobName::longest_delay).
+    ///
+    /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. An
+    /// error after the charge leaves the charge unbooked until a deploy allows the delay.
+    ///
+    /// # Errors
+    /// As for [`message`](Self::message). Also if `time` is further away than the longest delay.
+    #[doc(alias = "delay", alias = "schedule", alias = "run_at")]
+    pub fn message_at(
+        self,
+        key: impl Serialize,
+        input: I,
+        time: impl Into<SystemTime>,
+    ) -> Result<Message, Invalid>
+    where
+        D: AllowsDelay,
+    {
+        let policy = self.effective_policy();
+        let queued = encode::queued(&self.scope(), &policy, key, input)?;
+        encode::delayed(queued, time.into(), &policy, self.longest_delay)
+    }
+
+    /// Builds the job, with the settings of this name. `work` gets a clone of `state` in each run, and follows
+    /// the rules of [`Job::new`].
+    ///
+    /// Use it to [run](Job::run) the job from a handler, or to give it to a worker and a relay by hand. It
+    /// registers nothing, so the service or the worker needs the same work under this name.
+    pub fn job<S, F, Fut>(self, engine: &Engine, state: S, work: F) -> Job<I, O>
+    where
+        S: Clone + Send + Sync + 'static,
+        F: FnOnce(Operation, S, I) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<O, BoxError>> + Send + 'static,
+    {
+        Job {
+            policy: self.effective_policy(),
+            concurrency: self.concurrency,
+            longest_delay: self.longest_delay,
+            ..Job::new(engine, self.name, move |op, input| work(op, state, input))
+        }
+    }
+}
+
+impl<I, O, D> Clone for JobName<I, O, D> {
+    fn clone(&self) -> Self {
+        *self
+    }
+}
+
+impl<I, O, D> Copy for JobName<I, O, D> {}
+
+/// Writes the text that [`JobName::new`] was given.
+impl<I, O, D> fmt::Display for JobName<I, O, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name)
+    }
+}
+
+impl<I, O, D> fmt::Debug for JobName<I, O, D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("JobName")
+            .field("name", &self.name)
+            .field("longest_delay", &self.longest_delay)
+            .finish_non_exhaustive()
+    }
+}

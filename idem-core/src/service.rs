@@ -1,0 +1,238 @@
+//! Takes each route and each job once, and gives it to the router, the worker and the relay.
+
+mod route;
+mod running;
+#[cfg(feature = "__probe")]
+mod trial;
+
+use std::{
+    fmt, mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use serde::{Serialize, de::DeserializeOwned};
+
+use crate::{
+    BoxError, Engine, JobName, Operation,
+    admin::Admin,
+    engine::EffectName,
+    outbox::{OutboxStore, Publisher, Relay},
+    worker::{self, Finding, OpenEffect, Worker},
+};
+pub use route::Mount;
+use running::Jobs;
+pub use running::Running;
+
+/// The routes and jobs of one application, with the [`Worker`] and the [`Relay`] that they need.
+///
+/// The worker finishes what a crash or a client has left half done, and the relay starts queued jobs. `S` is
+/// your state, which handlers, jobs and reconciliations get. Build the service in one function that takes the
+/// engine, so that `main` and the crash tests share it.
+///
+/// ```no_run
+/// use std::time::Duration;
+/// use idem_core::{BoxError, Effect, Engine, JobName, Operation, service::Service};
+/// # use idem_core::{admin::Admin, outbox::OutboxStore};
+/// # #[derive(Clone)] struct Bank;
+/// # impl Bank { async fn pay(&self, _: u64, _: &str) -> std::io::Result<()> { Ok(()) } }
+///
+/// const PAYOUT: JobName<u64> = JobName::new("payout");
+///
+/// async fn pay_out(mut op: Operation, bank: Bank, cents: u64) -> Result<(), BoxError> {
+///     let keyed = Effect::keyed(Duration::from_hours(6));
+///     Ok(op.effect("pay", keyed, async |key| Ok(bank.pay(cents, &key.hex()).await?)).await?)
+/// }
+///
+/// # async fn serve(store: impl Admin + OutboxStore + Clone, bank: Bank) {
+/// let engine = Engine::new(store.clone());
+/// let mut service = Service::new(&engine, &store, bank);
+/// service.job(PAYOUT, pay_out);
+/// let running = service.start();
+/// // … serve requests …
+/// running.stop(Duration::from_secs(20)).await;
+/// # }
+/// ```
+#[must_use = "a service does nothing until you call `start`"]
+pub struct Service<S> {
+    /// The engine of the jobs.
+    engine: Engine,
+    /// The engines to drain: that of the jobs, and any other that a route has.
+    engines: Vec<Engine>,
+    store: Arc<dyn Admin>,
+    state: S,
+    worker: Worker,
+    /// `None` if the store has no outbox.
+    relay: Option<Relay>,
+    jobs: Jobs,
+    runs_worker: bool,
+    runs_relay: bool,
+    /// The routes refuse requests until this is set.
+    is_started: Arc<AtomicBool>,
+}
+
+impl<S: Clone + Send + Sync + 'static> Service<S> {
+    /// Creates a service whose worker and relay have their default settings. `engine` runs its jobs, and has
+    /// to keep its records in `store`, with or without a cache in front.
+    pub fn new(engine: &Engine, store: &(impl Admin + OutboxStore + Clone), state: S) -> Self {
+        let relay = Relay::without_publisher(store.clone());
+        Self { relay: Some(relay), ..Self::without_outbox(engine, store, state) }
+    }
+
+    /// Like [`new`](Self::new), for a store that cannot queue jobs or events, such as the one in memory.
+    pub fn without_outbox(engine: &Engine, store: &(impl Admin + Clone), state: S) -> Self {
+        Self {
+            engine: engine.clone(),
+            engines: vec![engine.clone()],
+            store: Arc::new(store.clone()),
+            state,
+            worker: Worker::new(store),
+            relay: None,
+            jobs: Jobs::new(),
+            runs_worker: true,
+            runs_relay: true,
+            is_started: Arc::default(),
+        }
+    }
+
+    /// Gives a job to the relay and the worker. `work` takes the operation, the state and the input, and
+    /// follows the rules of [`Job::new`](crate::Job::new).
+    ///
+    /// # Panics
+    /// If the service has a job of this name already, or if the name or its policy is not allowed.
+    #[track_caller]
+    pub fn job<I, O, D, F, Fut>(&mut self, name: JobName<I, O, D>, work: F)
+    where
+        I: Serialize + DeserializeOwned + Send + 'static,
+        O: Serialize + DeserializeOwned + 'static,
+        F: FnOnce(Operation, S, I) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<O, BoxError>> + Send + 'static,
+    {
+        if let Err(invalid) = name.check() {
+            let note = if invalid.field() == "retention" { ", which includes its longest delay" } else { "" };
+            panic!("the job `{name}` cannot run: {invalid}{note}");
+        }
+        assert!(
+            !self.jobs.contains_key(&name.to_string()),
+            "two jobs have the name `{name}`; register each job once, under a name of its own"
+        );
+        let job = name.job(&self.engine, self.state.clone(), work);
+        self.worker = self.take_worker().job(&job);
+        self.relay = self.relay.take().map(|relay| relay.job(&job));
+        self.jobs.insert(name.to_string(), Box::new(job));
+    }
+
+    /// Lets the relay publish events. By default it only runs jobs, and leaves events to other processes. All
+    /// processes that have a publisher need the same one.
+    ///
+    /// # Panics
+    /// If the service has a publisher already, or [no outbox](Self::without_outbox).
+    #[track_caller]
+    pub fn publisher(&mut self, publisher: impl Publisher) {
+        let mut relay = self.take_relay();
+        assert!(relay.publisher.is_none(), "a service has one publisher; let that one choose by the topic");
+        relay.publisher = Some(Arc::new(publisher));
+        self.relay = Some(relay);
+    }
+
+    /// Asks the provider about each effect of this name that is in doubt, by the rules of
+    /// [`Worker::reconcile`]. `ask` takes the open effect and the state.
+    pub fn reconcile<T, F, Fut>(&mut self, effect: EffectName<T>, ask: F)
+    where
+        T: Serialize + DeserializeOwned,
+        F: FnOnce(OpenEffect, S) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        let state = self.state.clone();
+        self.worker = self.take_worker().reconcile(effect, move |open| ask(open, state));
+    }
+
+    /// Like [`reconcile`](Self::reconcile), and it also asks about a blocked keyed effect within its window,
+    /// by the rules of [`Worker::reconcile_early`].
+    pub fn reconcile_early<T, F, Fut>(&mut self, effect: EffectName<T>, ask: F)
+    where
+        T: Serialize + DeserializeOwned,
+        F: FnOnce(OpenEffect, S) -> Fut + Clone + Send + Sync + 'static,
+        Fut: Future<Output = Result<Finding<T>, BoxError>> + Send + 'static,
+    {
+        let state = self.state.clone();
+        self.worker = self.take_worker().reconcile_early(effect, move |open| ask(open, state));
+    }
+
+    /// Changes the settings of the worker: `service.worker(|worker| worker.at_once(2))`.
+    ///
+    /// # Panics
+    /// If `change` returns another worker, which lacks a route or a job of the service.
+    #[track_caller]
+    pub fn worker(&mut self, change: impl FnOnce(Worker) -> Worker) {
+        let before: Vec<String> = self.worker.routes().into_iter().map(str::to_owned).collect();
+        self.worker = change(self.take_worker());
+        let after = self.worker.routes();
+        assert!(
+            before.iter().all(|route| after.contains(&route.as_str())),
+            "a new worker lacks the routes and jobs of the service; change the one that the closure is given"
+        );
+    }
+
+    /// Changes the settings of the relay: `service.relay(|relay| relay.concurrency(4))`.
+    ///
+    /// # Panics
+    /// If `change` returns another relay, which lacks a job of the service, or if the service has
+    /// [no outbox](Self::without_outbox).
+    #[track_caller]
+    pub fn relay(&mut self, change: impl FnOnce(Relay) -> Relay) {
+        let relay = change(self.take_relay());
+        assert!(
+            self.jobs.keys().all(|name| relay.jobs.contains_key(name)),
+            "a new relay lacks the jobs of the service; change the one that the closure is given, and add a \
+             publisher with `Service::publisher`"
+        );
+        self.relay = Some(relay);
+    }
+
+    /// Starts no worker in this process, and none of its [tasks](Worker::with). **Another process has to run
+    /// the same service with its worker,** or a charge whose client has left is never booked.
+    pub fn without_worker(self) -> Self {
+        Self { runs_worker: false, ..self }
+    }
+
+    /// Starts no relay in this process. Queued jobs and events then wait for a process that has one.
+    pub fn without_relay(self) -> Self {
+        Self { runs_relay: false, ..self }
+    }
+
+    /// Starts the worker and the relay in the current runtime, and lets the routes accept requests.
+    ///
+    /// # Panics
+    /// Outside a tokio runtime.
+    pub fn start(self) -> Running {
+        let worker = self.runs_worker.then(|| self.worker.spawn());
+        let relay = self.relay.filter(|_| self.runs_relay).map(worker::Running::of_task);
+        self.is_started.store(true, Ordering::Release);
+        Running { tasks: worker.into_iter().chain(relay).collect(), engines: self.engines, jobs: self.jobs }
+    }
+
+    /// Takes the worker out, since its methods consume it. The caller puts it back.
+    fn take_worker(&mut self) -> Worker {
+        mem::replace(&mut self.worker, Worker::new(&self.store))
+    }
+
+    #[track_caller]
+    #[expect(clippy::expect_used, reason = "a mistake in the wiring stops the start")]
+    fn take_relay(&mut self) -> Relay {
+        self.relay.take().expect("a service without an outbox has no relay; create it with `Service::new`")
+    }
+}
+
+/// Shows nothing of the state.
+impl<S> fmt::Debug for Service<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Service")
+            .field("worker", &self.worker)
+            .field("runs_worker", &self.runs_worker)
+            .field("runs_relay", &self.runs_relay)
+            .finish_non_exhaustive()
+    }
+}
