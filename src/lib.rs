@@ -4,8 +4,8 @@
 //! ```
 //! # #[cfg(all(feature = "axum", feature = "memory"))] {
 //! use std::time::Duration;
-//! use axum::{Json, Router, body::Body, http::Request, routing::post};
-//! use idem::prelude::*;
+//! use axum::{Json, Router, body::Body, http::Request};
+//! use idem::{prelude::*, service::Service};
 //! use tower::ServiceExt as _;
 //!
 //! /// Yours: calls the payment provider, which recognises a repeated charge by its key.
@@ -26,10 +26,10 @@
 //! let store = MemoryStore::new(); // a service uses `SqliteStore` or `PostgresStore`
 //! let account = 42; // your authentication finds it in the request
 //! let engine = Engine::new(store.clone());
+//! let mut service = Service::without_outbox(&engine, &store, ()); // with those, `Service::new`
 //! let idem = Idempotency::recommended(engine, move |_request| Scope::new(account).ok());
-//! let charge = idem.resumable(charge);
-//! Worker::new(&store).route("POST /charges", &charge, ()).spawn(); // finishes abandoned requests
-//! let app: Router = Router::new().route("/charges", post(charge));
+//! let app: Router = service.route("POST /charges", idem.resumable(charge));
+//! service.start(); // its worker finishes abandoned requests
 //!
 //! let request = || {
 //!     let request = Request::post("/charges").header("idempotency-key", "order-42");
@@ -51,9 +51,9 @@
 //! | for | look at |
 //! |---|---|
 //! | the names that most services import | [`prelude`] |
-//! | a first route | [`Engine`], [`Idempotency`], [`Scope`], [`SqliteStore`] or [`PostgresStore`] |
+//! | a first route | [`service::Service`], [`Engine`], [`Idempotency`], [`Scope`], [`SqliteStore`] or [`PostgresStore`] |
 //! | a charge | [`Operation`], [`Effect`], [`Reply`], [`Problem`], [`StoredResponse`] |
-//! | work without HTTP, such as a schedule or a queue | [`guide::jobs`], [`Job`], and below it [`Engine::run`] |
+//! | work without HTTP, such as a schedule or a queue | [`guide::jobs`], [`JobName`], [`Job`], and below them [`Engine::run`] |
 //! | abandoned requests, reconciliation and the sweep | [`worker::Worker`] |
 //! | messages that are committed with your rows | [`guide::rows`], [`outbox`] |
 //! | decisions by hand | [`admin`] |
@@ -87,8 +87,9 @@ pub mod guide;
 
 /// The names that most services need: `use idem::prelude::*;`.
 ///
-/// It leaves out [`Error`], since most services have their own. For actix-web, also import
-/// `idem::actix::Idempotency`, which takes precedence over the one here.
+/// It leaves out [`Error`], since most services have their own, and [`service::Service`], since tower has a
+/// trait of that name. For actix-web, also import `idem::actix::Idempotency`, which takes precedence over
+/// the one here.
 pub mod prelude {
     #[cfg(feature = "memory")]
     #[doc(no_inline)]
@@ -104,8 +105,9 @@ pub mod prelude {
     pub use crate::SqliteStore;
     #[doc(no_inline)]
     pub use crate::{
-        BoxError, Effect, Engine, Fault, Job, JobError, Operation, Policy, Scope, StoredResponse,
-        engine::EffectName,
+        BoxError, Effect, Engine, Fault, Job, JobError, JobName, KeyStatus, Operation, Policy, Scope,
+        StoredResponse,
+        engine::{EffectName, ProviderKey},
         outbox::{Message, Relay},
         worker::{Finding, Worker},
     };

@@ -27,22 +27,27 @@ mod convert;
 mod finish;
 mod handler;
 mod local;
+mod mount;
 mod pipe;
 
 use std::{fmt, sync::Arc};
 
 use actix_web::{
-    HttpRequest, HttpResponse,
+    HttpMessage as _, HttpRequest, HttpResponse,
     dev::{Extensions, Payload},
+    web::ServiceConfig,
 };
 use futures_util::future::LocalBoxFuture;
 use idem_core::{Engine, Scope};
+use serde::{Serialize, de::DeserializeOwned};
 
-use crate::run::status::KeyAction;
+use crate::{idempotency::account, run::status::KeyAction};
 pub use handler::{AtMostOnce, OperationHandler, Resumable};
+pub use mount::ServiceRoute;
 
 type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
 type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
+type WorkerData = Arc<dyn Fn(&mut ServiceConfig) + Send + Sync>;
 
 /// Wraps handlers of actix-web, so that each request with a key is carried out once.
 ///
@@ -55,6 +60,9 @@ pub struct Idempotency {
     rules: crate::Idempotency,
     scope: ScopeOf,
     restore: Option<Restore>,
+    /// Rebuilds the account of `for_account`. It is separate, so that `restore` does not replace it.
+    restore_account: Option<Restore>,
+    worker_data: WorkerData,
 }
 
 impl Idempotency {
@@ -67,7 +75,13 @@ impl Idempotency {
         scope: impl Fn(&HttpRequest) -> Option<Scope> + Send + Sync + 'static,
     ) -> Self {
         let rules = crate::Idempotency::new(engine, |parts| parts.extensions.get().cloned());
-        Self { rules, scope: Arc::new(scope), restore: None }
+        Self {
+            rules,
+            scope: Arc::new(scope),
+            restore: None,
+            restore_account: None,
+            worker_data: Arc::new(|_| {}),
+        }
     }
 
     /// Creates a wrapper with [the settings for a new service](crate::Idempotency::recommended).
@@ -76,6 +90,25 @@ impl Idempotency {
         scope: impl Fn(&HttpRequest) -> Option<Scope> + Send + Sync + 'static,
     ) -> Self {
         Self::new(engine, scope).settings(crate::Idempotency::with_recommended)
+    }
+
+    /// Creates a wrapper for the account `A`, **a type that holds only the account's stable id,** since a retry
+    /// with another value is charged again.
+    ///
+    /// Your middleware puts `A` into the extensions of each request, and a handler takes it as
+    /// `web::ReqData<A>`. The rules of [`crate::Idempotency::for_account`] apply.
+    pub fn for_account<A>(engine: Engine) -> Self
+    where
+        A: Serialize + DeserializeOwned + PartialEq + 'static,
+    {
+        let restore: Restore = Arc::new(|scope, extensions| {
+            if let Some(account) = account::account_of::<A>(scope) {
+                extensions.insert(account);
+            }
+        });
+        let idem = Self::recommended(engine, |request| account::scope_of(request.extensions().get::<A>()?));
+        let rules = idem.rules.set(|settings| settings.no_scope = Some(account::no_scope::<A>()));
+        Self { rules, restore_account: Some(restore), ..idem }
     }
 
     /// Changes [the settings](crate::Idempotency): `idem.settings(|it| it.required())`.

@@ -3,3 +3,4 @@
 pub(crate) mod extract;
 mod finish;
 pub(crate) mod handler;
+mod mount;

@@ -166,7 +166,7 @@ impl Idempotency {
     ) -> Result<Reported, BoxError> {
         add_key(self, operation.id(), &mut request);
         let scope = operation.id().scope().clone();
-        if let Some(restore) = &self.settings.restore {
+        for restore in self.settings.restore_account.iter().chain(&self.settings.restore) {
             restore(&scope, request.extensions_mut());
         }
         let (hand_over, mut handed_over) = oneshot::channel();

@@ -1,5 +1,7 @@
 //! The type that wraps handlers, and its settings.
 
+pub(crate) mod account;
+pub(crate) mod declared;
 mod fingerprints;
 pub(crate) mod start_record;
 mod stored;
@@ -16,7 +18,7 @@ use idem_core::{Engine, Policy, Scope, StoredResponse, fingerprint::Fingerprints
 
 use crate::{
     discovery::Wiring,
-    idempotency::start_record::FirstStartRecord,
+    idempotency::{declared::DeclaredRoute, start_record::FirstStartRecord},
     problem::rejection::Style,
     request::{budget::Budget, fingerprint_rule::FingerprintRule, header::KeyHeader},
 };
@@ -90,6 +92,10 @@ pub(crate) struct Settings {
     /// The rule of `unfinished_if`. A response for which it returns true does not end its operation.
     pub(crate) unfinished: Option<Unfinished>,
     pub(crate) scope: ScopeOf,
+    /// What the log says about a request without a scope, if `for_account` knows more than the usual text.
+    pub(crate) no_scope: Option<String>,
+    /// Set for the route of a `Service`.
+    pub(crate) declared: Option<DeclaredRoute>,
     /// The rule of `covered_if`. Without a rule, every request is covered.
     pub(crate) covered: Option<Covered>,
     pub(crate) required: bool,
@@ -108,6 +114,8 @@ pub(crate) struct Settings {
     pub(crate) completable: Option<String>,
     /// Rebuilds the extensions of a stored request.
     pub(crate) restore: Option<Restore>,
+    /// Rebuilds the account of `for_account`. It is separate, so that `restore` does not replace it.
+    pub(crate) restore_account: Option<Restore>,
     pub(crate) doubt_unseen: bool,
     /// The start record with which every run of the route begins, if it is known. The claim may commit it.
     pub(crate) first_start_record: FirstStartRecord,
@@ -126,7 +134,8 @@ impl Idempotency {
     /// request in progress.
     pub const WAIT: Duration = Duration::from_secs(10);
 
-    /// Creates a wrapper with the settings for a new service. `scope` is as for [`new`](Self::new).
+    /// Creates a wrapper with the settings for a new service. `scope` is as for [`new`](Self::new). If
+    /// your handlers read the account from an extension, prefer [`for_account`](Self::for_account).
     ///
     /// | setting | why |
     /// |---|---|
@@ -172,6 +181,8 @@ impl Idempotency {
             wait: Self::WAIT,
             unfinished: None,
             scope: Arc::new(scope),
+            no_scope: None,
+            declared: None,
             covered: None,
             required: false,
             key: KeyHeader::default(),
@@ -184,6 +195,7 @@ impl Idempotency {
             stores_requests: false,
             completable: None,
             restore: None,
+            restore_account: None,
             doubt_unseen: false,
             first_start_record: FirstStartRecord::Unknown,
             stored_headers: Vec::new(),

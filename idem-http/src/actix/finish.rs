@@ -46,6 +46,14 @@ impl Idempotency {
         Self { restore: Some(Arc::new(extensions)), ..self }
     }
 
+    /// Gives the worker the `app_data` that your handlers read beside the state of their
+    /// [`Service`](idem_core::service::Service), such as another `web::Data` or a `JsonConfig`; default none.
+    /// Pass the same closure to `App::configure`. It is called for each try, so create pools outside it.
+    #[must_use]
+    pub fn worker_data(self, data: impl Fn(&mut ServiceConfig) + Send + Sync + 'static) -> Self {
+        Self { worker_data: Arc::new(data), ..self }
+    }
+
     /// Returns the handler with which a [`Worker`](idem_core::worker::Worker) finishes the abandoned requests
     /// of all routes that [store their requests](crate::Idempotency::store_requests).
     ///
@@ -85,7 +93,7 @@ impl Idempotency {
         B: MessageBody + 'static,
     {
         let app = Arc::new(app);
-        let restore = self.restore.clone();
+        let restore: Vec<_> = self.restore_account.iter().chain(&self.restore).cloned().collect();
         let call = move |request| -> BoxFuture<'static, ServiceResult> {
             let app = Arc::clone(&app);
             let restore = restore.clone();
@@ -102,7 +110,10 @@ impl Idempotency {
         data: impl Fn(&mut ServiceConfig) + Send + Sync + 'static,
     ) -> (Option<String>, Handler) {
         let path = path.to_owned();
-        let app = move || App::new().route(&path, web::to(handler.clone())).configure(&data);
+        let worker_data = Arc::clone(&self.worker_data);
+        let app = move || {
+            App::new().route(&path, web::to(handler.clone())).configure(&*worker_data).configure(&data)
+        };
         (self.rules.settings.completable.clone(), self.finisher(app, Routes::Wrapped))
     }
 }
@@ -143,7 +154,7 @@ async fn call<T, B>(
     app: &impl Fn() -> App<T>,
     routes: Routes,
     request: Request<Bytes>,
-    restore: Option<Restore>,
+    restore: Vec<Restore>,
 ) -> ServiceResult
 where
     T: ServiceFactory<
@@ -162,8 +173,10 @@ where
     }
     let theirs = theirs.set_payload(body).to_request();
     theirs.extensions_mut().insert(parts.extensions.remove::<Slot>().ok_or("the request is not a worker's")?);
-    if let (Some(restore), Some(scope)) = (restore, parts.extensions.get()) {
-        restore(scope, &mut theirs.extensions_mut());
+    if let Some(scope) = parts.extensions.get() {
+        for restore in restore {
+            restore(scope, &mut theirs.extensions_mut());
+        }
     }
     let starting = async { init_service(app()).await };
     let service = match routes {

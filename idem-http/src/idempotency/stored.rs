@@ -53,7 +53,8 @@ impl Idempotency {
     }
 
     /// Sets how a worker rebuilds the extensions that layers further out add to a request, such as the
-    /// account of the caller. Only the scope is known, because credentials are never stored.
+    /// account of the caller. Only the scope is known, because credentials are never stored. After
+    /// [`for_account`](Self::for_account), the extensions have the account already.
     ///
     /// ```
     /// # use idem_http::Idempotency;

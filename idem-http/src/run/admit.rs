@@ -43,7 +43,7 @@ impl Settings {
 
     pub(crate) fn scope_of(&self, parts: &request::Parts) -> Result<Scope, Rejection> {
         match (self.scope)(parts) {
-            None => Err(Rejection::Misconfigured(NO_SCOPE.into())),
+            None => Err(Rejection::Misconfigured(self.no_scope.clone().map_or(NO_SCOPE.into(), Into::into))),
             Some(scope) if scope.as_str().starts_with("idem:job ") => {
                 Err(Rejection::Misconfigured(OF_JOB.into()))
             }
@@ -63,6 +63,9 @@ impl Settings {
         B: Body<Data: Send> + From<Bytes> + Send + 'static,
         B::Error: Into<BoxError>,
     {
+        if let Some(declared) = &self.declared {
+            declared.check(parts)?;
+        }
         if !self.covers(parts) {
             return Ok(Admitted::Unkeyed(None));
         }

@@ -1,0 +1,66 @@
+//! Derives the scope of a request, and the account of a worker's run, from one type.
+
+use std::{any::type_name, sync::Arc};
+
+use idem_core::{Engine, Scope};
+use serde::{Serialize, de::DeserializeOwned};
+
+use super::Idempotency;
+
+impl Idempotency {
+    /// Creates a wrapper for the account `A`, **a type that holds only the account's stable id.** Its whole
+    /// value is the scope. If it also held a role, a plan or a token that changes between two attempts, the
+    /// retry would have another scope, and would be charged again.
+    ///
+    /// Your authentication puts `A` into the extensions of each request, and the worker rebuilds it from the
+    /// scope, so it needs no [`restore`](Self::restore). The settings are the
+    /// [recommended](Self::recommended) ones.
+    ///
+    /// ```
+    /// use idem_http::Idempotency;
+    /// use serde::{Deserialize, Serialize};
+    ///
+    /// #[derive(Clone, PartialEq, Serialize, Deserialize)]
+    /// struct Account(u64); // a handler takes it as `Extension<Account>`
+    ///
+    /// # fn wrap(engine: idem_core::Engine) {
+    /// let idem = Idempotency::for_account::<Account>(engine);
+    /// # }
+    /// ```
+    ///
+    /// The scope is `Scope::new(&account)`, so `A` has to serialize as text, a number or a tuple. A request
+    /// gets 500 and claims nothing if it has no `A`, or one that its scope does not give back unchanged. In an
+    /// existing service, use this method only in place of `recommended`, and only if each scope keeps its text.
+    pub fn for_account<A>(engine: Engine) -> Self
+    where
+        A: Serialize + DeserializeOwned + PartialEq + Clone + Send + Sync + 'static,
+    {
+        Self::recommended(engine, |request| scope_of(request.extensions.get::<A>()?)).set(|settings| {
+            settings.no_scope = Some(no_scope::<A>());
+            settings.restore_account = Some(Arc::new(|scope, extensions| {
+                if let Some(account) = account_of::<A>(scope) {
+                    extensions.insert(account);
+                }
+            }));
+        })
+    }
+}
+
+/// Returns `None` for an account that the worker could not rebuild.
+pub(crate) fn scope_of<A: Serialize + DeserializeOwned + PartialEq>(account: &A) -> Option<Scope> {
+    Scope::new(account).ok().filter(|scope| account_of::<A>(scope).as_ref() == Some(account))
+}
+
+/// A scope has text without its quotes, and any other value as JSON.
+pub(crate) fn account_of<A: DeserializeOwned>(scope: &Scope) -> Option<A> {
+    serde_json::from_value(scope.as_str().into()).or_else(|_| serde_json::from_str(scope.as_str())).ok()
+}
+
+/// Returns what the log says about a request without a scope.
+pub(crate) fn no_scope<A>() -> String {
+    format!(
+        "the request has no extension `{}`, or one that cannot be rebuilt from a scope; put authentication \
+         outside the route, and let the type hold only an id that is not empty, like `struct Account(String)`",
+        type_name::<A>()
+    )
+}
