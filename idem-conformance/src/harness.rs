@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use idem_core::admin::Admin;
+use idem_core::admin::{Admin, Search};
 
 /// Returns the name of each table of the application, with a text that changes with its committed rows.
 pub(crate) type Tables = Arc<dyn Fn() -> BoxFuture<'static, Option<Vec<(String, String)>>> + Send + Sync>;
@@ -53,6 +53,12 @@ pub trait Harness: Send + Sync + Sized + 'static {
     /// If so, one case waits for a second to find a wrong unit or time zone. By default it is skipped.
     fn has_real_clock(&self) -> bool {
         false
+    }
+
+    /// The same store, if it has an outbox and implements `list_jobs` and `find_messages`. Only a crash test with
+    /// a `Service` needs it, to read the queued jobs. `None` by default.
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        None
     }
 
     /// Shortens the races, for the quick tests of this workspace. Not a stable interface.

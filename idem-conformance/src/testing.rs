@@ -70,7 +70,7 @@ pub use trial::Trial;
 /// reaches [`Trial::engine`], if no retry can finish the operation, if a replay differs from the response, or
 /// if a [`Provider`] does something twice, gets two inputs under one key, or gets the client's own key. Also if
 /// the trial's worker lacks the route of the stored request, or if it has a handler that stores none and the
-/// request is not stored.
+/// request is not stored. With a service, also for the mistakes that [`Trial::start`] names.
 ///
 /// # Cancel safety
 /// Dropping the future ends the test without a verdict.
@@ -85,18 +85,21 @@ pub async fn crash_test<H: Harness>(
         usual.unstored_routes
     );
     let (mut faults, mut settled) = (0, 0);
-    for plan in Plan::all(&usual.points, usual.booked().count(), usual.has_worker) {
+    // Without a retry, the worker comes first in every trial.
+    let has_two_orders = usual.has_worker && !usual.has_client_left;
+    for plan in Plan::all(&usual.points, usual.booked().count(), has_two_orders) {
         let seen;
         (harness, seen) = play(harness, Stage::new(Some(plan), usual.clone()), &mut test).await;
         faults += usize::from(seen.fault.is_some());
         settled += seen.settled;
     }
-    if let Some(route) = usual.stored_route.filter(|_| usual.has_worker) {
+    if let Some(route) = usual.stored_route.as_ref().filter(|_| usual.has_worker) {
         assert!(
             settled > 0,
             "the worker took up the stored request in none of {faults} trials; it is stored as {route:?}, and the \
-             worker has {:?}",
-            usual.worker_routes
+             worker has {:?}{}",
+            usual.worker_routes,
+            usual.missing_job().unwrap_or_default()
         );
     }
     faults
@@ -107,12 +110,20 @@ async fn play<H: Harness>(
     stage: Stage,
     test: &mut impl AsyncFnMut(&Trial<H>) -> Result<(), BoxError>,
 ) -> (H, Seen) {
-    let trial = Trial { harness: harness.emptied().await, stage: stage.clone(), worker: OnceLock::new() };
+    let trial = Trial {
+        harness: harness.emptied().await,
+        stage: stage.clone(),
+        worker: OnceLock::new(),
+        queue: OnceLock::new(),
+    };
     let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
         Ok(Ok(())) => None,
         Ok(Err(error)) => Some(format!("the test returned an error: {error}")),
         Err(panic) => Some(crate::suite::message(&*panic).unwrap_or("the test panicked").to_owned()),
     };
+    // This also follows a failed assertion, since it may find the cause. The stage keeps what it finds.
+    let checked = AssertUnwindSafe(Box::pin(trial.check_queue())).catch_unwind().await;
+    let verdict = verdict.or(checked.err().map(|_| "the check of the queued jobs panicked".to_owned()));
     match stage.verdict(verdict) {
         Ok(seen) => (trial.harness, seen),
         Err(story) => panic!("{story}"),

@@ -18,6 +18,7 @@ mod client;
 mod effects;
 mod http;
 mod operation;
+mod service;
 mod store;
 mod transactions;
 
@@ -49,6 +50,19 @@ fn each_misuse_is_refused_where_it_is_marked_and_for_its_own_reason() {
     assert!(missing.is_empty() && unexpected.is_empty(), "compiled: {missing:?}\nunexpected: {unexpected:?}");
 }
 
+#[test]
+fn the_compiler_names_the_correction_of_a_mistake_in_a_service() {
+    // The compiler warns only about code without errors.
+    let said = messages("misuse") + &messages("warning");
+    for correction in [
+        "JobName::new(…).longest_delay(…)",
+        "this is no wrapped handler for a service",
+        "a message does nothing until a transaction emits it: `tx.emit(message).await?`",
+    ] {
+        assert!(said.contains(correction), "{correction}");
+    }
+}
+
 /// Every mark in this folder, `//~ E0000`. It is at the end of the wrong line, or alone on the line before.
 fn marked() -> BTreeSet<Error> {
     let mut marks = BTreeSet::new();
@@ -68,10 +82,18 @@ fn marked() -> BTreeSet<Error> {
 }
 
 /// Every error that the compiler reports for this crate with this cfg.
+fn refused(misuse: &str) -> BTreeSet<Error> {
+    let said = messages(misuse);
+    let errors: BTreeSet<_> = said.lines().filter_map(error).collect();
+    assert!(!errors.is_empty(), "nothing was refused: {said}");
+    errors
+}
+
+/// All that the compiler says about this crate with this cfg, as lines of JSON.
 ///
 /// If cargo builds a single package, the features of the dependencies differ from those of the workspace, and cargo builds all
 /// dependencies again. So cargo only lists the dependencies here, and the test calls the compiler directly.
-fn refused(misuse: &str) -> BTreeSet<Error> {
+fn messages(misuse: &str) -> String {
     let mut rustc = Command::new(env::var_os("RUSTC").unwrap_or_else(|| "rustc".into()));
     rustc.args(
         "--edition 2024 --test --crate-name misuse --error-format json --emit metadata --cfg".split(' '),
@@ -83,10 +105,7 @@ fn refused(misuse: &str) -> BTreeSet<Error> {
     }
     rustc.env("CARGO_MANIFEST_DIR", ROOT).env("CARGO_TARGET_TMPDIR", SCRATCH);
     let output = rustc.current_dir(ROOT).output().expect("the compiler starts");
-    let said = String::from_utf8(output.stderr).unwrap();
-    let errors: BTreeSet<_> = said.lines().filter_map(error).collect();
-    assert!(!errors.is_empty(), "nothing was refused: {said}");
-    errors
+    String::from_utf8(output.stderr).unwrap()
 }
 
 /// The crates that this crate uses, from the build of this test.

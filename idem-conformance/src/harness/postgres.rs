@@ -5,7 +5,12 @@ mod clock;
 use std::{env, fmt, sync::Arc, thread, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin, encryption::Keyring, store::OperationId};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+    encryption::Keyring,
+    store::OperationId,
+};
 use idem_postgres::{PostgresStore, Settings};
 use sqlx::{
     AssertSqlSafe, Connection as _, PgConnection, PgPool,
@@ -125,6 +130,10 @@ impl Harness for PostgresHarness {
             self.store = self.database.store().await.expect("cannot open the store again");
         }
         self
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(Arc::new(self.postgres()))
     }
 
     fn tables(&self) -> Option<Tables> {

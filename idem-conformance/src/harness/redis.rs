@@ -3,7 +3,11 @@
 use std::{env, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin, store::OperationId};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+    store::OperationId,
+};
 use idem_redis_cache::{Hints, NegativeCache};
 use redis::{AsyncConnectionConfig, Client};
 
@@ -90,6 +94,10 @@ impl<H: Harness> Harness for RedisHarness<H> {
     /// A hint counts its lease in real time from when the claim was sent, less the time that a call may take.
     fn understatement(&self) -> Duration {
         self.inner.understatement() + Duration::from_secs(10)
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        self.inner.job_store()
     }
 
     fn tables(&self) -> Option<crate::harness::Tables> {

@@ -3,7 +3,11 @@
 use std::{env, path::Path, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin, encryption::Keyring};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+    encryption::Keyring,
+};
 use idem_sqlite::SqliteStore;
 use sqlx::{AssertSqlSafe, sqlite::SqlitePoolOptions};
 use tempfile::TempDir;
@@ -89,6 +93,10 @@ impl Harness for SqliteHarness {
         let parent = self.folder.path().parent().expect("the folder was made in another");
         let new = Self::in_folder(parent).await.expect("cannot create a database for this test");
         self.keyring.into_iter().fold(new, Self::encrypted)
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(Arc::new(self.sqlite()))
     }
 
     fn tables(&self) -> Option<Tables> {

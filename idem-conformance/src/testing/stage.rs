@@ -28,6 +28,8 @@ pub(super) struct Seen {
     /// The fault in words, once it has happened.
     pub(super) fault: Option<String>,
     pub(super) has_worker: bool,
+    /// The client never retries.
+    pub(super) has_client_left: bool,
     /// The routes that the worker has, and those whose handlers store no requests.
     pub(super) worker_routes: Vec<String>,
     pub(super) unstored_routes: Vec<String>,
@@ -47,6 +49,22 @@ impl Seen {
     pub(super) fn booked(&self) -> impl Iterator<Item = &String> {
         self.inside.difference(&self.outside)
     }
+
+    /// If the worker lacks a job that the trial has run, returns a clause that says so, with its semicolon.
+    pub(super) fn missing_job(&self) -> Option<String> {
+        let known: Vec<_> = self.worker_routes.iter().filter_map(|route| job_name(route)).collect();
+        let mut names = self.jobs.iter().filter_map(|id| job_name(id.scope().as_str()));
+        let name = names.find(|name| self.has_worker && !known.contains(name))?;
+        Some(format!(
+            "; the worker lacks the job `{name}`, and has {known:?}; register it with `Service::job` or \
+             `Worker::job`"
+        ))
+    }
+}
+
+/// Returns the name of the job that has this scope or stored route.
+pub(super) fn job_name(scope: &str) -> Option<&str> {
+    scope.strip_prefix("idem:job ")
 }
 
 /// A call that was carried out.
@@ -119,6 +137,8 @@ pub(super) struct State {
     pub(super) claimed: HashSet<KeyId>,
     /// The keys of jobs that were asked for in this turn.
     pub(super) asked_jobs: HashSet<KeyId>,
+    /// The names of the jobs that another program runs.
+    pub(super) jobs_elsewhere: HashSet<String>,
     /// The effects that were open before the worker's pass, until the next run shows what became of them.
     pub(super) asked: HashMap<KeyId, Vec<String>>,
     /// An effect of which a reconciliation has said that it did not happen.
@@ -243,8 +263,9 @@ impl Stage {
     /// Returns what the trial saw, or its story. `own` is the complaint of the test itself.
     pub(super) fn verdict(&self, own: Option<String>) -> Result<Seen, String> {
         self.change(|state| {
-            let doubt = if state.is_in_doubt { "the operation is in doubt; " } else { "" };
-            let own = own.map(|own| format!("{doubt}{own}"));
+            let missing = state.seen.missing_job().unwrap_or_default();
+            let doubt = state.is_in_doubt.then(|| format!("the operation is in doubt{missing}; "));
+            let own = own.map(|own| format!("{}{own}", doubt.unwrap_or_default()));
             let Some(mistake) = state.mistake.take().or(own).or_else(|| state.gap().map(Into::into)) else {
                 return Ok(mem::take(&mut state.seen));
             };

@@ -21,13 +21,11 @@ use idem_core::{
 
 use super::{
     plan::{Plan, Point, Side},
-    stage::{Stage, State, Stop, Turn},
+    stage::{Stage, State, Stop, Turn, job_name},
     writes::Writes,
 };
 use crate::harness::Tables;
 
-/// How the scope of a `Job` begins.
-const JOB: &str = "idem:job ";
 pub(super) const FROM_ROW: &str = "take its key from the row alone";
 const CLAIM: &str = "the claim";
 const ANSWER: &str = "the commit of the response";
@@ -121,7 +119,7 @@ fn asked(state: &mut State, request: &ClaimRequest) {
     if let Some(stored) = &request.request {
         state.seen.stored_route.get_or_insert_with(|| stored.route().to_owned());
     }
-    if state.path.is_none() && request.id.scope().as_str().starts_with(JOB) {
+    if state.path.is_none() && job_name(request.id.scope().as_str()).is_some() {
         return asked_for_job(state, &request.id);
     }
     let is_same = *state.id.get_or_insert_with(|| request.id.clone()) == request.id;

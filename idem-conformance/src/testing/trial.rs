@@ -1,6 +1,8 @@
 //! What a test uses during one trial.
 
 mod client;
+mod leave;
+mod service;
 
 use std::{fmt, future::poll_fn, sync::OnceLock, time::Duration};
 
@@ -31,6 +33,7 @@ pub struct Trial<H> {
     pub(super) harness: H,
     pub(super) stage: Stage,
     pub(super) worker: OnceLock<Worker>,
+    pub(super) queue: OnceLock<service::Queue>,
 }
 
 impl<H: Harness> Trial<H> {
@@ -76,7 +79,7 @@ impl<H: Harness> Trial<H> {
         });
         if self.stage.read(|state| state.has_ended) || self.worker.set(worker.grace(Duration::ZERO)).is_err()
         {
-            self.stage.fail("a trial takes one worker, before `send` or `run`");
+            self.stage.fail("a trial takes one worker, before `send` or `run`; a service has one");
         }
         self.stage.change(|state| state.seen.has_worker = true);
     }

@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+};
 use idem_postgres::PostgresStore;
 use sqlx::{Connection as _, PgConnection};
 use testcontainers::{ContainerRequest, GenericImage, ImageExt as _};
@@ -85,6 +88,10 @@ impl Harness for PostgresContainer {
 
     fn understatement(&self) -> Duration {
         self.harness.understatement()
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        self.harness.job_store()
     }
 
     fn tables(&self) -> Option<crate::harness::Tables> {

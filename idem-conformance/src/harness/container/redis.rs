@@ -3,7 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+};
 use idem_redis_cache::Hints;
 use testcontainers::{ContainerRequest, GenericImage, ImageExt as _};
 
@@ -80,6 +83,10 @@ impl<H: Harness> Harness for RedisContainer<H> {
 
     fn understatement(&self) -> Duration {
         self.harness.understatement()
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        self.harness.job_store()
     }
 
     fn tables(&self) -> Option<crate::harness::Tables> {

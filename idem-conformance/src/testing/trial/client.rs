@@ -23,9 +23,9 @@ use crate::{
     },
 };
 
-const RETRIES: usize = 3;
+pub(super) const RETRIES: usize = 3;
 /// Turns a handler that hangs into a story.
-const TURN_WITHIN: Duration = Duration::from_mins(1);
+pub(super) const TURN_WITHIN: Duration = Duration::from_mins(1);
 /// A lock of the application may keep a duplicate from the store until the first request goes on.
 const DUPLICATE_WITHIN: Duration = Duration::from_secs(1);
 const NEEDS_FINDING: &str = "; no repeat gets past the provider's error, so take the rejection of a first call as its \
@@ -94,7 +94,8 @@ impl<H: Harness> Trial<H> {
         if self.stage.read(|state| state.id.is_none() && state.seen.fault.is_none()) {
             self.stage.fail(
                 "the request claimed no key, so nothing was tested; check its route and its key, and that the \
-                 application uses `Trial::engine`",
+                 application uses `Trial::engine`; a service also needs `Trial::start`, and `route_under` for a \
+                 nested route",
             );
         }
         outcome
@@ -131,7 +132,8 @@ impl<H: Harness> Trial<H> {
                 self.again(Turn::Replay, deliver).await;
             }
         } else if self.stage.read(|state| state.plan.is_none()) {
-            self.stage.fail(format!("the operation is in doubt{}", self.cause().await));
+            let missing = self.stage.read(|state| state.seen.missing_job()).unwrap_or_default();
+            self.stage.fail(format!("the operation is in doubt{}{missing}", self.cause().await));
         }
         self.stage.change(|state| state.has_ended = true);
         outcome
@@ -165,11 +167,12 @@ impl<H: Harness> Trial<H> {
         let needs_worker = self.stage.read(|state| !state.seen.jobs.is_empty());
         let advice = [(needs_finding(), NEEDS_FINDING), (needs_worker, NEEDS_WORKER)];
         let advice = advice.into_iter().find(|(fits, _)| *fits).map_or("", |(_, advice)| advice);
-        self.stage.fail(format!("no retry can finish the operation{}{advice}", self.cause().await))
+        let missing = self.stage.read(|state| state.seen.missing_job()).unwrap_or_default();
+        self.stage.fail(format!("no retry can finish the operation{}{missing}{advice}", self.cause().await))
     }
 
     /// Lets the providers forget their stored errors. Returns whether a window was open.
-    async fn end_windows(&self) -> bool {
+    pub(super) async fn end_windows(&self) -> bool {
         let mut longest = None;
         for id in self.keys() {
             if let Some(Record { repeat_until: RepeatUntil::At(end), claimed_at, .. }) = self.find(&id).await
@@ -193,7 +196,7 @@ impl<H: Harness> Trial<H> {
     }
 
     /// Gives the worker one pass to look up, and one to finish.
-    async fn work(&self) {
+    pub(super) async fn work(&self) {
         let Some(worker) = self.worker.get() else { return };
         for id in self.keys() {
             let recorded =
@@ -299,24 +302,26 @@ impl<H: Harness> Trial<H> {
     }
 
     /// Returns why the last run failed, as the end of a sentence.
-    async fn cause(&self) -> String {
+    pub(super) async fn cause(&self) -> String {
         let mut cause = self.stage.read(|state| state.failure.clone());
         for id in self.keys() {
             let Some(record) = self.find(&id).await.filter(|it| it.state == State::InProgress) else {
                 continue;
             };
-            let doubt = (record.repeat_until == RepeatUntil::Never)
+            // A worker reconciles only the jobs that it has.
+            let lacks_job = self.stage.read(|state| state.seen.missing_job().is_some());
+            let doubt = (record.repeat_until == RepeatUntil::Never && !lacks_job)
                 .then_some("no reconciliation has settled its call");
             cause = cause.or_else(|| Notes::of(&record).failure().or(doubt).map(Into::into));
         }
         cause.map(|cause| format!(": {cause}")).unwrap_or_default()
     }
 
-    async fn find(&self, id: &KeyId) -> Option<Record> {
+    pub(super) async fn find(&self, id: &KeyId) -> Option<Record> {
         self.read(self.harness.store().find(id).await)
     }
 
-    fn keys(&self) -> Vec<KeyId> {
+    pub(super) fn keys(&self) -> Vec<KeyId> {
         self.stage.read(|state| state.id.iter().chain(&state.seen.jobs).cloned().collect())
     }
 
@@ -335,7 +340,7 @@ impl<H: Harness> Trial<H> {
         !keys.is_empty()
     }
 
-    fn read<T>(&self, result: Result<T, StoreError>) -> T {
+    pub(super) fn read<T>(&self, result: Result<T, StoreError>) -> T {
         result.unwrap_or_else(|error| self.stage.fail(format!("the store of the harness failed: {error}")))
     }
 }

@@ -1,0 +1,170 @@
+//! A trial with a `Service`: checks and runs the jobs that are queued.
+
+use std::{
+    collections::HashSet,
+    fmt::Display,
+    sync::{Arc, Mutex},
+};
+
+use futures_util::{FutureExt, future::BoxFuture};
+use idem_core::{
+    KeyId,
+    admin::{JobFilter, Search, copy::StoredMessage},
+    outbox::{MessageId, Relay},
+    service::{Running, Service},
+    store::State,
+};
+use tokio::time::timeout;
+
+use super::{Trial, client::TURN_WITHIN};
+use crate::{Harness, testing::stage::job_name, trail::lock};
+
+/// The outbox of a trial's service.
+pub(in crate::testing) struct Queue {
+    store: Arc<dyn Search>,
+    /// It only supplies the jobs, and never claims a message.
+    relay: Relay,
+    /// The messages that the trial has run. They stay in the outbox.
+    done: Mutex<HashSet<MessageId>>,
+}
+
+/// A job that waits in the outbox.
+struct Waiting {
+    message: StoredMessage,
+    id: KeyId,
+    /// `None` if the service lacks the job.
+    run: Option<BoxFuture<'static, Result<(), String>>>,
+}
+
+impl Waiting {
+    fn name(&self) -> &str {
+        job_name(self.id.scope().as_str()).unwrap_or_default()
+    }
+}
+
+impl<H: Harness> Trial<H> {
+    /// Takes the place of `Service::start`, for a service that was built with [`engine`](Self::engine). Call it
+    /// once, before the request.
+    ///
+    /// The trial uses the service's worker as [`worker`](Self::worker) describes, and runs nothing in the
+    /// background. It stands for all of your processes, so it ignores `without_worker` and `without_relay`. It
+    /// fails if a job has queued its own key, or if a job is queued that the service lacks.
+    pub fn start<S: Clone + Send + Sync + 'static>(&self, service: Service<S>) -> Running {
+        let (running, worker, relay) = service.start_in_trial();
+        self.worker(worker);
+        if let Some(relay) = relay {
+            let Some(store) = self.harness.job_store() else {
+                self.stage.fail("the trial cannot read the queued jobs; implement `Harness::job_store`")
+            };
+            self.queue.get_or_init(|| Queue { store, relay, done: Mutex::default() });
+        }
+        running
+    }
+
+    /// Says that another program runs this job, so that the trial's service may queue it without having it.
+    /// `job` is its `JobName`, or the text of that name.
+    pub fn runs_elsewhere(&self, job: impl Display) {
+        self.stage.change(|state| state.jobs_elsewhere.insert(job.to_string()));
+    }
+
+    /// Runs the jobs of the [service](Self::start) that are queued now, without waiting for their time, and
+    /// returns their names. The result leaves out a job whose key was cancelled or done already.
+    ///
+    /// The jobs run one at a time and without faults, in the order of their times. What
+    /// they queue waits for the next call, so each call runs one period of a schedule. No clock moves: if a job
+    /// takes its successor's time from a row of yours, move that time into the past first.
+    ///
+    /// # Panics
+    /// Ends the trial if a job fails, or for the mistakes that [`start`](Self::start) names.
+    ///
+    /// # Cancel safety
+    /// A job that has begun continues, and the next call may find it still running.
+    pub async fn run_queued(&self) -> Vec<String> {
+        let Some(queue) = self.queue.get() else {
+            self.stage.fail("`run_queued` needs a service with an outbox; pass it to `Trial::start` first")
+        };
+        let mut waiting = self.checked_jobs(queue).await;
+        let mut known: HashSet<_> = waiting.iter().map(|job| job.message.id).collect();
+        let mut names = Vec::new();
+        waiting.sort_by_key(|job| (job.message.due_at, job.message.position));
+        for mut job in waiting {
+            let Some(run) = job.run.take() else { continue };
+            let name = job.name();
+            let record = self.find(&job.id).await;
+            if !record.is_some_and(|record| matches!(record.state, State::Completed { .. })) {
+                self.stage.change(|state| state.lines.push(format!("  the queued job `{name}`")));
+                names.push(name.to_owned());
+            }
+            // A job that has ended executes nothing, but its input is compared.
+            match timeout(TURN_WITHIN, run).await {
+                Ok(Ok(())) => self.stage.stop_at_mistake(),
+                Ok(Err(cause)) => self.stage.fail(format!("the queued job `{name}` failed: {cause}")),
+                Err(_) => {
+                    self.stage.fail(format!("the queued job `{name}` did not end within {TURN_WITHIN:?}"))
+                }
+            }
+            lock(&queue.done).insert(job.message.id.into());
+            // A message that `Outbox::add` has written names no operation, so only its novelty shows its source.
+            for later in self.checked_jobs(queue).await {
+                if known.insert(later.message.id) && later.id == job.id {
+                    self.stage.fail(own_key(name));
+                }
+            }
+        }
+        names
+    }
+
+    /// Ends the trial if its service has queued a job that would never run.
+    pub(in crate::testing) async fn check_queue(&self) {
+        if let Some(queue) = self.queue.get() {
+            self.checked_jobs(queue).await;
+        }
+    }
+
+    /// Returns the waiting jobs, and ends the trial if one of them would never run.
+    async fn checked_jobs(&self, queue: &Queue) -> Vec<Waiting> {
+        let mut waiting = Vec::new();
+        for message in self.waiting_messages(queue).await {
+            let Some((id, run)) = queue.relay.job_in_trial(&message) else {
+                self.stage
+                    .fail("a queued job cannot be read; if it is encrypted, give the harness its keyring")
+            };
+            let job = Waiting { message, id, run: run.map(FutureExt::boxed) };
+            let name = job.name();
+            if job.run.is_none() && !self.stage.read(|state| state.jobs_elsewhere.contains(name)) {
+                self.stage.fail(format!(
+                    "the job `{name}` is queued, but the service lacks it; register it with `Service::job`, or \
+                     call `Trial::runs_elsewhere` if another program runs it"
+                ));
+            }
+            if self.find(&job.id).await.is_some_and(|record| Some(record.operation) == job.message.operation)
+            {
+                self.stage.fail(own_key(name));
+            }
+            waiting.push(job);
+        }
+        waiting
+    }
+
+    async fn waiting_messages(&self, queue: &Queue) -> Vec<StoredMessage> {
+        let mut messages = Vec::new();
+        let mut filter = JobFilter::default();
+        loop {
+            let page = self.read(queue.store.list_jobs(&filter).await);
+            let ids = page.messages.iter().map(|message| message.id);
+            let ids: Vec<_> = ids.filter(|id| !lock(&queue.done).contains(&MessageId::from(*id))).collect();
+            messages.extend(self.read(queue.store.find_messages(&ids).await));
+            match page.next {
+                Some(next) => filter.after = next,
+                None => return messages,
+            }
+        }
+    }
+}
+
+fn own_key(name: &str) -> String {
+    format!(
+        "the job `{name}` has queued its own key, which never runs a second time; give its successor a key \
+         with the next period or attempt"
+    )
+}

@@ -1,0 +1,17 @@
+//! `JobName`, `Service` and `for_account` on SQLite, and the mistakes in wiring that they stop.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    clippy::future_not_send,
+    reason = "a test's helpers fail like the test, and it owns its tasks"
+)]
+
+mod accounts;
+mod actix;
+mod club;
+mod log;
+mod names;
+mod routes;
+mod start_and_stop;
+mod trials;

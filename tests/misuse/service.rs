@@ -1,0 +1,37 @@
+//! A delayed job declares its delay, a message is emitted, and a service takes only wrapped handlers.
+
+use std::time::{Duration, SystemTime};
+
+use axum::Router;
+use idem::{Delayed, prelude::*, service::Service};
+
+const RECEIPT: JobName<u32> = JobName::new("receipt");
+const RENEWAL: JobName<u32, (), Delayed> = JobName::new("renewal").longest_delay(Duration::from_hours(1));
+#[cfg(misuse)]
+const PAYOUT: JobName<u32, (), Delayed> = JobName::new("payout"); //~ E0308
+
+pub(crate) fn forgotten_delay(time: SystemTime) -> Result<Message, BoxError> {
+    #[cfg(misuse)]
+    let _ = RECEIPT.message_at(1, 1, time)?; //~ E0277
+    Ok(RENEWAL.message_at(1, 1, time)?)
+}
+
+pub(crate) fn message_without_emit(time: SystemTime) -> Result<(), BoxError> {
+    #[cfg(warning)]
+    RENEWAL.message_at(1, 1, time)?;
+    _ = RENEWAL.message_at(1, 1, time)?;
+    Ok(())
+}
+
+pub(crate) fn work_of_another_input(service: &mut Service<()>) {
+    #[cfg(misuse)]
+    service.job(RECEIPT, |_, (), _: String| async { Ok(()) }); //~ E0631
+    service.job(RECEIPT, |_, (), _: u32| async { Ok(()) });
+}
+
+pub(crate) fn handler_without_wrapper(service: &mut Service<()>, idem: &Idempotency) -> Router {
+    let refund = async || "refunded";
+    #[cfg(misuse)]
+    let _ = service.route("POST /refunds", refund); //~ E0277
+    service.route("POST /refunds", idem.at_most_once(refund))
+}
