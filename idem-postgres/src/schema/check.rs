@@ -45,7 +45,7 @@ SELECT current_setting('fsync') = 'on' AS fsync, current_setting('full_page_writ
   EXISTS (SELECT FROM t, unnest(rights) r WHERE suffix = '_part' AND NOT has_table_privilege(id, r)) AS lacks_parts,
   EXISTS (SELECT FROM t WHERE suffix = '_part' AND row_security_active(id)) AS filters_parts,
   EXISTS (SELECT FROM t WHERE relpersistence = 'u') AS unlogged, EXISTS (SELECT FROM t WHERE suffix = '') AS has_keys,
-  EXISTS (SELECT FROM t JOIN pg_subscription_rel s ON s.srrelid = t.id) AS subscribed,
+  ARRAY(SELECT id::bigint FROM t) AS table_ids,
   EXISTS (SELECT FROM pg_class WHERE relname = $2 || '_migration'
           AND NOT has_schema_privilege(relnamespace, 'USAGE')) AS hidden,
   ARRAY(SELECT name FROM t WHERE suffix <> '_part' AND row_security_active(id)) AS filtered,
@@ -164,7 +164,7 @@ impl PostgresStore {
             (is("unlogged")?, Warning::UnloggedTable),
             (settings.schema_found && is("hidden")?, Warning::HiddenTables),
             (is("lacks_parts")? || is("filters_parts")?, Warning::PartsDenied),
-            (is("subscribed")?, Warning::Subscribed),
+            (self.is_subscribed(server.value("table_ids")?).await?, Warning::Subscribed),
             (self.has_higher_isolation().await, Warning::IsolationLowered),
         ];
         let mut warnings: Vec<_> =
@@ -184,6 +184,17 @@ impl PostgresStore {
             distribution: self.connections.citus().distribution(),
             warnings,
         })
+    }
+
+    /// Returns whether a logical subscription writes one of these tables. A role that may not read the
+    /// catalogue only loses the warning.
+    async fn is_subscribed(&self, table_ids: Vec<i64>) -> Result<bool, StoreError> {
+        let sql = "SELECT FROM pg_subscription_rel WHERE srrelid::bigint = ANY ($1)";
+        match self.call(Kind::Check).inspect(sql, |query| query.bind(&table_ids)).await {
+            Ok(rows) => Ok(!rows.is_empty()),
+            Err(error) if error.kind() == StoreErrorKind::Invalid => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     /// Asks the application's pool, since the store's own connections set their level. A pool that is busy or

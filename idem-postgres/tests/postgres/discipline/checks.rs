@@ -56,3 +56,18 @@ async fn a_new_role_is_told_of_tables_that_it_cannot_use() {
     rig.sql("REVOKE DELETE ON service.idempotency_key_part FROM service").await;
     assert!(warns(&named, Warning::PartsDenied).await);
 }
+
+#[tokio::test]
+async fn a_role_that_may_not_read_the_subscriptions_passes_the_check() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql(
+        "CREATE ROLE service; GRANT ALL ON ALL TABLES IN SCHEMA public TO service;
+         REVOKE SELECT ON pg_subscription_rel FROM PUBLIC; ALTER TABLE idempotency_key_inbox SET UNLOGGED",
+    )
+    .await;
+    let options = rig.database.options().options([("role", "service")]);
+    let store = PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap();
+    assert!(!warns(&store, Warning::Subscribed).await);
+    assert!(warns(&store, Warning::UnloggedTable).await);
+}
