@@ -1,6 +1,9 @@
 //! The dead letters of the outbox.
 
-use idem_console::{__command::LetterGroup, Desk};
+use idem_console::{
+    __command::{JobCounts, LetterGroup},
+    Desk,
+};
 
 use crate::{
     Output,
@@ -9,6 +12,9 @@ use crate::{
     look::{counted, json_lines},
     table::table,
 };
+
+const FAILING_JOBS: &str = "Some queued jobs are failing. An open job is no dead letter, even after its last try.\n\
+    List them with `idem jobs --state failing`, and try them again with `idem jobs retry --name JOB`.\n";
 
 pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json: bool) -> Output {
     let groups = LetterGroup::all(desk, which.topic.as_deref(), &which.error).await?;
@@ -21,6 +27,20 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
         }
         return Ok((table_of(&groups), 0));
     };
+    let is_retry = matches!(action, Action::Retry);
+    let (mut text, code) = act(desk, action, groups, which).await?;
+    if is_retry && !json && has_failing_jobs(desk).await {
+        text.push_str(FAILING_JOBS);
+    }
+    Ok((text, code))
+}
+
+/// An error only costs the advice, since the retry may be written already.
+async fn has_failing_jobs(desk: &Desk) -> bool {
+    JobCounts::of(desk, "").await.is_ok_and(|jobs| jobs.counts.iter().any(|count| count.failing > 0))
+}
+
+async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Which) -> Output {
     let warning =
         if matches!(action, Action::Retry) { LetterGroup::retry_warning(&groups) } else { String::new() };
     let warning = warning.strip_prefix(". ").map(|it| format!("{it}.\n")).unwrap_or_default();

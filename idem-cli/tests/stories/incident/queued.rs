@@ -19,6 +19,8 @@ on_both! {
     a_cancelled_job_never_runs_and_one_that_has_begun_stays
     a_job_behind_many_others_is_not_called_gone
     a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning
+    a_retry_of_dead_letters_names_the_command_for_failing_jobs
+    dead_letters_are_retried_although_the_jobs_cannot_be_listed
     a_sealed_job_needs_the_keyring_or_is_discarded
     a_check_fails_for_a_job_that_is_overdue
     a_stop_counts_the_jobs_that_it_does_not_cover
@@ -305,6 +307,41 @@ async fn a_failing_job_is_retried_and_an_old_dead_one_gets_a_warning(incident: I
     ] {
         incident.tells(retry, 0, &["dead for 1month", "may pay again"]).await;
     }
+}
+
+async fn a_retry_of_dead_letters_names_the_command_for_failing_jobs(incident: Incident) {
+    const ADVICE: &str = "idem jobs retry";
+    let shop = Shop::of(&incident).await;
+    shop.queue("payout", "dead", "429").await;
+    shop.pass(&["payout"], 1).await;
+    shop.queue("payout", "open", "call").await;
+    assert!(!incident.tells(&["outbox", "retry", "--dry-run"], 0, &[]).await.contains(ADVICE));
+
+    shop.pass(&["payout"], 1).await;
+    incident.tells(&["outbox", "retry", "--dry-run"], 0, &["1 dead letter matches", ADVICE]).await;
+    incident.tells(&["outbox", "retry", "--yes"], 0, &["1 message will be sent again", ADVICE]).await;
+    incident.tells(&["outbox", "retry", "--yes"], 0, &["0 dead letters match", ADVICE]).await;
+    for other in [["outbox", "retry", "--json"], ["outbox", "discard", "--yes"]] {
+        assert!(!incident.tells(&other, 0, &[]).await.contains(ADVICE));
+    }
+    assert_eq!(shop.mend(&["payout"]).await, ["429"]);
+    incident.tells(&["jobs", "retry", "--name", "payout", "--yes"], 0, &["1 job"]).await;
+    assert_eq!(shop.mend(&["payout"]).await, ["call"]);
+}
+
+async fn dead_letters_are_retried_although_the_jobs_cannot_be_listed(incident: Incident) {
+    let shop = Shop::of(&incident).await;
+    shop.queue("payout", "dead", "429").await;
+    shop.pass(&["payout"], 1).await;
+    on_either!(shop, store => {
+        let damage = "ALTER TABLE idempotency_key_outbox RENAME COLUMN content_type TO other";
+        sqlx::raw_sql(damage).execute(store.pool()).await.expect("renamed");
+    });
+    assert_ne!(incident.idem(&["jobs"]).await.code, 0);
+    assert_eq!(
+        incident.tells(&["outbox", "retry", "--yes"], 0, &[]).await,
+        "1 message will be sent again.\n"
+    );
 }
 
 async fn a_sealed_job_needs_the_keyring_or_is_discarded(incident: Incident) {
