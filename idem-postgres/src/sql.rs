@@ -83,6 +83,22 @@ statements! {
 }
 
 impl Statement {
+    /// Whether it inserts with `ON CONFLICT`, and so expects no unique violation.
+    pub(crate) fn has_on_conflict(self) -> bool {
+        matches!(
+            self,
+            Self::GroupOfSeeks
+                | Self::Claim
+                | Self::Cancel
+                | Self::ImportRecords
+                | Self::ImportDecisions
+                | Self::ImportEvents
+                | Self::ImportMessages
+                | Self::InboxOnce
+                | Self::OutboxAdd
+        )
+    }
+
     /// The simpler statement for the common case, which is tried first, if there is one.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few statements have one")]
     fn fast(self) -> Option<Self> {

@@ -42,10 +42,11 @@ pub(crate) async fn claim(
             .bind(start_record.data())
             .bind(start_record.window)
     };
-    for _ in 0..ATTEMPTS {
+    for attempt in 1..=ATTEMPTS {
         let found = match call.send(Statement::Claim, bind).await {
             Ok(rows) => read_found(&rows, request)?,
             Err(failure) if failure.is_transient() => Found::Again,
+            Err(failure) if failure.is_unique_violation() && attempt < ATTEMPTS => Found::Again,
             // Another insert of this key or a long transaction on its row is under way. Read the row without
             // waiting.
             Err(Failure::Locked(error)) => match read_found(&values.look(&call).await?, request)? {

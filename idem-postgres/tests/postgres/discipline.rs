@@ -8,6 +8,7 @@ mod maintenance;
 mod paths;
 mod poolers;
 mod recovery;
+mod reindex;
 mod standbys;
 
 use std::{

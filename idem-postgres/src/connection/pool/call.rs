@@ -47,7 +47,7 @@ impl<'s> Call<'s> {
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> impl Future<Output = Result<Vec<PgRow>, StoreError>> + Send {
-        self.repeat(move || self.connections.sql(statement), bind)
+        self.repeat(move || self.connections.sql(statement), bind, statement.has_on_conflict())
     }
 
     /// Like [`fetch`](Self::fetch), for a statement whose values are a scope and a key.
@@ -66,7 +66,7 @@ impl<'s> Call<'s> {
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, StoreError> {
         let sql = Sql::new(sql_text.into(), None);
-        self.repeat(|| &sql, bind).await
+        self.repeat(|| &sql, bind, false).await
     }
 
     /// Sends one statement once.
@@ -82,12 +82,15 @@ impl<'s> Call<'s> {
         &self,
         sql: impl Fn() -> &'t Sql + Send + Sync,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
+        has_on_conflict: bool,
     ) -> Result<Vec<PgRow>, StoreError> {
+        let may_pass =
+            |failure: &Failure| failure.is_transient() || has_on_conflict && failure.is_unique_violation();
         let mut left = ATTEMPTS;
         loop {
             left -= 1;
             match self.once(&sql, &bind).await {
-                Err(failure) if failure.is_transient() && left > 0 => tokio::task::yield_now().await,
+                Err(failure) if may_pass(&failure) && left > 0 => tokio::task::yield_now().await,
                 result => return result.map_err(|failure| failure.into_error(self.kind.label())),
             }
         }

@@ -56,3 +56,15 @@ fn every_statement_is_as_it_was_reviewed() {
         texts.iter().map(|(name, text)| format!("-- {name}\n{}\n;\n", text.trim())).collect();
     expect_file![GOLDEN].assert_eq(&entries.join("\n"));
 }
+
+#[test]
+fn each_statement_knows_whether_it_has_on_conflict() {
+    let catalogue = Catalogue::of(&Settings::new());
+    for &statement in Statement::ALL {
+        for (_, form) in FORMS {
+            let has_clause =
+                catalogue.sql(statement, form).texts().any(|it| it.as_str().contains("ON CONFLICT"));
+            assert_eq!(statement.has_on_conflict(), has_clause, "{statement:?} {form:?}");
+        }
+    }
+}
