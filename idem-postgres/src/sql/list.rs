@@ -2,6 +2,7 @@
 
 use super::{
     Form,
+    outbox::FAST_START,
     rules::{RECORD, micros, time},
 };
 
@@ -111,12 +112,12 @@ pub(super) fn jobs(outbox: &str, state: &str, column: &str) -> String {
     format!(
         "
 SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
-  {times}, is_wanted, is_last
+  {times}, is_wanted, is_last, {FAST_START}
 FROM (
   SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
     row_number() OVER (ORDER BY {column}, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
   FROM {outbox} WHERE {state} AND ({column}, seq, id) > ({after}, $2, $3)
   ORDER BY {column}, seq, id LIMIT $5) w
-WHERE is_wanted OR is_last ORDER BY w.{column}, w.seq, w.id LIMIT $6"
+WHERE is_wanted OR is_last ORDER BY w.{column}, w.seq, w.id LIMIT (SELECT $6::bigint)"
     )
 }

@@ -2,6 +2,18 @@
 
 use super::{BACKEND, Form, text::Parameters};
 
+/// A column that, together with a `LIMIT (SELECT …)`, makes the planner prefer the plan that returns its
+/// first row soonest. That plan reads the index which has the wanted order.
+///
+/// After a vacuum of a drained outbox, the planner expects one waiting message. It may then read all of them
+/// through another index, and sort them. It cannot see the values of the two subqueries, so it assumes that
+/// this column makes ten rows of each, and that the limit takes a tenth of them. In fact the column adds no
+/// row, and the estimate for the rest of the statement stays the same.
+pub(super) const FAST_START: &str = "unnest((SELECT ARRAY[0])) AS fast_start";
+
+/// The limit for [`FAST_START`] in a query that needs none.
+const NO_LIMIT: &str = "LIMIT (SELECT NULL::bigint)";
+
 /// Adds messages in the order given.
 ///
 /// `seq` is the time in microseconds, and always higher than that of earlier messages with the same order
@@ -63,7 +75,8 @@ ON CONFLICT (id) DO NOTHING")
 ///
 /// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most
 /// rows have, the planner would search the whole table for each message. `h` is joined, so that the server
-/// remembers it for each key.
+/// remembers it for each key. A subquery hides `$4` from the planner, which could otherwise take an index of
+/// all waiting messages for them.
 ///
 /// The result identifies the server, so that a standby can confirm the first claim after a restart behind a
 /// pooler. On Citus it does not, since a Citus worker would identify itself.
@@ -71,13 +84,13 @@ pub(super) fn claim(outbox: &str, form: Form) -> String {
     let backend = if form == Form::Local { format!(",\n  {BACKEND}") } else { String::new() };
     format!("
 WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (
+p AS MATERIALIZED (SELECT *, {FAST_START} FROM (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM {outbox} m LEFT JOIN LATERAL (
     SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
         AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
       THEN e.due_at ELSE 'infinity' END AS due_at FROM {outbox} e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
@@ -85,11 +98,11 @@ p AS MATERIALIZED (
     AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
     AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
+  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due {NO_LIMIT}),
 g AS MATERIALIZED (
   SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
     SELECT e.seq, e.id FROM {outbox} e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
       AND e.id NOT IN (SELECT id FROM p)
     ORDER BY e.seq, e.id LIMIT 1) e),
@@ -144,10 +157,11 @@ SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER
 
     /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are
     /// dead letters. If `$2` is true, dead letters are skipped, and the next message counts as the first.
+    /// `$2` is hidden from the planner, like `$4` in [`claim`].
     first_due(outbox) "
 SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
   SELECT e.due_at, e.dead_at FROM {outbox} e
-  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $2)
+  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $2::bool))
   ORDER BY e.seq, e.id LIMIT 1) h
 WHERE h.dead_at IS NULL"
 
@@ -155,10 +169,10 @@ WHERE h.dead_at IS NULL"
     /// are due before it. The order makes the planner use the index.
     count_due(outbox) "
 WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
-SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
+SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (SELECT {FAST_START} FROM (
   SELECT FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL
     AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
-  ORDER BY due_at LIMIT $3) m"
+  ORDER BY due_at LIMIT $3) due {NO_LIMIT}) m"
 
     /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are
     /// due at the same time, so they keep their order.

@@ -7,6 +7,7 @@ mod held;
 mod order;
 mod races;
 mod starving;
+mod vacuumed;
 
 use std::{
     collections::BTreeMap,

@@ -436,13 +436,13 @@ FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::u
 
 -- citus_outbox_claim
 WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (
+p AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
     SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
         AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
       THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
@@ -450,11 +450,11 @@ p AS MATERIALIZED (
     AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
     AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
+  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
 g AS MATERIALIZED (
   SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
     SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
       AND e.id NOT IN (SELECT id FROM p)
     ORDER BY e.seq, e.id LIMIT 1) e),
@@ -770,13 +770,13 @@ SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers,
   (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
   (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
   (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
-  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last
+  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last, unnest((SELECT ARRAY[0])) AS fast_start
 FROM (
   SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
     row_number() OVER (ORDER BY dead_at, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
   FROM "public"."idempotency_key_outbox" WHERE dead_at IS NOT NULL AND (dead_at, seq, id) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2, $3)
   ORDER BY dead_at, seq, id LIMIT $5) w
-WHERE is_wanted OR is_last ORDER BY w.dead_at, w.seq, w.id LIMIT $6
+WHERE is_wanted OR is_last ORDER BY w.dead_at, w.seq, w.id LIMIT (SELECT $6::bigint)
 ;
 
 -- dead_letters
@@ -1457,13 +1457,13 @@ SELECT seq, id FROM "public"."idempotency_key_outbox" WHERE order_key = $1 AND p
 
 -- outbox_claim
 WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (
+p AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
   SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
   FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
     SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
         AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
       THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
     ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
   WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
@@ -1471,11 +1471,11 @@ p AS MATERIALIZED (
     AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
     AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
     AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED),
+  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
 g AS MATERIALIZED (
   SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
     SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $4)
+    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
       AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
       AND e.id NOT IN (SELECT id FROM p)
     ORDER BY e.seq, e.id LIMIT 1) e),
@@ -1494,10 +1494,10 @@ FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
 
 -- outbox_count_due
 WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
-SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (
+SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (SELECT unnest((SELECT ARRAY[0])) AS fast_start FROM (
   SELECT FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL
     AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
-  ORDER BY due_at LIMIT $3) m
+  ORDER BY due_at LIMIT $3) due LIMIT (SELECT NULL::bigint)) m
 ;
 
 -- outbox_delete
@@ -1535,7 +1535,7 @@ SELECT id FROM u
 -- outbox_first_due
 SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
   SELECT e.due_at, e.dead_at FROM "public"."idempotency_key_outbox" e
-  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT $2)
+  WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $2::bool))
   ORDER BY e.seq, e.id LIMIT 1) h
 WHERE h.dead_at IS NULL
 ;
@@ -1963,13 +1963,13 @@ SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers,
   (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
   (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
   (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
-  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last
+  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at, is_wanted, is_last, unnest((SELECT ARRAY[0])) AS fast_start
 FROM (
   SELECT *, content_type LIKE 'application/vnd.idem.job.%' AND ($4::text IS NULL OR topic = $4) AS is_wanted,
     row_number() OVER (ORDER BY due_at, seq, id ROWS UNBOUNDED PRECEDING) = $5 AS is_last
   FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL AND (due_at, seq, id) > ('epoch'::timestamptz + $1::bigint * interval '1 microsecond', $2, $3)
   ORDER BY due_at, seq, id LIMIT $5) w
-WHERE is_wanted OR is_last ORDER BY w.due_at, w.seq, w.id LIMIT $6
+WHERE is_wanted OR is_last ORDER BY w.due_at, w.seq, w.id LIMIT (SELECT $6::bigint)
 ;
 
 -- wipe

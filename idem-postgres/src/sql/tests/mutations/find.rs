@@ -208,6 +208,10 @@ impl<'t> Finder<'t> {
                 "DISTINCT" => self.change(&rest[..1], "", "gone"),
                 "SKIP" => self.change(&rest[..2], "", "gone"),
                 "ORDER" => self.change(&rest[..until(&["LIMIT", "FOR", "ON"])], "", "gone"),
+                "LIMIT" if next == "(" => {
+                    let subquery = self.span(&rest[1..3]);
+                    self.change(&rest[..3], &format!("LIMIT NULLIF({subquery}, {subquery})"), "gone");
+                }
                 "LIMIT" => self.change(&rest[..2], &format!("LIMIT NULLIF({next}, {next})"), "gone"),
                 "MATERIALIZED" => {
                     let by = format!("{} AS NOT MATERIALIZED", before[number - 2].word);

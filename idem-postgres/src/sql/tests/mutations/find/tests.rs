@@ -49,6 +49,7 @@ fn clauses_counters_and_assignments_are_found() {
     assert_eq!(names(text), ["b → true", "ON CONFLICT (a) DO NOTHING → gone"]);
     let text = "SELECT 'written' AS verdict FROM u UNION ALL SELECT k.status FROM k";
     assert_eq!(names(text), ["FROM u → gone"]);
+    assert_eq!(names("SELECT a FROM t LIMIT (SELECT $1)"), ["LIMIT (SELECT $1) → gone"]);
 }
 
 #[test]
