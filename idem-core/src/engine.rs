@@ -61,6 +61,7 @@ pub use crate::{
 };
 use duplicates::WaitingRequests;
 pub use prepared::Prepared;
+pub(crate) use relay_limits::CrashLock;
 
 /// The answer if the claim was lost or the lease is not known.
 const IN_PROGRESS: Answer = Answer::InProgress { retry_after: Duration::from_secs(1) };

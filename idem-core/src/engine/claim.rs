@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use tokio::{
-    sync::Mutex,
     task::JoinHandle,
     time::{Instant, timeout},
 };
@@ -16,6 +15,7 @@ use super::{
     Answer, IN_PROGRESS, RunError,
     duplicates::{Group, Member},
     execute::{RunTask, Work},
+    relay_limits::CrashLock,
     unconfirmed_claim::{not_started, withdraw},
 };
 #[cfg(feature = "__probe")]
@@ -48,7 +48,7 @@ pub(super) struct Unclaimed<E> {
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) listed: Option<ListedOperation>,
     /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
-    pub(super) crash_lock: Option<Arc<Mutex<()>>>,
+    pub(super) crash_lock: Option<Arc<CrashLock>>,
     /// The random id of the engine.
     pub(super) engine_id: u32,
     /// Whether the request was sent before, so that a record must exist.

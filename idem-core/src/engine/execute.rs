@@ -7,10 +7,12 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
-use tokio::sync::Mutex;
 
 use super::{
-    Answer, IN_PROGRESS, RunError, failure::write_note, finish::finish, relay_limits,
+    Answer, IN_PROGRESS, RunError,
+    failure::write_note,
+    finish::finish,
+    relay_limits::{self, CrashLock},
     unconfirmed_claim::not_started,
 };
 #[cfg(feature = "__probe")]
@@ -45,7 +47,7 @@ pub(super) struct RunTask<E> {
     pub(super) resent: bool,
     pub(super) is_restored: bool,
     /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
-    pub(super) crash_lock: Option<Arc<Mutex<()>>>,
+    pub(super) crash_lock: Option<Arc<CrashLock>>,
     pub(super) work: Work<E>,
 }
 

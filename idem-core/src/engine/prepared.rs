@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::Mutex, time::Instant};
+use tokio::time::Instant;
 use tracing::{Instrument as _, Span};
 
 use super::{
@@ -18,6 +18,7 @@ use super::{
     claim::{ClaimResult, Unclaimed, full},
     duplicates::{Member, Next, Outcome},
     execute::Work,
+    relay_limits::CrashLock,
 };
 use crate::{
     Effect, Error, KeyId, Operation, Policy, StoredResponse,
@@ -53,7 +54,7 @@ pub struct Prepared<'e> {
     request: Option<StoredRequest>,
     route: Option<String>,
     listed: Option<ListedOperation>,
-    crash_lock: Option<Arc<Mutex<()>>>,
+    crash_lock: Option<Arc<CrashLock>>,
     permit: Option<Permit>,
     first: Option<FirstEffect>,
     resent: bool,
@@ -164,7 +165,7 @@ impl<'e> Prepared<'e> {
 
     /// Runs a queued job for a relay, which obeys an operator's stop and the limit of crashed runs. The relay
     /// may have taken the engine's permit already.
-    pub(crate) fn queued(self, permit: Option<Permit>, crash_lock: Arc<Mutex<()>>) -> Self {
+    pub(crate) fn queued(self, permit: Option<Permit>, crash_lock: Arc<CrashLock>) -> Self {
         Self { crash_lock: Some(crash_lock), permit, ..self }
     }
 

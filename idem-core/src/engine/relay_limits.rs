@@ -1,9 +1,18 @@
 //! The limits of a queued job: like a worker, a relay obeys an operator's stop, and counts the runs that
 //! crash their process.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
-use tokio::{sync::Mutex, time::timeout};
+use tokio::{
+    sync::{Mutex, OwnedMutexGuard},
+    time::timeout,
+};
 
 use super::failure::write_note;
 use crate::{
@@ -16,6 +25,41 @@ use crate::{
 /// The longest wait for the `crash_lock`. The run holds its permit and its key meanwhile.
 const WAIT: Duration = Duration::from_secs(5);
 
+/// One attempt's access to the lock under which a relay's crashed jobs run one at a time.
+pub(crate) struct CrashLock {
+    mutex: Arc<Mutex<()>>,
+    max_wait: Duration,
+    has_timed_out: AtomicBool,
+}
+
+/// A lock that no other attempt shares.
+impl Default for CrashLock {
+    fn default() -> Self {
+        Self::new(Arc::default(), Duration::MAX)
+    }
+}
+
+impl CrashLock {
+    /// The wait ends well before `attempt_timeout`, so that the relay does not take it for a slow job.
+    pub(crate) fn new(mutex: Arc<Mutex<()>>, attempt_timeout: Duration) -> Self {
+        Self { mutex, max_wait: WAIT.min(attempt_timeout / 2), has_timed_out: AtomicBool::new(false) }
+    }
+
+    /// Returns whether the run has given up its wait for the lock, so that its work has not started.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Ordering::Relaxed)
+    }
+
+    async fn acquire(&self, lease: Duration) -> Result<OwnedMutexGuard<()>, Error> {
+        // Nothing renews the lease before the work starts.
+        let wait = self.max_wait.min(lease / 4);
+        timeout(wait, Arc::clone(&self.mutex).lock_owned()).await.map_err(|_| {
+            self.has_timed_out.store(true, Ordering::Relaxed);
+            Error::new(ErrorKind::Unavailable, "it waits for another job whose last run has died")
+        })
+    }
+}
+
 /// Returns whether a relay may run the job, and otherwise leaves the job to a person. `was_left_to_person`
 /// says that the record has that note already.
 ///
@@ -27,7 +71,7 @@ const WAIT: Duration = Duration::from_secs(5);
 /// The errors of a checkpoint. `Unavailable` if the lock stays taken.
 pub(super) async fn may_run(
     run: &Run,
-    crash_lock: Arc<Mutex<()>>,
+    crash_lock: Arc<CrashLock>,
     was_left_to_person: bool,
 ) -> Result<bool, Error> {
     let mut progress = run.lock().await;
@@ -42,10 +86,7 @@ pub(super) async fn may_run(
         return Ok(true);
     }
     if !progress.journal.tries.has_returned {
-        // Nothing renews the lease before the work starts.
-        let wait = WAIT.min(run.policy.lease_span() / 4);
-        let busy = |_| Error::new(ErrorKind::Unavailable, "it waits for another job whose last run has died");
-        let crash_guard = timeout(wait, crash_lock.lock_owned()).await.map_err(busy)?;
+        let crash_guard = crash_lock.acquire(run.policy.lease_span()).await?;
         run.permit(|permit| permit.as_mut().map(|permit| permit.hold(crash_guard)));
         progress.journal.tries.crashed_runs += 1;
     }

@@ -10,13 +10,13 @@ use std::{
 
 use async_trait::async_trait;
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::Semaphore;
 
 use super::{Job, JobError, encode};
 use crate::{
     Error, KeyId, KeyStatus, Operation, Scope,
     admission::{Admission, Permit},
-    engine::Answer,
+    engine::{Answer, CrashLock},
     error::Invalid,
     outbox::{
         Message, Relay,
@@ -155,7 +155,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         &self,
         queued: &QueuedJob,
         permits: Permits,
-        crash_lock: Arc<Mutex<()>>,
+        crash_lock: Arc<CrashLock>,
     ) -> Result<(), AttemptError> {
         let dead =
             |invalid: Invalid| AttemptError::Dead(self.with_operation_name(queued, &invalid.to_string()));

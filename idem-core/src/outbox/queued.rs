@@ -9,10 +9,10 @@ use std::{
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
-use tokio::sync::{Mutex, OwnedSemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::{ClaimedMessage, Message, Outgoing};
-use crate::{Error, KeyId, KeyStatus, admission::Permit, error::Invalid, store::MAX_SPAN};
+use crate::{Error, KeyId, KeyStatus, admission::Permit, engine::CrashLock, error::Invalid, store::MAX_SPAN};
 
 /// The start of a job's content type in every version. The content type is never sealed, so every relay can
 /// tell a job from an event.
@@ -48,6 +48,8 @@ pub(crate) enum AttemptError {
     Dead(String),
     /// The job was claimed this long before its time. The claim does not count as a try.
     Early(Duration),
+    /// The job has not started, because another crashed job kept the lock. The claim does not count as a try.
+    LockedOut(String),
 }
 
 impl AttemptError {
@@ -60,7 +62,7 @@ impl AttemptError {
 
     pub(crate) fn cause(&self) -> &str {
         match self {
-            Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) => cause,
+            Self::Failed(cause) | Self::Open(cause) | Self::Dead(cause) | Self::LockedOut(cause) => cause,
             Self::Early(_) => "the job's time has not come yet",
         }
     }
@@ -88,7 +90,7 @@ pub(crate) trait JobRunner: Debug + Send + Sync {
         &self,
         queued: &QueuedJob,
         permits: Permits,
-        crash_lock: Arc<Mutex<()>>,
+        crash_lock: Arc<CrashLock>,
     ) -> Result<(), AttemptError>;
 
     fn id_of(&self, queued: &QueuedJob) -> Result<KeyId, Invalid>;
@@ -114,6 +116,15 @@ pub(super) fn is_job(message: &Outgoing) -> bool {
 /// for operators. The payload has the exact name.
 pub(super) fn topic_of(name: &str) -> String {
     format!("{TOPIC_PREFIX}{}", name.replace(|it: char| it.is_whitespace() || it.is_control(), "_"))
+}
+
+/// Returns the name of a message's job, or `None` for an event. If the payload cannot be read, the name comes
+/// from the topic.
+pub(super) fn job_name(message: &Outgoing) -> Option<String> {
+    match QueuedJob::decode(message) {
+        Some(Ok(queued)) => Some(queued.name),
+        _ => message.topic().strip_prefix(TOPIC_PREFIX).filter(|_| is_job(message)).map(ToOwned::to_owned),
+    }
 }
 
 impl Message {

@@ -103,8 +103,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// publisher. The message counts as published when the job has ended or is cancelled.
 ///
 /// * Jobs have [slots](Self::concurrency) of their own, so they hold up no event. When a job ends, the next
-///   job takes its slot. The name with the fewest running jobs comes first, and among its jobs the one that
-///   is due longest.
+///   job takes its slot. The name with the fewest running jobs comes first, or in a tie the name that was
+///   served longest ago. Among its jobs, the one that is due longest comes first.
 /// * A job that this process commits through its store starts at once. Others wait for
 ///   [the next poll](Self::every).
 /// * A [delayed job](crate::Job::message_at) starts at the first poll after its time. If it is claimed
@@ -118,7 +118,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 ///   relay that [skips dead letters](Self::skip_dead_letters) makes one all the same.
 /// * The message becomes a dead letter at once if its key was used with another input.
 /// * The relay obeys a [stop](crate::admin::stop). It resumes one job at a time whose last run never
-///   returned, and leaves it to an operator after three such runs.
+///   returned, and leaves it to an operator after three such runs. A wait for its turn costs no try.
 /// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to
 ///   other relays for five seconds.
 ///

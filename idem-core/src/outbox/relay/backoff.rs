@@ -28,6 +28,12 @@ pub(super) fn for_job(payload: &[u8], tries: u32) -> Duration {
     }
 }
 
+/// Returns the backoff of a job that has waited in vain for another crashed job. Its tries do not grow, so the
+/// backoff is at least 8 s. The job then spends more time outside a slot than waiting in one.
+pub(super) fn for_locked_out_job(payload: &[u8], tries: u32) -> Duration {
+    for_job(payload, tries.max(3))
+}
+
 /// Returns how long to defer a job that was claimed before its time. The minimum is one second, because a
 /// store may round a shorter delay down to zero, and the relay would then claim the message in a loop.
 pub(super) fn for_early_job(remaining_delay: Duration) -> Duration {

@@ -102,7 +102,7 @@ fn plan_sequence(relay: &Relay, sequence: Vec<ClaimedMessage>, unhandled: &mut V
             Ok(attempt) => planned.push((claimed.message, attempt)),
             Err(reason) => {
                 if relay.health().leave_to_others(&claimed.message) {
-                    event::left_to_other_relays(claimed.message.topic(), reason);
+                    event::left_to_other_relays(&claimed.message, reason);
                 }
                 unhandled.push(claimed.message.id());
                 break;

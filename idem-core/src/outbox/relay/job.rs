@@ -9,6 +9,7 @@ use tracing::{Instrument as _, Span, info_span};
 use super::{Relay, backoff};
 use crate::{
     KeyStatus,
+    engine::CrashLock,
     error::ErrorKind,
     outbox::{
         FailedMessage, Outgoing,
@@ -116,8 +117,9 @@ async fn run(
     permits: Permits,
 ) -> Result<(), AttemptError> {
     let within = relay.attempt_timeout();
-    let running = job.run_queued(queued, permits, Arc::clone(&relay.crash_lock));
-    match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
+    let crash_lock = Arc::new(CrashLock::new(Arc::clone(&relay.crash_lock), within));
+    let running = job.run_queued(queued, permits, Arc::clone(&crash_lock));
+    let result = match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
         Ok(Ok(ended)) => ended,
         // The engine catches a panic of the work, so this panic comes from reading the input.
         Ok(Err(_)) => {
@@ -127,6 +129,10 @@ async fn run(
             let cause = format!("the job did not end within {within:?}, and may still be running");
             Err(AttemptError::Failed(job.with_operation_name(queued, &cause)))
         }
+    };
+    match result {
+        Err(AttemptError::Failed(cause)) if crash_lock.has_timed_out() => Err(AttemptError::LockedOut(cause)),
+        result => result,
     }
 }
 
@@ -142,6 +148,10 @@ pub(super) fn failure(
     let tries = message.tries().saturating_add(1);
     if let AttemptError::Early(delay) = failure {
         let retry_after = backoff::for_early_job(*delay);
+        return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
+    }
+    if matches!(failure, AttemptError::LockedOut(_)) {
+        let retry_after = backoff::for_locked_out_job(message.payload(), message.tries());
         return FailedMessage { id, error, tries: message.tries(), retry_after, is_dead: false };
     }
     if matches!(failure, AttemptError::Open(_)) {

@@ -104,14 +104,19 @@ impl Outcomes {
         // The watermarks are told even after an error, because the write may have happened.
         wakeups.note_ended(&self.order_keys().map(ToOwned::to_owned).collect::<Vec<_>>());
         let (published, recorded, given_back) = (marked?, BTreeSet::from_iter(recorded?), given_back?);
-        let dead = failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).count() as u64;
+        let dead_ids: BTreeSet<_> =
+            failures.iter().filter(|it| it.is_dead && recorded.contains(&it.id)).map(|it| it.id).collect();
+        let dead = dead_ids.len() as u64;
         let (early, tried): (Vec<_>, Vec<_>) = self.failed.iter().partition(|it| it.is_early());
         let deferred = early.iter().filter(|it| recorded.contains(&it.message.id())).count() as u64;
         let failed = recorded.len() as u64 - deferred;
         let lost = ((ids.len() + tried.len()) as u64).saturating_sub(published + failed);
         let report =
             RelayReport { claimed: 0, published, failed, dead, given_back: given_back + deferred, lost };
-        event::recorded(report);
+        let messages: Vec<_> = self.published.iter().chain(tried.iter().map(|it| &it.message)).collect();
+        let dead_letters: Vec<_> =
+            messages.iter().copied().filter(|it| dead_ids.contains(&it.id())).collect();
+        event::recorded(report, &messages, &dead_letters);
         Ok(report)
     }
 

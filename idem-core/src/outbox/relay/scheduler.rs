@@ -47,6 +47,8 @@ pub(super) struct Scheduler<'r> {
     may_search_at: Instant,
     /// The number of claimed messages, where an empty list counts as one. It limits the length of a pass.
     claim_count: usize,
+    /// The number of claimed messages for which no write has begun. Only assertions read it.
+    held: usize,
     /// The topics whose failure was logged as a warning since the last poll.
     warned: BTreeSet<String>,
     report: RelayReport,
@@ -88,6 +90,7 @@ impl<'r> Scheduler<'r> {
             is_woken: false,
             may_search_at: Instant::now(),
             claim_count: 0,
+            held: 0,
             warned: BTreeSet::new(),
             report: RelayReport::default(),
             error: None,
@@ -204,6 +207,12 @@ impl<'r> Scheduler<'r> {
         for sequence in self.queues.take_stranded(is_stopping || self.running.is_empty()) {
             self.release(&sequence);
         }
+        debug_assert!(self.running.len() <= relay.concurrency, "more jobs run than the relay has slots");
+        debug_assert_eq!(self.running.len(), self.queues.running(), "the queues miscount the running jobs");
+        debug_assert!(
+            !self.is_idle() || self.held == 0,
+            "a claimed message is neither recorded nor released"
+        );
     }
 
     fn on_job_ended(&mut self, JobResult { message, result, took, rest }: JobResult) {
@@ -267,6 +276,7 @@ impl<'r> Scheduler<'r> {
             }
         };
         self.claim_count = self.claim_count.saturating_add(messages.len().max(1));
+        self.held += messages.len();
         self.report.claimed += messages.len() as u64;
         let token = claim.request.token;
         // The lease counts from before the claim was sent.
@@ -292,6 +302,8 @@ impl<'r> Scheduler<'r> {
         let relay = self.relay;
         let unrecorded = mem::take(&mut self.unrecorded);
         for (_, outcomes) in &unrecorded {
+            debug_assert!(outcomes.len() <= self.held, "a claimed message is recorded or released twice");
+            self.held = self.held.saturating_sub(outcomes.len());
             outcomes.log(&mut self.warned);
         }
         self.recording = Some(Box::pin(record(relay, self.wakeups, unrecorded)));

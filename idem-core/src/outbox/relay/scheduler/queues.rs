@@ -3,7 +3,7 @@
 //!
 //! A relay claims only the jobs that can start at once, so that the other jobs keep their order and stay free
 //! for other relays. It prefetches only for a topic whose jobs end quickly. The topic with the fewest running
-//! jobs gets the next free slot.
+//! jobs gets the next free slot, and in a tie the topic that was served longest ago.
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashSet, VecDeque},
@@ -35,6 +35,11 @@ pub(super) struct Queues<'r> {
     foreign_topics: BTreeSet<String>,
     /// The cursor of a search that returned an empty list, and so has to be continued.
     search_cursor: Cursor,
+    /// The last claim has finished a search, so a backlog has the next claim. Searches that take longer than
+    /// the pause between two polls would otherwise follow each other for ever.
+    has_just_searched: bool,
+    /// The number of jobs that have started. It serves as a logical clock.
+    started: u64,
 }
 
 /// The state of one topic.
@@ -47,6 +52,8 @@ struct Queue {
     /// The claimed jobs that wait for a slot.
     ready: VecDeque<Sequence>,
     running: usize,
+    /// The value of [`Queues::started`] after the last start of one of the topic's jobs.
+    last_served: u64,
     /// The start times of the recent jobs that succeeded within [`PREFETCH_WINDOW`].
     quick_runs: VecDeque<Instant>,
     /// The messages that only another relay can handle, collected since the topic's last pause.
@@ -71,6 +78,18 @@ enum Due {
     /// The topic has filled a claim. It gets claims of its own, so that its backlog does not hide the other
     /// topics.
     Backlog(Cursor),
+}
+
+/// What the claim of one topic has to know about all topics.
+#[derive(Clone, Copy)]
+struct Load {
+    free_slots: usize,
+    /// The number of claimed jobs that wait for a slot.
+    ready: usize,
+    /// No slot is free, and some topic has jobs that wait for a slot, or is about to prefetch some.
+    is_next_slot_taken: bool,
+    /// Some topic may have due jobs, and has neither a running job nor a free permit.
+    is_permit_awaited: bool,
 }
 
 /// Messages of one claim and one order key, which run one after the other.
@@ -105,7 +124,14 @@ impl<'r> Queues<'r> {
             let job = LimitedJob { runner: Arc::clone(runner), limit: relay.job_limits.get(name).cloned() };
             topics.entry(topic).or_default().jobs.push(job);
         }
-        Self { relay, topics, foreign_topics: BTreeSet::new(), search_cursor: Cursor::default() }
+        Self {
+            relay,
+            topics,
+            foreign_topics: BTreeSet::new(),
+            search_cursor: Cursor::default(),
+            has_just_searched: false,
+            started: 0,
+        }
     }
 
     /// Includes every topic that had nothing due in the next search.
@@ -126,27 +152,45 @@ impl<'r> Queues<'r> {
         self.topics.values().any(|it| !it.ready.is_empty())
     }
 
+    pub(super) fn running(&self) -> usize {
+        self.topics.values().map(|it| it.running).sum()
+    }
+
+    fn load(&mut self, running: usize) -> Load {
+        let relay = self.relay;
+        let ready = self.topics.values().map(|it| it.ready.len()).sum();
+        let load = Load {
+            free_slots: relay.concurrency.saturating_sub(running),
+            ready,
+            is_next_slot_taken: false,
+            is_permit_awaited: self.topics.values().any(|it| it.may_have_due_jobs() && it.awaits_permit()),
+        };
+        let prefetches = |queue: &mut Queue| queue.claim_limit(relay, load) > 0;
+        let is_next_slot_taken =
+            load.free_slots == 0 && (ready > 0 || self.topics.values_mut().any(prefetches));
+        Load { is_next_slot_taken, ..load }
+    }
+
     /// Plans the next claim. The claim's topics count as having nothing due until [`add`](Self::add) is
     /// called.
     pub(super) fn next_claim(&mut self, running: usize) -> Option<PlannedClaim> {
-        let free_slots = self.relay.concurrency.saturating_sub(running);
-        let ready = self.topics.values().map(|it| it.ready.len()).sum();
+        let load = self.load(running);
         let relay = self.relay;
         let mut wanted = Vec::new();
-        for (topic, queue) in self.topics.iter_mut().filter(|(_, it)| !matches!(it.due, Due::Nothing)) {
-            let limit = queue.claim_limit(relay, free_slots, ready);
+        for (topic, queue) in &mut self.topics {
+            let limit = queue.claim_limit(relay, load);
             if limit > 0 {
                 wanted.push((topic, queue, limit));
             }
         }
-        let is_search = wanted.iter().any(|(_, queue, _)| matches!(queue.due, Due::Unknown));
-        if is_search {
-            wanted.retain(|(_, queue, _)| matches!(queue.due, Due::Unknown));
-        } else {
-            wanted.sort_by_key(|(_, queue, _)| queue.running + queue.ready.len());
-            wanted.truncate(1);
-        }
+        let (unknown, mut backlogs): (Vec<_>, Vec<_>) =
+            wanted.into_iter().partition(|(_, queue, _)| matches!(queue.due, Due::Unknown));
+        backlogs.sort_by_key(|(_, queue, _)| (queue.running + queue.ready.len(), queue.last_served));
+        backlogs.truncate(1);
+        let is_search = backlogs.is_empty() || !unknown.is_empty() && !self.has_just_searched;
+        let wanted = if is_search { unknown } else { backlogs };
         let limit = wanted.iter().map(|(.., limit)| *limit).min()?;
+        self.has_just_searched = is_search;
         let mut cursor = mem::take(&mut self.search_cursor);
         let mut topics = Vec::new();
         for (topic, queue, _) in wanted {
@@ -180,6 +224,7 @@ impl<'r> Queues<'r> {
         // repeated without a pause.
         let claims_again =
             sequences.is_empty() || is_full && seen.iter().any(|it| self.topics.contains_key(it));
+        self.has_just_searched &= !claims_again;
         for topic in request.only_topics.iter().flatten().filter(|_| claims_again) {
             let Some(queue) = self.topics.get_mut(topic) else { continue };
             queue.due = match (is_search, seen.contains(topic)) {
@@ -227,7 +272,7 @@ impl<'r> Queues<'r> {
             Err(reason) => reason,
         };
         if self.relay.health().note_unhandled(message) {
-            event::left_to_other_relays(message.topic(), reason);
+            event::left_to_other_relays(message, reason);
         }
         // The released message goes to the end of its queue in the store. Before the topic is paused, up to a
         // batch of the messages behind it are still claimed.
@@ -254,9 +299,13 @@ impl<'r> Queues<'r> {
     pub(super) fn start_next(&mut self) -> Option<(Outgoing, Attempt, Sequence)> {
         let relay = self.relay;
         let mut queues: Vec<_> = self.topics.values_mut().filter(|it| !it.ready.is_empty()).collect();
-        // Among topics with equally many running jobs, the topic with the oldest claim comes first.
-        queues.sort_by_key(|it| (it.running, it.ready.front().map(|sequence| sequence.start_by)));
-        queues.into_iter().find_map(|queue| queue.start_next(relay))
+        queues.sort_by_key(|it| (it.running, it.last_served));
+        queues.into_iter().find_map(|queue| {
+            let next = queue.start_next(relay)?;
+            self.started += 1;
+            queue.last_served = self.started;
+            Some(next)
+        })
     }
 
     /// Removes and returns the sequences that cannot start any more. With `takes_all`, returns every
@@ -265,7 +314,7 @@ impl<'r> Queues<'r> {
         let mut stranded = Vec::new();
         for queue in self.topics.values_mut().filter(|it| !it.ready.is_empty()) {
             // A topic without a free permit is stranded if it has no running job that could free a permit.
-            if takes_all || queue.running == 0 && queue.free_permits() == 0 {
+            if takes_all || queue.awaits_permit() {
                 stranded.extend(queue.ready.drain(..));
             }
             let late;
@@ -308,14 +357,21 @@ impl Queue {
         self.jobs.iter().map(free_for_job).min().unwrap_or_default()
     }
 
+    fn awaits_permit(&self) -> bool {
+        self.running == 0 && self.free_permits() == 0
+    }
+
+    fn may_have_due_jobs(&self) -> bool {
+        !matches!(self.due, Due::Nothing) && self.paused_until.is_none_or(|until| until <= Instant::now())
+    }
+
     fn forget_old_runs(&mut self) {
         while self.quick_runs.pop_front_if(|began| began.elapsed() > PREFETCH_WINDOW).is_some() {}
     }
 
-    /// Returns how many jobs of this topic to claim. `ready` is the number of jobs, over all topics, that
-    /// wait for a slot.
-    fn claim_limit(&mut self, relay: &Relay, free_slots: usize, ready: usize) -> usize {
-        if self.paused_until.is_some_and(|until| Instant::now() < until) {
+    /// Returns how many jobs of this topic to claim.
+    fn claim_limit(&mut self, relay: &Relay, load: Load) -> usize {
+        if !self.may_have_due_jobs() {
             return 0;
         }
         self.forget_old_runs();
@@ -324,16 +380,18 @@ impl Queue {
         // A permit may stay taken for any length of time, so jobs are prefetched only if slots are the limit,
         // and not permits.
         let has_own_limit = permits.saturating_add(self.running) < relay.concurrency;
-        let prefetch = if has_own_limit { 0 } else { self.quick_runs.len().min(max_ready) };
+        // A prefetched job would take the next free permit, which another topic needs before it can claim.
+        let yields_permit = permits == 0 && load.is_permit_awaited;
+        let prefetch = if has_own_limit || yields_permit { 0 } else { self.quick_runs.len().min(max_ready) };
         if self.ready.len() > prefetch / 2 {
             return 0;
         }
-        let waiting = (prefetch - self.ready.len()).min(max_ready.saturating_sub(ready));
+        let waiting = (prefetch - self.ready.len()).min(max_ready.saturating_sub(load.ready));
         // A topic without a ready job claims one even if no slot is free. Otherwise the ready jobs of another
         // topic would take each slot as soon as it is free.
         let needs_fair_share =
-            free_slots == 0 && ready > 0 && self.ready.is_empty() && permits > 0 && max_ready > 0;
-        free_slots.min(permits) + waiting.max(needs_fair_share.into())
+            load.is_next_slot_taken && self.ready.is_empty() && permits > 0 && max_ready > 0;
+        load.free_slots.min(permits) + waiting.max(needs_fair_share.into())
     }
 }
 
