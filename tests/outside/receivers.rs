@@ -1,48 +1,32 @@
-//! One topic whose messages go to many receivers.
+//! One topic whose messages go to many receivers. `tests/engine/scheduler` checks on a paused clock how long a
+//! sound receiver waits.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use idem::{
     BoxError,
-    conformance::{PostgresHarness, SqliteHarness},
-    outbox::{Message, Outgoing, Publisher, Relay},
+    conformance::{Harness as _, PostgresHarness, SqliteHarness},
+    outbox::{BatchRequest, Cursor, Message, MessageId, OutboxStore as _, Outgoing, Publisher, Relay},
     worker::Worker,
 };
 use idem_test_support::rounds;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::{sync::mpsc, time::timeout};
 
-/// Counts the refusals of the dead receiver, and tells that count with each message for a sound one.
+const HOUR: Duration = Duration::from_hours(1);
+
+/// Fails each message for the dead receiver, and tells the id of each message for a sound one.
 #[derive(Debug)]
-struct Webhooks(Arc<Mutex<usize>>, mpsc::UnboundedSender<usize>);
+struct Webhooks(mpsc::UnboundedSender<MessageId>);
 
 #[async_trait]
 impl Publisher for Webhooks {
     async fn publish(&self, message: &Outgoing) -> Result<(), BoxError> {
-        let mut refusals = self.0.lock().unwrap();
         if message.payload() == "dead" {
-            *refusals += 1;
             return Err("connection refused".into());
         }
-        Ok(self.1.send(*refusals)?)
+        Ok(self.0.send(message.id())?)
     }
-}
-
-/// One pass is enough, so no pause has to end. But on a slow machine the topic's pauses of five seconds do end,
-/// and a pass gives up at the tenth failed retry. Only a pass that was long enough for that is repeated.
-async fn published_in_one_pass(relay: &Relay) -> u64 {
-    const NINE_PAUSES: Duration = Duration::from_secs(45);
-    for _ in 0..20 {
-        let began = Instant::now();
-        let published = relay.pass().await.unwrap().published;
-        if published > 0 || began.elapsed() < NINE_PAUSES {
-            return published;
-        }
-    }
-    0
 }
 
 macro_rules! a_sound_receiver_does_not_wait {
@@ -53,24 +37,35 @@ macro_rules! a_sound_receiver_does_not_wait {
             let store = harness.$kind();
             let add = async |to: &'static str, count| {
                 let mut tx = store.pool().begin().await.unwrap();
-                store
+                let ids = store
                     .outbox()
                     .add_all(&mut tx, vec![Message::new("webhooks", "text/plain", to).unwrap(); count])
                     .await
                     .unwrap();
                 tx.commit().await.unwrap();
-                Instant::now()
+                ids
             };
+            let (tell, mut told) = mpsc::unbounded_channel();
+            let relay = Relay::new(store.clone(), Webhooks(tell));
+            add("dead", 3).await;
+            relay.pass().await.unwrap();
+            harness.elapse(HOUR).await;
+            let new = add("sound", 1).await;
+            let mut request = BatchRequest::new(9, HOUR);
+            request.paused_topics = vec!["webhooks".to_owned()];
+            request.first_tries = vec!["webhooks".to_owned()];
+            let mut cursor = Cursor::default();
+            let mut claimed = Vec::new();
+            while let Some(batch) = store.claim_messages(&request, &mut cursor).await.unwrap() {
+                claimed.extend(batch.iter().map(|it| it.message().id()));
+            }
+            assert_eq!(claimed, new, "a paused topic yields only the message that has not failed");
+
             add("dead", dead).await;
-            let mut added = add("sound", 1).await;
-            let ((tell, mut told), refusals) = (mpsc::unbounded_channel(), Arc::default());
-            let relay = Relay::new(store.clone(), Webhooks(Arc::clone(&refusals), tell));
-            assert_eq!(published_in_one_pass(&relay).await, 1);
             let worker = Worker::new(&store).with(relay).spawn();
             for _ in 0..rounds(3, 30) {
-                let before = told.recv().await.unwrap();
-                println!("{}: after {:.1?} and {before} refusals in all", stringify!($kind), added.elapsed());
-                added = add("sound", 1).await;
+                let added = add("sound", 1).await;
+                assert_eq!(added, [timeout(HOUR / 6, told.recv()).await.unwrap().unwrap()]);
             }
             worker.stop(Duration::from_mins(1)).await;
         }

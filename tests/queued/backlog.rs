@@ -1,4 +1,5 @@
-//! A relay beside a large backlog that it cannot take.
+//! A relay beside a large backlog that it cannot take. What it does not read depends on time, so
+//! `tests/engine/scheduler` checks that on a paused clock.
 
 use std::time::Duration;
 
@@ -6,7 +7,6 @@ use idem::{
     outbox::{Message, OutboxStore, Relay},
     worker::Worker,
 };
-use tokio::time::Instant;
 
 use super::{
     FILL_OUTBOX,
@@ -16,7 +16,6 @@ use crate::bank::Receiver;
 
 /// So many messages are read again only after a minute.
 const BACKLOG: i64 = 120_000;
-const BEFORE_RESCAN: Duration = Duration::from_secs(50);
 
 /// The receiver refuses the topic `invalid` for good, and the backlog has its order key.
 async fn behind_a_dead_letter() -> (Shop, Relay, Receiver) {
@@ -50,29 +49,25 @@ async fn commit_late(shop: &Shop, message: Message) {
 }
 
 #[tokio::test]
-async fn a_poll_does_not_read_the_backlog_again_and_a_pass_does() {
+async fn polls_find_new_messages_beside_the_backlog_and_a_pass_finds_late_commits() {
     let (shop, relay, receiver) = behind_a_dead_letter().await;
-    let began = Instant::now();
     let worker = Worker::new(&shop.store).with(relay.clone()).spawn();
     keep_busy(&shop, &receiver, 0..5).await;
     commit_late(&shop, Message::json("late", "").unwrap()).await;
     commit_late(&shop, shop.payout.message("late", 99).unwrap()).await;
     keep_busy(&shop, &receiver, 5..10).await;
     worker.stop(Duration::from_mins(1)).await;
-    let found = async || [receiver.topics().contains(&"late".to_owned()), shop.booked().await.contains(&99)];
-    assert!(found().await == [false; 2] || began.elapsed() > BEFORE_RESCAN);
 
     relay.pass().await.unwrap();
-    assert_eq!(found().await, [true; 2]);
+    assert!(receiver.topics().contains(&"late".to_owned()));
+    assert!(shop.booked().await.contains(&99));
 }
 
 #[tokio::test]
-async fn a_relay_finds_the_followers_of_a_retried_letter_without_reading_from_the_start() {
+async fn a_relay_finds_the_followers_of_a_retried_letter() {
     let (shop, relay, receiver) = behind_a_dead_letter().await;
-    let began = Instant::now();
     let worker = Worker::new(&shop.store).with(relay).spawn();
     keep_busy(&shop, &receiver, 0..5).await;
-    commit_late(&shop, Message::json("late", "").unwrap()).await;
     sqlx::query("UPDATE idempotency_key_outbox SET topic = 'mended' WHERE topic = 'invalid'")
         .execute(shop.store.pool())
         .await
@@ -81,16 +76,15 @@ async fn a_relay_finds_the_followers_of_a_retried_letter_without_reading_from_th
     OutboxStore::retry_dead_letters(&shop.store, &[letters[0].id]).await.unwrap();
     until(async || receiver.topics().iter().filter(|topic| *topic == "held").count() > 300).await;
     worker.stop(Duration::from_mins(1)).await;
-    assert!(!receiver.topics().contains(&"late".to_owned()) || began.elapsed() > BEFORE_RESCAN);
+    let first = receiver.topics().into_iter().find(|topic| topic == "mended" || topic == "held");
+    assert_eq!(first.unwrap(), "mended");
 }
 
 #[tokio::test]
 async fn the_followers_of_a_discarded_letter_hold_up_no_other_message() {
     let (shop, relay, receiver) = behind_a_dead_letter().await;
-    let began = Instant::now();
     let worker = Worker::new(&shop.store).with(relay.batch(5)).spawn();
     keep_busy(&shop, &receiver, 0..5).await;
-    commit_late(&shop, Message::json("late", "").unwrap()).await;
     let letters = OutboxStore::dead_letters(&shop.store, 1).await.unwrap();
     OutboxStore::discard_dead_letters(&shop.store, &[letters[0].id]).await.unwrap();
     for _ in 0..10 {
@@ -98,5 +92,5 @@ async fn the_followers_of_a_discarded_letter_hold_up_no_other_message() {
     }
     keep_busy(&shop, &receiver, 5..7).await;
     worker.stop(Duration::from_mins(1)).await;
-    assert!(!receiver.topics().contains(&"late".to_owned()) || began.elapsed() > BEFORE_RESCAN);
+    assert_eq!(shop.booked().await, Vec::from_iter(0..7));
 }

@@ -88,12 +88,12 @@ forward! {
     key_status(id: &KeyId) -> KeyStatus,
     cancel_key(id: &KeyId, retention: Duration) -> KeyStatus,
     ;
-    sweep(limit: u32) -> u64,
     stuck(limit: u32) -> Vec<Stuck>,
     find(id: &KeyId) -> Option<Record>,
     resolve(seen: &Record, decision: &Decision, decided: &Decided, retention: Duration) -> (),
     decisions(id: &KeyId) -> Vec<LoggedDecision>,
     ;
+    sweep(limit: u32) -> u64,
     drop_answers(older_than: Duration, limit: u32) -> u64,
     sweep_decisions(older_than: Duration, limit: u32) -> u64,
     erase_scope(scope: &Scope, dry_run: bool) -> Erased,

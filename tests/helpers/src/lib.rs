@@ -2,6 +2,7 @@
 
 mod hooked;
 mod memory;
+pub mod outbox;
 pub mod panics;
 mod twists;
 
