@@ -9,13 +9,13 @@
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::{Body, to_bytes},
     extract::State,
     http::Request,
-    routing::post,
 };
-use idem::prelude::*;
+use idem::{prelude::*, service::Service};
+use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tower::ServiceExt as _;
 
@@ -41,6 +41,10 @@ impl Provider {
     }
 }
 
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Account(String);
+
 #[derive(Clone)]
 struct App {
     store: SqliteStore,
@@ -56,6 +60,14 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>
     let mut tx = app.store.begin(op).await?;
     sqlx::query("INSERT INTO orders VALUES ($1, $2)").bind(&item).bind(&charge).execute(&mut *tx).await?;
     Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+}
+
+fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
+    let mut service = Service::new(&engine, &app.store, app.clone());
+    let idem = Idempotency::for_account::<Account>(engine);
+    let router = service.route("POST /charges", idem.resumable(buy));
+    // This layer stands for your authentication.
+    (router.layer(Extension(Account("acct_1".to_owned()))).with_state(app), service)
 }
 
 /// Sends a request as a client would, always with the same key. Returns the status.
@@ -80,18 +92,15 @@ async fn main() -> Result<(), BoxError> {
     sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
 
     let app = App { store: store.clone(), provider: Provider::default() };
-    // A real service takes the scope from its authentication.
-    let idem = Idempotency::recommended(Engine::new(store.clone()), |_request| Scope::new("acct_1").ok());
-    let buy = idem.resumable(buy);
-    // The worker would finish the request if the client did not retry.
-    let worker = Worker::new(&store).route("POST /charges", &buy, app.clone()).spawn();
-    let router = Router::new().route("/charges", post(buy)).with_state(app.clone());
+    let (router, service) = wire(Engine::new(store.clone()), app.clone());
+    // Its worker would finish the request if the client did not retry.
+    let running = service.start();
 
     assert_eq!(send(&router, "a book").await?, 503, "the outcome is unknown");
     assert_eq!(send(&router, "a book").await?, 201, "the retry resumes the operation");
     assert_eq!(send(&router, "a book").await?, 201, "the stored response is replayed");
     assert_eq!(send(&router, "a lamp").await?, 422, "the key belongs to another request");
-    worker.stop(Duration::from_secs(5)).await;
+    running.stop(Duration::from_secs(5)).await;
 
     let charges = app.provider.0.lock().await.len();
     let orders: i64 = sqlx::query_scalar("SELECT count(*) FROM orders").fetch_one(store.pool()).await?;

@@ -11,14 +11,20 @@
 
 use std::time::Duration;
 
-use axum::{Json, Router, extract::State, http::Request, routing::post};
+use axum::{Extension, Json, Router, extract::State, http::Request};
 use idem::{
     prelude::*,
+    service::Service,
     testing::{Harness as _, Provider, SqliteHarness, Trial, crash_test},
 };
+use serde::{Deserialize, Serialize};
 
 /// The provider remembers a key for at least this long.
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Account(String);
 
 #[derive(Clone)]
 struct App {
@@ -36,12 +42,13 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>
     Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
 }
 
-/// Builds the service from its parts, so that the test can pass its own engine and provider.
-fn service(engine: Engine, app: App) -> (Router, Worker) {
-    let idem = Idempotency::recommended(engine, |_request| Scope::new("acct_1").ok());
-    let buy = idem.resumable(buy);
-    let worker = Worker::new(&app.store).route("POST /charges", &buy, app.clone());
-    (Router::new().route("/charges", post(buy)).with_state(app), worker)
+/// A server's `main` calls this function too, with its own engine and provider.
+fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
+    let mut service = Service::new(&engine, &app.store, app.clone());
+    let idem = Idempotency::for_account::<Account>(engine);
+    let router = service.route("POST /charges", idem.resumable(buy));
+    // This layer stands for your authentication.
+    (router.layer(Extension(Account("acct_1".to_owned()))).with_state(app), service)
 }
 
 /// One trial. Each begins with an empty database, and all but the first have one fault.
@@ -49,8 +56,8 @@ async fn buy_a_book(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
     let store = trial.harness().sqlite();
     let bank = trial.provider("bank");
     sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
-    let (router, worker) = service(trial.engine(), App { store: store.clone(), bank: bank.clone() });
-    trial.worker(worker);
+    let (router, service) = wire(trial.engine(), App { store: store.clone(), bank: bank.clone() });
+    trial.start(service);
 
     let request = Request::post("/charges")
         .header("idempotency-key", "order-42")

@@ -17,12 +17,15 @@ use std::{
     time::Duration,
 };
 
-use idem::{BoxError, Effect, Engine, Fault, Job, JobError, MemoryStore, Operation, Policy, worker::Worker};
+use idem::{prelude::*, service::Service};
 
 /// How long the broker, or a person who empties a dead-letter queue, may deliver a message again.
 const REDELIVERED_WITHIN: Duration = Duration::from_hours(60 * 24);
 /// A message that has failed this often is set aside.
 const MOST_DELIVERIES: u32 = 5;
+
+const PAYOUT: JobName<u64> =
+    JobName::new("payout").policy(|| Policy::default().retention(REDELIVERED_WITHIN));
 
 /// A message from the broker. The broker delivers it at least once.
 #[derive(Clone, Copy)]
@@ -61,6 +64,11 @@ impl Bank {
     }
 }
 
+async fn pay_out(mut op: Operation, bank: Bank, cents: u64) -> Result<(), BoxError> {
+    let keyed = Effect::keyed(Duration::from_hours(6));
+    Ok(op.effect("pay", keyed, async |key| bank.pay(cents, key.hex())).await?)
+}
+
 async fn consume(payout: &Job<u64, ()>, message: Delivery) -> Verdict {
     let outcome = payout.run(message.id, message.cents).await;
     let verdict = match &outcome {
@@ -77,29 +85,26 @@ async fn consume(payout: &Job<u64, ()>, message: Delivery) -> Verdict {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let (store, bank) = (MemoryStore::new(), Bank::default());
-    let (engine, client) = (Engine::new(store.clone()), bank.clone());
-    let payout = Job::new(&engine, "payout", async move |mut op: Operation, cents: u64| {
-        let keyed = Effect::keyed(Duration::from_hours(6));
-        Ok(op.effect("pay", keyed, async |key| client.pay(cents, key.hex())).await?)
-    });
-    let payout = payout.policy(Policy::default().retention(REDELIVERED_WITHIN));
-    // It would finish a payout whose message does not come again.
-    let worker = Worker::new(&store).job(&payout).spawn();
+    let engine = Engine::new(store.clone());
+    let mut service = Service::without_outbox(&engine, &store, bank.clone());
+    service.job(PAYOUT, pay_out);
+    // Its worker would finish a payout whose message does not come again.
+    let running = service.start();
+    let payout = running.job(PAYOUT);
     let message = Delivery { id: "payout 1 für Zoë", cents: 1000, number: 1 };
 
     // The bank's answer is lost, so the broker delivers the message again.
-    assert_eq!(consume(&payout, message).await, Verdict::Later);
-    assert_eq!(consume(&payout, message).await, Verdict::Ack);
+    assert_eq!(consume(payout, message).await, Verdict::Later);
+    assert_eq!(consume(payout, message).await, Verdict::Ack);
     // The acknowledgement was lost. The third delivery is acknowledged without a request to the bank.
-    assert_eq!(consume(&payout, message).await, Verdict::Ack);
+    assert_eq!(consume(payout, message).await, Verdict::Ack);
     // Another message with the same id is a mistake of the producer, so it is not paid.
-    assert_eq!(consume(&payout, Delivery { cents: 9999, ..message }).await, Verdict::DeadLetter);
+    assert_eq!(consume(payout, Delivery { cents: 9999, ..message }).await, Verdict::DeadLetter);
     // A payout that was cancelled in time is neither paid nor taken for paid.
-    let _cancelled = engine.cancel(&payout.id("payout 2")?, &Policy::default()).await?;
-    assert_eq!(consume(&payout, Delivery { id: "payout 2", ..message }).await, Verdict::DeadLetter);
+    assert_eq!(PAYOUT.cancel(&engine, "payout 2").await?, KeyStatus::Cancelled);
+    assert_eq!(consume(payout, Delivery { id: "payout 2", ..message }).await, Verdict::DeadLetter);
     // At shutdown, take no more messages, and give the work in progress time to end.
-    worker.stop(Duration::from_secs(5)).await;
-    assert_eq!(engine.drain(Duration::from_secs(10)).await, 0);
+    assert_eq!(running.stop(Duration::from_secs(10)).await, 0);
 
     assert_eq!(bank.calls.load(Ordering::Relaxed), 2);
     assert!(bank.payouts.lock().map_err(|_| "the bank is closed")?.values().eq(&[1000]));

@@ -8,8 +8,8 @@
 
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
-use axum::{Json, Router, body::Body, extract::State, http::Request, routing::post};
-use idem::prelude::*;
+use axum::{Extension, Json, Router, body::Body, extract::State, http::Request};
+use idem::{prelude::*, service::Service};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tower::ServiceExt as _;
@@ -40,6 +40,16 @@ impl Bank {
     }
 }
 
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Account(String);
+
+#[derive(Clone)]
+struct App {
+    store: SqliteStore,
+    bank: Bank,
+}
+
 /// The input of the job, which is stored as JSON.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -48,19 +58,15 @@ struct Payout {
     cents: i64,
 }
 
-/// The work of the job. Its error type has to be `BoxError`.
-async fn pay_out(mut op: Operation, store: SqliteStore, bank: Bank, payout: Payout) -> Result<(), BoxError> {
-    op.effect("pay", KEYED, async |key| Ok(bank.pay(payout.cents, key.hex()).await?)).await?;
+const PAYOUT: JobName<Payout> = JobName::new("payout");
 
-    let mut tx = store.begin(op).await?;
+/// The work of the job. Its error type has to be `BoxError`.
+async fn pay_out(mut op: Operation, app: App, payout: Payout) -> Result<(), BoxError> {
+    op.effect("pay", KEYED, async |key| Ok(app.bank.pay(payout.cents, key.hex()).await?)).await?;
+
+    let mut tx = app.store.begin(op).await?;
     sqlx::query("INSERT INTO transfers VALUES ($1)").bind(&payout.id).execute(&mut *tx).await?;
     Ok(tx.finish(()).await?)
-}
-
-#[derive(Clone)]
-struct App {
-    store: SqliteStore,
-    payout: Job<Payout, ()>,
 }
 
 async fn accept(op: Operation, State(app): State<App>, Json(cents): Json<i64>) -> Result<Reply, Problem> {
@@ -68,8 +74,17 @@ async fn accept(op: Operation, State(app): State<App>, Json(cents): Json<i64>) -
     let mut tx = app.store.begin(op).await?;
     let id = Uuid::new_v4().to_string();
     sqlx::query("INSERT INTO payouts VALUES ($1, $2)").bind(&id).bind(cents).execute(&mut *tx).await?;
-    tx.emit(app.payout.message(&id, Payout { id: id.clone(), cents })?).await?;
+    tx.emit(PAYOUT.message(&id, Payout { id: id.clone(), cents })?).await?;
     Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
+}
+
+fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
+    let mut service = Service::new(&engine, &app.store, app.clone());
+    service.job(PAYOUT, pay_out);
+    let idem = Idempotency::for_account::<Account>(engine);
+    let router = service.route("POST /payouts", idem.resumable(accept));
+    // This layer stands for your authentication.
+    (router.layer(Extension(Account("acct_1".to_owned()))).with_state(app), service)
 }
 
 #[tokio::main]
@@ -79,24 +94,11 @@ async fn main() -> Result<(), BoxError> {
     store.migrate().await?;
     sqlx::raw_sql(TABLES).execute(store.pool()).await?;
 
-    let engine = Engine::new(store.clone());
     let bank = Bank::default();
-    let payout = {
-        let store = store.clone();
-        let bank = bank.clone();
-        Job::new(&engine, "payout", async move |op, payout| pay_out(op, store, bank, payout).await)
-    };
-    let app = App { store: store.clone(), payout: payout.clone() };
-    // A real service takes the scope from its authentication.
-    let idem = Idempotency::recommended(engine, |_request| Scope::new("acct_1").ok());
-    let accept = idem.resumable(accept);
-    // The relay runs the job. The worker finishes what a crash or the relay's last try has left.
-    let worker = Worker::new(&store)
-        .route("POST /payouts", &accept, app.clone())
-        .job(&payout)
-        .with(Relay::without_publisher(store.clone()).job(&payout))
-        .spawn();
-    let router = Router::new().route("/payouts", post(accept)).with_state(app);
+    let app = App { store: store.clone(), bank: bank.clone() };
+    let (router, service) = wire(Engine::new(store.clone()), app);
+    // Its relay runs the job. Its worker finishes what a crash or the relay's last try has left.
+    let running = service.start();
 
     // The client sends its request twice.
     for _ in 0..2 {
@@ -115,7 +117,7 @@ async fn main() -> Result<(), BoxError> {
     while sqlx::query("SELECT 1 FROM transfers").fetch_optional(store.pool()).await?.is_none() {
         assert!(poll.tick().await - began < GIVE_UP_AFTER, "the job has not booked the transfer");
     }
-    worker.stop(Duration::from_secs(5)).await;
+    running.stop(Duration::from_secs(5)).await;
 
     let transfers = bank.0.lock().await.len();
     let rows: i64 = sqlx::query_scalar("SELECT count(*) FROM transfers").fetch_one(store.pool()).await?;

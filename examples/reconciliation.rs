@@ -9,9 +9,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use idem::prelude::*;
+use idem::{prelude::*, service::Service, worker::OpenEffect};
 use tokio::sync::Mutex;
 
+const PAYOUT: JobName<i64, String> = JobName::new("payout");
 /// The work and the reconciliation share this name, so both have the same type of result: the transfer's id.
 const TRANSFER: EffectName<String> = EffectName::new("bank transfer");
 /// How long `main` waits for the background work.
@@ -36,20 +37,26 @@ impl Bank {
     }
 }
 
-async fn pay_out(mut op: Operation, store: SqliteStore, bank: Bank, cents: i64) -> Result<String, BoxError> {
+#[derive(Clone)]
+struct App {
+    store: SqliteStore,
+    bank: Bank,
+}
+
+async fn pay_out(mut op: Operation, app: App, cents: i64) -> Result<String, BoxError> {
     // The provider key goes into the memo, so that the reconciliation can find the transfer.
     let transfer = op
-        .effect(TRANSFER, Effect::at_most_once(), async |key| Ok(bank.transfer(cents, key.hex()).await?))
+        .effect(TRANSFER, Effect::at_most_once(), async |key| Ok(app.bank.transfer(cents, key.hex()).await?))
         .await?;
 
-    let mut tx = store.begin(op).await?;
+    let mut tx = app.store.begin(op).await?;
     sqlx::query("INSERT INTO payouts VALUES ($1, $2)").bind(&transfer).bind(cents).execute(&mut *tx).await?;
     Ok(tx.finish(transfer).await?)
 }
 
 /// A wrong `DidNotHappen` pays twice. After an empty search that may lag, return `StillUnknown`.
-async fn ask_the_bank(bank: Bank, memo: String) -> Result<Finding<String>, BoxError> {
-    let found = bank.find(&memo).await;
+async fn ask_the_bank(open: OpenEffect, app: App) -> Result<Finding<String>, BoxError> {
+    let found = app.bank.find(&open.case.provider_key.hex()).await;
     println!("  worker: the bank's list has {found:?}");
     Ok(found.map_or(Finding::DidNotHappen, Finding::Happened))
 }
@@ -62,13 +69,17 @@ async fn main() -> Result<(), BoxError> {
     sqlx::query("CREATE TABLE payouts (transfer text, cents bigint)").execute(store.pool()).await?;
 
     let bank = Bank::default();
-    let payout = {
-        let store = store.clone();
-        let bank = bank.clone();
-        let engine = Engine::new(store.clone());
-        Job::new(&engine, "payout", async move |op, cents| pay_out(op, store, bank, cents).await)
-    };
+    let app = App { store: store.clone(), bank: bank.clone() };
+    let engine = Engine::new(store.clone());
+    let mut service = Service::new(&engine, &store, app.clone());
+    service.job(PAYOUT, pay_out);
+    service.reconcile(TRANSFER, ask_the_bank);
+    // Only so that the example need not wait. A real service keeps the default of a minute, in which a call
+    // that is still on its way reaches the bank.
+    service.worker(|worker| worker.grace(Duration::ZERO));
 
+    // These two runs come before the start, so that the worker cannot get between them.
+    let payout = PAYOUT.job(&engine, app, pay_out);
     let first = payout.run("payout-7", 500).await;
     assert!(matches!(first, Err(JobError::Retry(_))));
     println!("the first run has failed");
@@ -76,22 +87,15 @@ async fn main() -> Result<(), BoxError> {
     assert!(matches!(second, Err(JobError::InDoubt)));
     println!("the second run calls nothing, because the transfer is in doubt");
 
-    let asked = bank.clone();
-    let worker = Worker::new(&store)
-        .job(&payout)
-        .reconcile(TRANSFER, async move |open| ask_the_bank(asked, open.case.provider_key.hex()).await)
-        // Only so that the example need not wait. A service keeps the default of a minute, in which a call
-        // that is still on its way reaches the bank.
-        .grace(Duration::ZERO)
-        .spawn();
+    let running = service.start();
     let mut poll = tokio::time::interval(Duration::from_millis(100));
     let began = poll.tick().await;
     while sqlx::query("SELECT 1 FROM payouts").fetch_optional(store.pool()).await?.is_none() {
         assert!(poll.tick().await - began < GIVE_UP_AFTER, "the worker has not booked the transfer");
     }
-    worker.stop(Duration::from_secs(5)).await;
 
     let transfer = payout.run("payout-7", 500).await?;
+    running.stop(Duration::from_secs(5)).await;
     let transfers = bank.0.lock().await.len();
     println!("the third run gets the stored result {transfer}; transfers: {transfers}");
     assert_eq!((transfer.as_str(), transfers), ("tr_1", 1));

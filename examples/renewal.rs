@@ -14,7 +14,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem::prelude::*;
+use idem::{Delayed, prelude::*, service::Service};
 use tokio::sync::Mutex;
 use uuid::Uuid;
 
@@ -32,19 +32,15 @@ const IS_DUE: &str = "SELECT 1 FROM subscriptions WHERE id = $1 AND $2 <= last_p
 /// The key and the input of a job: a subscription and its period. No part of it comes from the clock.
 type Due = (String, i64);
 
+/// The delay has to exceed the period. Otherwise `message_at` fails after the charge, which is then not booked.
+const RENEWAL: JobName<Due, (), Delayed> =
+    JobName::new("renewal").longest_delay(Duration::from_hours(60 * 24));
+
 #[derive(Clone)]
 struct App {
-    engine: Engine,
     store: SqliteStore,
     /// Stands for the payment provider, which charges once for each key.
     charges: Arc<Mutex<HashSet<String>>>,
-}
-
-fn renewal(app: App) -> Job<Due, ()> {
-    let engine = app.engine.clone();
-    let job = Job::new(&engine, "renewal", async move |op, due| renew(op, app, due).await);
-    // At least twice the period. Otherwise `message_at` fails after the charge, which is then not booked.
-    job.policy(Policy::default().retention(Duration::from_hours(90 * 24)))
 }
 
 #[expect(clippy::disallowed_methods, reason = "an application may read its clock")]
@@ -68,7 +64,7 @@ async fn renew(mut op: Operation, app: App, due: Due) -> Result<(), BoxError> {
     sqlx::query("INSERT INTO invoices VALUES ($1, $2)").bind(&id).bind(period).execute(&mut *tx).await?;
     // A late run delays all later periods. For fixed dates, compute the time from the row.
     let next = (id, period + 1);
-    tx.emit(renewal(app.clone()).message_at(&next, next.clone(), SystemTime::now() + PERIOD)?).await?;
+    tx.emit(RENEWAL.message_at(&next, next.clone(), SystemTime::now() + PERIOD)?).await?;
     Ok(tx.finish(()).await?)
 }
 
@@ -79,27 +75,28 @@ async fn main() -> Result<(), BoxError> {
     store.migrate().await?;
     sqlx::raw_sql(TABLES).execute(store.pool()).await?;
 
-    let app = App { engine: Engine::new(store.clone()), store: store.clone(), charges: Arc::default() };
-    let job = renewal(app.clone());
-    let relay = Relay::without_publisher(store.clone()).job(&job);
-    let worker = Worker::new(&store).job(&job).with(relay).spawn();
+    let app = App { store: store.clone(), charges: Arc::default() };
+    let engine = Engine::new(store.clone());
+    let mut service = Service::new(&engine, &store, app.clone());
+    service.job(RENEWAL, renew);
+    let running = service.start();
 
     // The transaction that adds a subscription for three periods also queues its first job.
     let id = Uuid::new_v4().to_string();
     let first = (id.clone(), 1);
     let mut tx = store.pool().begin().await?;
     sqlx::query("INSERT INTO subscriptions VALUES ($1, 3)").bind(&id).execute(&mut *tx).await?;
-    store.outbox().add(&mut tx, job.message(&first, first.clone())?).await?;
+    store.outbox().add(&mut tx, RENEWAL.message(&first, first.clone())?).await?;
     store.commit(tx).await?;
 
     // The job of the fourth period finds nothing due, and ends the chain.
-    let last = job.id((&id, 4))?;
+    let last = running.job(RENEWAL).id((&id, 4))?;
     let mut poll = tokio::time::interval(Duration::from_millis(100));
     let began = poll.tick().await;
-    while !matches!(app.engine.status(&last).await?, idem::KeyStatus::Done(_)) {
+    while !matches!(engine.status(&last).await?, KeyStatus::Done(_)) {
         assert!(poll.tick().await - began < GIVE_UP_AFTER, "the chain of jobs has not ended");
     }
-    worker.stop(Duration::from_secs(5)).await;
+    running.stop(Duration::from_secs(5)).await;
 
     let charges = app.charges.lock().await.len();
     let periods: Vec<i64> =

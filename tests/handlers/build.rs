@@ -43,6 +43,8 @@ fn copied(block: &str) -> Vec<String> {
             ": Operation",
             "&mut Operation",
             "&Trial<",
+            "fn wire(",
+            ".route_under(",
             ".restore(",
             ".message_at(",
             ".is_repeat(",

@@ -13,8 +13,9 @@ use std::{
 use axum::{Router, extract::State, routing::post};
 use http::StatusCode;
 use idem::{
-    engine::ProviderKey,
+    Delayed,
     prelude::*,
+    service::Service,
     testing::{Harness as _, Provider, ProviderError, SqliteHarness, Trial},
 };
 use tower::ServiceExt as _;
@@ -24,6 +25,9 @@ use crate::rig::{Answer, Checked, app, end, exhibit, idem, request};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 const CHARGE: EffectName<String> = EffectName::new("charge");
+const RENEWAL: JobName<i64> = JobName::new("renewal");
+const PAYOUT: JobName<i64, (), Delayed> =
+    JobName::new("payout").longest_delay(Duration::from_hours(400 * 24));
 
 const TABLES: &str = "
     CREATE TABLE orders (charge text);
@@ -176,6 +180,16 @@ async fn a_failed_question_is_no_finding() {
     .await;
 }
 
+async fn charge(mut op: Operation, State(shop): State<Shop>) -> Answer {
+    let charge = charge_card(&mut op, &shop.bank, shop.cents).await?;
+    book(op, &shop.store, &charge).await
+}
+
+async fn pay_out(mut op: Operation, shop: Shop, cents: i64) -> Checked {
+    charge_card(&mut op, &shop.bank, cents).await?;
+    Ok(())
+}
+
 fn payout_job(engine: &Engine, bank: &Provider) -> Job<i64, String> {
     let bank = bank.clone();
     Job::new(engine, "payout", async move |mut op: Operation, cents| {
@@ -187,16 +201,19 @@ fn payout_job(engine: &Engine, bank: &Provider) -> Job<i64, String> {
 async fn a_job_takes_its_key_from_the_row() {
     exhibit(SqliteHarness::start, "…take its key from the row alone", async |trial, is_wrong| {
         let bank = trial.provider("bank");
-        let renewal = payout_job(&trial.engine(), &bank);
+        let shop = Shop::open(trial, bank.clone(), is_wrong).await;
+        let mut service = Service::new(&trial.engine(), &shop.store, shop.clone());
+        service.job(RENEWAL, pay_out);
+        let running = trial.start(service);
         let clock = trial.changing("2026-01-31", "2026-02-01");
         let (subscription, period, cents) = ("sub_1", 7, 500);
         let attempt = 1;
         let renew = async || {
             let today = clock();
             if is_wrong {
-                renewal.run((subscription, today), cents).await?;
+                running.job(RENEWAL).run((subscription, today), cents).await?;
             } else {
-                renewal.run((subscription, period, attempt), cents).await?;
+                running.job(RENEWAL).run((subscription, period, attempt), cents).await?;
             }
             Ok::<_, JobError>(())
         };
@@ -208,11 +225,32 @@ async fn a_job_takes_its_key_from_the_row() {
 }
 
 #[tokio::test]
+async fn the_service_has_every_route() {
+    exhibit(SqliteHarness::start, "…the worker", async |trial, is_wrong| {
+        let shop = Shop::open(trial, trial.provider("bank"), is_wrong).await;
+        let mut service = Service::new(&trial.engine(), &shop.store, shop.clone());
+        let idem = idem(trial).store_requests();
+        let app: Router = if is_wrong {
+            let router = Router::new().route("/charges", post(idem.resumable(charge)));
+            router.with_state(shop.clone())
+        } else {
+            let router = service.route("POST /charges", idem.resumable(charge));
+            service.job(PAYOUT, pay_out);
+            router.with_state(shop.clone())
+        };
+        trial.start(service);
+        let mut request = request("{}");
+        *request.uri_mut() = "/charges".parse()?;
+        assert_eq!(trial.send(&app, &request).await.status(), 201);
+        assert_eq!((shop.bank.ledger().len(), shop.orders().await), (1, 1));
+        Ok(())
+    })
+    .await;
+}
+
+/// The same rule, for wiring by hand.
+#[tokio::test]
 async fn the_worker_has_every_route() {
-    async fn charge(mut op: Operation, State(shop): State<Shop>) -> Answer {
-        let charge = charge_card(&mut op, &shop.bank, shop.cents).await?;
-        book(op, &shop.store, &charge).await
-    }
     exhibit(SqliteHarness::start, "…the worker", async |trial, is_wrong| {
         let state = Shop::open(trial, trial.provider("bank"), is_wrong).await;
         let store = trial.harness().store();
@@ -314,13 +352,13 @@ fn later_work_is_queued_with_the_commit() {
                 payout.run(id, cents).await
             });
         } else {
-            tx.emit(payout.message_at(id, cents, SystemTime::now() + Duration::from_hours(1))?).await?;
+            tx.emit(PAYOUT.message_at(id, cents, SystemTime::now() + Duration::from_hours(1))?).await?;
         }
         Ok(tx.complete(StoredResponse::json(202, &id)?).await?.into())
     }
 
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let job = |store: &SqliteStore| Job::new(&Engine::new(store.clone()), "payout", async |_, _: i64| Ok(()));
+    let job = |store: &SqliteStore| PAYOUT.job(&Engine::new(store.clone()), (), async |_, (), _| Ok(()));
     let next_process = runtime();
     for (is_wrong, is_paid) in [(true, false), (false, true)] {
         let harness = next_process.block_on(SqliteHarness::start());
@@ -338,9 +376,33 @@ fn later_work_is_queued_with_the_commit() {
             harness.elapse(Duration::from_hours(2)).await;
             relay.pass().await.unwrap();
             let status = Engine::new(harness.sqlite()).status(&payout.id("po_1").unwrap()).await.unwrap();
-            assert_eq!(matches!(status, idem::KeyStatus::Done(_)), is_paid);
+            assert_eq!(matches!(status, KeyStatus::Done(_)), is_paid);
         });
     }
+}
+
+#[tokio::test]
+async fn the_date_of_a_customer_is_checked_before_the_charge() {
+    compare("without a fault…longest_delay", async |mut op, Shop { store, bank, cents, is_wrong }| {
+        let id = "po_1";
+        let date = SystemTime::now() + Duration::from_hours(500 * 24);
+        let (charge, payout) = if is_wrong {
+            let charge = charge_card(&mut op, &bank, cents).await?;
+            let payout = PAYOUT.message_at(id, cents, date)?;
+            (charge, payout)
+        } else {
+            let Ok(payout) = PAYOUT.message_at(id, cents, date) else {
+                return Err(Problem::new(StatusCode::BAD_REQUEST, "The date is too far away"));
+            };
+            let charge = charge_card(&mut op, &bank, cents).await?;
+            (charge, payout)
+        };
+        let mut tx = store.begin(op).await?;
+        sqlx::query(ADD_ORDER).bind(&charge).execute(&mut *tx).await?;
+        tx.emit(payout).await?;
+        Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
+    })
+    .await;
 }
 
 #[tokio::test]

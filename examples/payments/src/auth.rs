@@ -3,7 +3,8 @@ use idem::Problem;
 
 use crate::App;
 
-#[derive(Clone)]
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct Account(pub String);
 
 pub async fn authenticate(app: State<App>, mut request: Request, next: Next) -> Result<Response, Problem> {

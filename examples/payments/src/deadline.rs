@@ -1,23 +1,21 @@
 use std::time::Duration;
 
-use idem::{BoxError, Effect, Engine, Job, Operation, outbox::Message};
+use idem::{BoxError, Delayed, Effect, JobName, Operation, outbox::Message};
 use serde_json::json;
 
 use crate::App;
 
 /// How long a payment may stay pending.
 pub const DEADLINE: Duration = Duration::from_hours(1);
+/// Its key and its input are the id of a payment.
+pub const CANCEL: JobName<String, (), Delayed> =
+    JobName::new("cancel payment").longest_delay(DEADLINE.saturating_mul(2));
 
 const IS_PENDING: &str = "SELECT 1 FROM payments WHERE id = $1 AND state = 'pending'";
 const FAIL: &str = "UPDATE payments SET state = 'failed' WHERE id = $1 AND state = 'pending'";
 const FREE_ORDER: &str = "DELETE FROM orders WHERE payment = $1";
 
-/// Its key and its input are the id of a payment.
-pub fn job(engine: &Engine, app: App) -> Job<String, ()> {
-    Job::new(engine, "cancel payment", async move |op, id| cancel(op, app, id).await)
-}
-
-async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxError> {
+pub async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxError> {
     // A second cancellation does no harm, so each call may read the row anew.
     let call = async |_| {
         let pending = sqlx::query(IS_PENDING).bind(&id).fetch_optional(app.store.pool()).await?;

@@ -7,7 +7,7 @@ mod refunds;
 mod webhook;
 
 use axum::{Router, middleware, routing::get, routing::post};
-use idem::{Engine, Idempotency, Scope, worker::Worker};
+use idem::{Engine, Idempotency, service::Service};
 
 use crate::{auth::Account, provider::Provider};
 
@@ -26,32 +26,20 @@ pub struct App {
     pub provider: Provider,
 }
 
-pub fn service(engine: Engine, app: App) -> (Router, Worker) {
-    let cancel = deadline::job(&engine, app.clone());
-    let idem =
-        Idempotency::recommended(engine, |request| Scope::new(&request.extensions.get::<Account>()?.0).ok());
-    // A stored request has no credentials, so the worker rebuilds the account from the scope.
-    let idem = idem.restore(|scope, extensions| {
-        extensions.insert(Account(scope.as_str().to_owned()));
+pub fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
+    let mut service = Service::new(&engine, &app.store, app.clone());
+    service.job(deadline::CANCEL, deadline::cancel);
+    service.reconcile_early(payments::CHARGE, async |open, app| {
+        app.provider.find("charges", &open.case.provider_key).await
     });
-    let pay = idem.resumable(payments::create);
-    let refund = idem.resumable(refunds::create);
-    let charges = app.provider.clone();
-    let refunds = app.provider.clone();
-    let worker = Worker::new(&app.store)
-        .job(&cancel)
-        .route("POST /payments", &pay, (app.clone(), cancel.clone()))
-        .route("POST /payments/{id}/refunds", &refund, app.clone())
-        .reconcile_early(payments::CHARGE, async move |open| {
-            charges.find("charges", &open.case.provider_key).await
-        })
-        .reconcile_early(refunds::REFUND, async move |open| {
-            refunds.find("refunds", &open.case.provider_key).await
-        });
+    service.reconcile_early(refunds::REFUND, async |open, app| {
+        app.provider.find("refunds", &open.case.provider_key).await
+    });
+    let idem = Idempotency::for_account::<Account>(engine);
     let api = Router::new()
-        .route("/payments", post(pay).with_state((app.clone(), cancel)))
-        .route("/payments/{id}/refunds", post(refund))
+        .merge(service.route("POST /payments", idem.resumable(payments::create)))
+        .merge(service.route("POST /payments/{id}/refunds", idem.resumable(refunds::create)))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
         .layer(middleware::from_fn_with_state(app.clone(), auth::authenticate));
-    (api.route("/webhook", post(webhook::receive)).with_state(app), worker)
+    (api.route("/webhook", post(webhook::receive)).with_state(app), service)
 }

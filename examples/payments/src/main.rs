@@ -1,7 +1,7 @@
 use std::{env, time::Duration};
 
-use idem::{BoxError, Engine, outbox::Relay};
-use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, service};
+use idem::{BoxError, Engine};
+use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, wire};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
 
@@ -23,12 +23,12 @@ async fn main() -> Result<(), BoxError> {
     let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
     let http = http.timeout(Duration::from_secs(10)).build()?;
     let url = setting("PROVIDER_URL", "http://127.0.0.1:3001");
-    let relay = Relay::new(store.clone(), HttpPublisher { http: http.clone(), url: format!("{url}/events") });
+    let publisher = HttpPublisher { http: http.clone(), url: format!("{url}/events") };
     let engine = Engine::new(store.clone());
     let app = App { store, provider: Provider { http, url, webhook_secret } };
-    let relay = relay.job(&deadline::job(&engine, app.clone()));
-    let (router, worker) = service(engine.clone(), app);
-    let worker = worker.with(relay).spawn();
+    let (router, mut service) = wire(engine, app);
+    service.publisher(publisher);
+    let running = service.start();
 
     let mut terminate = signal(SignalKind::terminate())?;
     let (stop, stopped) = oneshot::channel::<()>();
@@ -43,7 +43,7 @@ async fn main() -> Result<(), BoxError> {
     }
     drop(stop);
     let until = Instant::now() + Duration::from_secs(20);
-    _ = tokio::join!(timeout_at(until, server), worker.stop(Duration::from_secs(5)));
-    engine.drain(until - Instant::now()).await;
+    _ = timeout_at(until, server).await;
+    running.stop(until - Instant::now()).await;
     Ok(())
 }

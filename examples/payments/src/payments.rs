@@ -1,10 +1,10 @@
 use std::time::{Duration, SystemTime};
 
 use axum::{Extension, Json, extract::State, http::StatusCode};
-use idem::{Effect, Job, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
+use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
 use serde_json::json;
 
-use crate::{App, auth::Account, deadline::DEADLINE, provider::Outcome};
+use crate::{App, auth::Account, deadline::CANCEL, deadline::DEADLINE, provider::Outcome};
 
 pub const CHARGE: EffectName<Outcome> = EffectName::new("charge");
 
@@ -22,7 +22,7 @@ pub struct Payment {
 
 pub async fn create(
     mut op: Operation,
-    State((app, cancel)): State<(App, Job<String, ()>)>,
+    State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
     Json(Payment { order, card, cents }): Json<Payment>,
 ) -> Result<Reply, Problem> {
@@ -66,7 +66,7 @@ pub async fn create(
         .execute(&mut *tx)
         .await?;
     if state == "pending" {
-        tx.emit(cancel.message_at(&id, id.clone(), SystemTime::now() + DEADLINE)?).await?;
+        tx.emit(CANCEL.message_at(&id, id.clone(), SystemTime::now() + DEADLINE)?).await?;
     }
     let payment = json!({ "id": id, "state": state });
     tx.emit(Message::json(format!("payment.{state}"), &payment)?.ordered_by(&id)?).await?;

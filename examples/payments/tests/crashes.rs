@@ -2,12 +2,13 @@ use axum::http::{HeaderMap, Request, StatusCode};
 use axum::{Json, Router, extract::Path, routing::get, routing::post};
 use idem::BoxError;
 use idem::testing::{self, Harness, ProviderError, Quirk, SqliteHarness, Trial, crash_test};
-use payments::{App, TABLES, deadline, provider::Provider, service};
+use payments::{App, TABLES, deadline::CANCEL, provider::Provider, wire};
 use serde_json::{Value, json};
 
 /// Serves the fake provider over HTTP, so that the mapping of statuses is tested too.
-async fn serve(bank: testing::Provider) -> Result<Provider, BoxError> {
-    let (ledger, charges) = (bank.clone(), bank.clone());
+async fn serve(trial: &Trial<SqliteHarness>, bank: testing::Provider) -> Result<Provider, BoxError> {
+    let ledger = bank.clone();
+    let cancellations = trial.provider("cancellations").without_keys().allow_repeats();
     let created = |id, status| json!({ "id": id, "status": status });
     let find = async move |Path((_, key)): Path<(String, String)>| {
         Json(Value::from_iter(ledger.find(key).map(|id| created(id, "succeeded"))))
@@ -23,7 +24,7 @@ async fn serve(bank: testing::Provider) -> Result<Provider, BoxError> {
             Err(_) => Err(StatusCode::INTERNAL_SERVER_ERROR),
         }
     };
-    let cancel = async move |Path(id): Path<String>| match charges.call(&id, "cancel").await {
+    let cancel = async move |Path(id): Path<String>| match cancellations.call(&id, "cancel").await {
         Ok(_) => Ok(Json(json!({ "id": id, "status": "canceled" }))),
         Err(_) => Err(StatusCode::INTERNAL_SERVER_ERROR),
     };
@@ -46,9 +47,9 @@ async fn send(
     for sql in [TABLES, "INSERT INTO accounts VALUES ('a', 't')", payment] {
         sqlx::raw_sql(sql).execute(store.pool()).await?;
     }
-    let app = App { store: store.clone(), provider: serve(bank.clone()).await? };
-    let (router, worker) = service(trial.engine(), app);
-    trial.worker(worker);
+    let app = App { store: store.clone(), provider: serve(trial, bank.clone()).await? };
+    let (router, service) = wire(trial.engine(), app);
+    trial.start(service);
     let request = Request::post(path).header("authorization", "Bearer t").header("idempotency-key", "k1");
     let request = request.header("content-type", "application/json").body(body.to_string())?;
     let status = trial.send(&router, &request).await.status().as_u16();
@@ -73,6 +74,14 @@ async fn a_payment_is_charged_and_booked_once() {
             let orders = sqlx::query_as("SELECT count(*), count(payment) FROM orders");
             let orders: (u8, u8) = orders.fetch_one(trial.harness().sqlite().pool()).await?;
             assert_eq!([orders.0, orders.1].map(usize::from), [charges; 2]);
+
+            // Only a pending payment has a deadline, at which its order comes free.
+            if quirk == Some(Quirk::Pending) {
+                assert_eq!(trial.run_queued().await, ["cancel payment"]);
+                let orders = sqlx::query("SELECT 1 FROM orders");
+                assert!(orders.fetch_all(trial.harness().sqlite().pool()).await?.is_empty());
+            }
+            assert!(trial.run_queued().await.is_empty());
             Ok(())
         })
         .await;
@@ -101,15 +110,17 @@ async fn an_abandoned_payment_is_cancelled_and_frees_its_order() {
         for sql in [TABLES, payment, "INSERT INTO orders VALUES ('a', 'o0', 'ch_0')"] {
             sqlx::raw_sql(sql).execute(store.pool()).await?;
         }
-        let bank = trial.provider("bank").without_keys().allow_repeats();
-        let app = App { store: store.clone(), provider: serve(bank.clone()).await? };
-        let job = deadline::job(&trial.engine(), app.clone());
-        trial.worker(service(trial.engine(), app).1);
-        trial.run(|| job.run("ch_0", "ch_0".to_owned())).await?;
+        let app = App { store: store.clone(), provider: serve(trial, trial.provider("bank")).await? };
+        let (_router, service) = wire(trial.engine(), app);
+        let running = trial.start(service);
+        trial.run(|| running.job(CANCEL).run("ch_0", "ch_0".to_owned())).await?;
 
         let rows = sqlx::query_as("SELECT state, (SELECT count(*) FROM orders) FROM payments");
         let (state, orders): (String, u8) = rows.fetch_one(store.pool()).await?;
-        assert_eq!((&*state, orders, bank.ledger().is_empty()), ("failed", 0, false));
+        assert_eq!(
+            (&*state, orders, trial.provider("cancellations").ledger().is_empty()),
+            ("failed", 0, false)
+        );
         Ok(())
     })
     .await;

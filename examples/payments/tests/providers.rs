@@ -12,12 +12,13 @@ use axum::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use idem::{Engine, outbox::Relay};
-use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, service};
+use idem::{Engine, outbox::Relay, service::Running};
+use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, wire};
 use serde_json::{Value, json};
 
 struct Shop {
     store: Store,
+    running: Running,
     url: String,
     provider: Provider,
     /// The keys that the provider has got.
@@ -56,8 +57,11 @@ impl Shop {
             sqlx::raw_sql(sql).execute(store.pool()).await.unwrap();
         }
         let app = App { store: store.clone(), provider: provider.clone() };
+        let (router, service) = wire(Engine::new(store.clone()), app);
         Self {
-            url: serve(service(Engine::new(store.clone()), app).0).await,
+            // The tests decide when background work runs.
+            running: service.without_worker().without_relay().start(),
+            url: serve(router).await,
             store,
             provider,
             keys,
@@ -93,9 +97,8 @@ impl Shop {
     /// Lets time pass, and runs the jobs that are due.
     async fn wait(&self, minutes: u64) {
         self.store.__elapse(std::time::Duration::from_mins(minutes)).await.unwrap();
-        let app = App { store: self.store.clone(), provider: self.provider.clone() };
-        let job = deadline::job(&Engine::new(self.store.clone()), app);
-        Relay::without_publisher(self.store.clone()).job(&job).pass().await.unwrap();
+        let job = self.running.job(deadline::CANCEL);
+        Relay::without_publisher(self.store.clone()).job(job).pass().await.unwrap();
     }
 
     /// The states of the payments, and the topics of the events.
@@ -264,8 +267,8 @@ async fn a_charge_that_the_provider_does_not_list_yet_keeps_its_key() {
     let shop = Shop::with(&[(504, ""), (409, ""), (409, ""), (200, "succeeded")]).await;
     assert_eq!([shop.pay().await, shop.pay().await, shop.pay().await], [503; 3]);
     let app = App { store: shop.store.clone(), provider: shop.provider.clone() };
-    let worker = service(Engine::new(shop.store.clone()), app).1.grace(std::time::Duration::ZERO);
-    assert_eq!(worker.pass().await.unwrap().settled, 1);
+    let (_, worker, _) = wire(Engine::new(shop.store.clone()), app).1.start_in_trial();
+    assert_eq!(worker.grace(std::time::Duration::ZERO).pass().await.unwrap().settled, 1);
     assert_eq!((&*shop.booked().await[0], shop.keys.lock().unwrap().len()), ("paid", 1));
 }
 

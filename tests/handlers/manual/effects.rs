@@ -51,7 +51,7 @@ mod charge {
 
     use http::StatusCode;
     use idem::{
-        BoxError, Engine, Error, Fault, Job, Scope, SqliteStore,
+        BoxError, Delayed, Engine, Error, Fault, Job, JobName, Scope, SqliteStore,
         engine::ProviderKey,
         error::ErrorKind,
         outbox::Relay,
@@ -200,9 +200,7 @@ mod charge {
                 sqlx::raw_sql(HOLDS).execute(store.pool()).await?;
                 // A trial follows one operation, so the job has an engine of its own.
                 let job = release_job(&Engine::new(store.clone()), store.clone());
-                let app = app(trial, &(store.clone(), job.clone()), async |op, (store, job)| {
-                    keep_hold(op, &store, &job, "auth 1").await
-                });
+                let app = app(trial, &store, async |op, store| keep_hold(op, &store, "auth 1").await);
                 assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
                 let capture = sqlx::query("UPDATE holds SET taken_by = 'capture' WHERE $1").bind(is_captured);
                 capture.execute(store.pool()).await?;
@@ -232,7 +230,7 @@ mod charge {
     }
 
     fn release_job(engine: &Engine, store: SqliteStore) -> Job<String, ()> {
-        Job::new(engine, "release hold", |op, id| release_hold(op, store, id))
+        RELEASE.job(engine, store, release_hold)
     }
 
     #[tokio::test]
@@ -270,20 +268,47 @@ mod charge {
 }
 
 mod abandoned {
+    use idem::{
+        Engine,
+        service::Service,
+        testing::{MemoryHarness, Trial},
+    };
+
     use super::*;
+    use crate::rig::Checked;
 
     handlers_of!("abandoned");
+
+    async fn pays_its_account(trial: &Trial<MemoryHarness>, app: &Router) -> Checked {
+        let mut request = request("5");
+        *request.uri_mut() = "/v1/payouts".parse()?;
+        request.extensions_mut().insert(Account("42".to_owned()));
+        assert_eq!(trial.send(app, &request).await.body(), r#"["42","5"]"#);
+        Ok(())
+    }
 
     #[tokio::test]
     async fn the_worker_gives_the_answer_that_the_client_would_get() {
         crash_test(memory().await, async |trial| {
-            let (worker, app) = routes(Worker::new(&trial.harness().store()), &idem(trial));
-            trial.worker(worker);
-            let mut request = request("5");
-            *request.uri_mut() = "/v1/payouts".parse()?;
-            request.extensions_mut().insert(Account("42".to_owned()));
-            assert_eq!(trial.send(&app, &request).await.body(), r#"["42","5"]"#);
-            Ok(())
+            let engine = trial.engine();
+            let mut service = Service::without_outbox(&engine, &trial.harness().store(), ());
+            let app = routes(&mut service, engine);
+            trial.start(service);
+            pays_its_account(trial, &app).await
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_worker_that_is_wired_by_hand_gives_the_same_answer() {
+        crash_test(memory().await, async |trial| {
+            let idem = idem(trial).store_requests().restore(|scope, extensions| {
+                extensions.insert(Account(scope.as_str().to_owned()));
+            });
+            let pay_out = idem.resumable(pay_out);
+            trial.worker(Worker::new(&trial.harness().store()).route("POST /v1/payouts", &pay_out, ()));
+            let app = Router::new().nest("/v1", Router::new().route("/payouts", post(pay_out)));
+            pays_its_account(trial, &app).await
         })
         .await;
     }

@@ -35,10 +35,11 @@ macro_rules! on_this_store {
 
             use axum::{Json, extract::State};
             use idem::{
-                BoxError, Effect, Engine, Job, Operation, Policy, Problem, Reply, StoredResponse,
+                BoxError, Delayed, Effect, Engine, JobName, Operation, Problem, Reply, StoredResponse,
                 $store as SqliteStore,
                 error::Invalid,
                 outbox::{Message, OutboxStore, Relay},
+                service::Service,
             };
             use serde::{Deserialize, Serialize};
             use uuid::Uuid;
@@ -52,14 +53,13 @@ macro_rules! on_this_store {
                 let store = SqliteStore::connect(url).await.unwrap();
                 store.migrate().await.unwrap();
                 sqlx::raw_sql(TABLES).execute(store.pool()).await.unwrap();
-                let job = renewal(&Engine::new(store.clone()), &store);
                 let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs().cast_signed();
                 let mut tx = store.pool().begin().await.unwrap();
                 for _ in 0..subscriptions {
                     let id = Uuid::new_v4().to_string();
                     let insert = sqlx::query("INSERT INTO subscriptions VALUES ($1, 500, true, 0, 0, $2)");
                     insert.bind(&id).bind(now).execute(&mut *tx).await.unwrap();
-                    let first = next_renewal(&job, (id, 0, 0, now)).unwrap();
+                    let first = next_renewal((id, 0, 0, now)).unwrap();
                     store.outbox().add(&mut tx, first).await.unwrap();
                 }
                 tx.commit().await.unwrap();
@@ -107,7 +107,7 @@ macro_rules! on_this_store {
                 let (url, bank) = arguments.split_once('\n').unwrap();
                 PROVIDER.set(idem::SqliteStore::connect(bank).await.unwrap()).unwrap();
                 let store = SqliteStore::connect(url).await.unwrap();
-                let job = renewal(&Engine::new(store.clone()), &store);
+                let job = RENEWAL.job(&Engine::new(store.clone()), store.clone(), renew);
                 Relay::without_publisher(store).job(&job).pass().await.unwrap();
             }
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     extract::State,
     response::{IntoResponse, Response},
     routing::post,
@@ -13,6 +13,7 @@ use idem::{
     BoxError, Effect, Engine, Idempotency, Operation, PostgresStore, Problem, Reply, Scope, SqliteStore,
     StoredResponse,
     postgres::Message,
+    service::Service,
     testing::{Harness, Provider, SqliteHarness, Trial, crash_test},
 };
 use tokio::time::Instant;
@@ -21,6 +22,8 @@ use super::{call as charge_card, call as pay, install};
 use crate::rig::{self, app, idem, memory, number, postgres, request, tables};
 
 const MESSAGES: &str = "SELECT count(*) FROM idempotency_key_outbox";
+/// The README's handler has 22 faults, and 14 of them are also tried with the worker first.
+const FAULTS_WITH_WORKER: usize = 36;
 
 mod readme {
     use idem::outbox::Relay;
@@ -30,10 +33,9 @@ mod readme {
     handlers_of!("readme");
     handlers_of!("testing");
 
-    fn shop(engine: Engine, store: SqliteStore, bank: Provider) -> Router {
+    fn shop(engine: Engine, store: SqliteStore, bank: Provider) -> (Router, Service<SqliteStore>) {
         install(bank);
-        let idem = Idempotency::new(engine, |_| Scope::new(42).ok());
-        Router::new().route("/charges", post(idem.resumable(charge))).with_state(store)
+        wire(engine, store)
     }
 
     #[tokio::test]
@@ -41,7 +43,23 @@ mod readme {
         let begun = Instant::now();
         let faults = crash_test(SqliteHarness::start().await, buy_a_book).await;
         println!("{faults} faults in {:.2?}, with creating and dropping the database", begun.elapsed());
-        assert_eq!(faults, 22);
+        assert_eq!(faults, FAULTS_WITH_WORKER);
+    }
+
+    #[tokio::test]
+    async fn a_book_is_paid_once_without_a_service() {
+        let faults = crash_test(SqliteHarness::start().await, async |trial| {
+            let store = trial.harness().sqlite();
+            let bank = install(trial.provider("bank"));
+            sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
+            let app: Router =
+                Router::new().route("/", post(idem(trial).resumable(charge))).with_state(store.clone());
+            assert_eq!(trial.send(&app, &request(r#""a book""#)).await.status(), 201);
+            assert_eq!(bank.ledger(), ["a book"]);
+            assert_eq!(sqlx::query("SELECT 1 FROM orders").fetch_all(store.pool()).await?.len(), 1);
+            Ok(())
+        });
+        assert_eq!(faults.await, 22);
     }
 
     #[tokio::test]
@@ -96,17 +114,35 @@ mod readme_on_postgres {
         });
         assert_eq!(faults.await, 22);
     }
+
+    #[tokio::test]
+    async fn the_service_books_each_charge_of_a_client_that_leaves() {
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE orders (item text, charge text)").await;
+            let bank = install(trial.provider("bank"));
+            let (router, service) = wire(trial.engine(), store.clone());
+            trial.start(service);
+            let mut request = request(r#""a book""#);
+            *request.uri_mut() = "/charges".parse()?;
+            trial.send_and_leave(&router, &request).await;
+            let books = (bank.ledger().len(), number(&store, "SELECT count(*) FROM orders").await);
+            assert!(matches!(books, (0, 0) | (1, 1)), "{books:?}");
+            // A reader's retries have to meet the keys that an earlier README has stored.
+            assert_eq!(number(&store, "SELECT count(*) FROM idempotency_key WHERE scope <> '42'").await, 0);
+            Ok(())
+        })
+        .await;
+    }
 }
 
 mod jobs {
     use std::{cell::Cell, time::SystemTime};
 
     use idem::{
-        Fault, Job, Policy,
+        Delayed, Fault, Job, JobName,
         engine::ProviderKey,
         error::Invalid,
         outbox::{Message, Relay},
-        worker::Worker,
     };
     use serde::{Deserialize, Serialize};
     use uuid::Uuid;
@@ -139,8 +175,8 @@ mod jobs {
         crash_test(SqliteHarness::start().await, async |trial| {
             let (store, bank) = (trial.harness().sqlite(), install(trial.provider("bank")));
             subscribe(&store).await?;
-            let job = renewal(&trial.engine(), &store);
-            trial.worker(Worker::new(&trial.harness().store()).job(&job));
+            let running = trial.start(wire(&trial.engine(), &store));
+            let job = running.job(RENEWAL);
             let renew_all = async || {
                 let due = sqlx::query_as(
                     "SELECT id, period, attempt FROM subscriptions WHERE active AND period = 7",
@@ -169,14 +205,14 @@ mod jobs {
         let harness = SqliteHarness::start().await;
         let store = harness.sqlite();
         subscribe(&store).await.unwrap();
-        let job = renewal(&Engine::new(store.clone()), &store);
+        let job = RENEWAL.job(&Engine::new(store.clone()), store.clone(), renew);
         let relay = Relay::without_publisher(store.clone()).job(&job);
         DECLINES.set(true);
         for attempts in [1, 1, 1, 2, 2, 2, 3, 3, 3, 4, 4, 4, 4, 4] {
             let active = sqlx::query_as("SELECT id, period, attempt, due_at FROM subscriptions WHERE active");
             for row in active.fetch_all(store.pool()).await.unwrap() {
                 let mut tx = store.pool().begin().await.unwrap();
-                store.outbox().add(&mut tx, next_renewal(&job, row).unwrap()).await.unwrap();
+                store.outbox().add(&mut tx, next_renewal(row).unwrap()).await.unwrap();
                 tx.commit().await.unwrap();
             }
             relay.clone().concurrency(1).pass().await.unwrap();
@@ -203,11 +239,71 @@ mod jobs {
             // A trial follows one operation, so the job has an engine of its own.
             let payout =
                 Job::new(&Engine::new(store.clone()), "payout", async |_, cents: i64| Ok(cents.to_string()));
-            let app =
-                app(trial, &(store.clone(), payout.clone()), |op, state| accept(op, State(state), Json(500)));
+            let app = app(trial, &store, |op, state| accept(op, State(state), Json(500)));
             let id: String = serde_json::from_slice(trial.send(&app, &request("{}")).await.body())?;
             assert_eq!(Relay::without_publisher(store).job(&payout).pass().await?.published, 1);
             assert_eq!(payout.run(id, 500).await?, "500");
+            Ok(())
+        })
+        .await;
+    }
+}
+
+mod jobs_on_postgres {
+    use std::time::SystemTime;
+
+    use idem::{Delayed, Fault, JobName, engine::ProviderKey, error::Invalid};
+    use serde::{Deserialize, Serialize};
+    use uuid::Uuid;
+
+    use super::{PostgresStore as SqliteStore, *};
+
+    handlers_of!("jobs");
+
+    async fn charge_card(what: String, key: &ProviderKey) -> Result<Option<String>, Fault> {
+        Ok(Some(pay(what, &key.hex()).await?))
+    }
+
+    #[tokio::test]
+    async fn a_trial_runs_the_payout_that_its_request_has_queued() {
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, "CREATE TABLE payouts (id text PRIMARY KEY, cents bigint)").await;
+            let bank = trial.provider("bank");
+            let mut service = wire(&trial.engine(), &store);
+            service.job(PAYOUT, async move |mut op, _, cents| {
+                Ok(rig::pay(&mut op, "pay", &bank, &cents.to_string()).await?)
+            });
+            let route = service.route("POST /", idem(trial).store_requests().resumable(accept));
+            let app: Router = route.with_state(store.clone());
+            trial.start(service);
+            assert_eq!(trial.send(&app, &request("500")).await.status(), 202);
+            assert_eq!(trial.run_queued().await, ["payout"]);
+            assert!(trial.run_queued().await.is_empty());
+            assert_eq!(trial.provider("bank").ledger(), ["500"]);
+            assert_eq!(number(&store, "SELECT count(*) FROM payouts").await, 1);
+            Ok(())
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    async fn a_renewal_has_one_successor_and_keeps_its_key_for_90_days() {
+        const KEPT: &str =
+            "SELECT count(*) FROM idempotency_key WHERE expires_at > now() + interval '89 days'";
+        crash_test(postgres().await, async |trial| {
+            let store = tables(trial, TABLES).await;
+            sqlx::raw_sql("INSERT INTO subscriptions VALUES ('a', 500, true, 7, 0, 0)")
+                .execute(store.pool())
+                .await?;
+            let bank = install(trial.provider("bank"));
+            let running = trial.start(wire(&trial.engine(), &store));
+            let due = ("a".to_owned(), 7, 0);
+            trial.run(async || running.job(RENEWAL).run(&due, due.clone()).await.map(drop)).await?;
+            assert_eq!(trial.run_queued().await, ["renewal"]);
+            assert_eq!(bank.ledger(), ["500 cents from a for period 7", "500 cents from a for period 8"]);
+            for count in ["SELECT count(*) FROM invoices", KEPT] {
+                assert_eq!(number(&store, count).await, 2, "{count}");
+            }
             Ok(())
         })
         .await;

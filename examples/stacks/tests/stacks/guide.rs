@@ -2,16 +2,12 @@
 
 #![expect(dead_code, reason = "it is only compiled")]
 
-use actix_web::{App, HttpRequest, HttpResponse, HttpServer, error::ErrorInternalServerError, web};
+use actix_web::{App, HttpResponse, HttpServer, error::ErrorInternalServerError, web};
 use diesel::sql_types::Text;
 use diesel_async::{AsyncPgConnection, RunQueryDsl as _};
 use stacks::drivers::diesel as adapter;
 
 type Pool = diesel_async::pooled_connection::deadpool::Pool<AsyncPgConnection>;
-
-fn account(_: &HttpRequest) -> Option<u64> {
-    Some(42)
-}
 
 fn random_key() -> String {
     format!("{:?}", std::time::SystemTime::now())
