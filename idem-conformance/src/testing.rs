@@ -122,7 +122,7 @@ async fn play<H: Harness>(
         Err(panic) => Some(crate::suite::message(&*panic).unwrap_or("the test panicked").to_owned()),
     };
     // This also follows a failed assertion, since it may find the cause. The stage keeps what it finds.
-    let checked = AssertUnwindSafe(Box::pin(trial.check_queue())).catch_unwind().await;
+    let checked = AssertUnwindSafe(Box::pin(trial.check_jobs())).catch_unwind().await;
     let verdict = verdict.or(checked.err().map(|_| "the check of the queued jobs panicked".to_owned()));
     match stage.verdict(verdict) {
         Ok(seen) => (trial.harness, seen),

@@ -82,6 +82,7 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     }
 
     /// Like [`new`](Self::new), for a store that cannot queue jobs or events, such as the one in memory.
+    /// **It has no relay,** so use `new` for Postgres and SQLite.
     pub fn without_outbox(engine: &Engine, store: &(impl Admin + Clone), state: S) -> Self {
         Self {
             engine: engine.clone(),
@@ -164,14 +165,14 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     /// Changes the settings of the worker: `service.worker(|worker| worker.at_once(2))`.
     ///
     /// # Panics
-    /// If `change` returns another worker, which lacks a route or a job of the service.
+    /// If `change` returns another worker, which would lack what the service was given.
     #[track_caller]
     pub fn worker(&mut self, change: impl FnOnce(Worker) -> Worker) {
-        let before: Vec<String> = self.worker.routes().into_iter().map(str::to_owned).collect();
+        // Each new worker has a lock of its own.
+        let lock = Arc::clone(&self.worker.crash_lock);
         self.worker = change(self.take_worker());
-        let after = self.worker.routes();
         assert!(
-            before.iter().all(|route| after.contains(&route.as_str())),
+            Arc::ptr_eq(&lock, &self.worker.crash_lock),
             "a new worker lacks the routes and jobs of the service; change the one that the closure is given"
         );
     }
@@ -179,13 +180,15 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     /// Changes the settings of the relay: `service.relay(|relay| relay.concurrency(4))`.
     ///
     /// # Panics
-    /// If `change` returns another relay, which lacks a job of the service, or if the service has
+    /// If `change` returns another relay, which would lack the jobs and the publisher, or if the service has
     /// [no outbox](Self::without_outbox).
     #[track_caller]
     pub fn relay(&mut self, change: impl FnOnce(Relay) -> Relay) {
-        let relay = change(self.take_relay());
+        let relay = self.take_relay();
+        let lock = Arc::clone(&relay.crash_lock);
+        let relay = change(relay);
         assert!(
-            self.jobs.keys().all(|name| relay.jobs.contains_key(name)),
+            Arc::ptr_eq(&lock, &relay.crash_lock),
             "a new relay lacks the jobs of the service; change the one that the closure is given, and add a \
              publisher with `Service::publisher`"
         );
@@ -199,6 +202,9 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     }
 
     /// Starts no relay in this process. Queued jobs and events then wait for a process that has one.
+    ///
+    /// Use it also if another program handles all messages. A relay claims even those that it cannot handle,
+    /// warns of them, and releases them to the end of the line.
     pub fn without_relay(self) -> Self {
         Self { runs_relay: false, ..self }
     }

@@ -103,7 +103,7 @@ pub struct Worker {
     max_age: Duration,
     /// Held while the worker runs an operation whose last run has crashed, so that such operations run one at
     /// a time.
-    crash_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) crash_lock: Arc<tokio::sync::Mutex<()>>,
     keep_answers: Option<Duration>,
     keep_decisions: Option<Duration>,
     lanes: HashMap<WaitsFor, Arc<Lane>>,

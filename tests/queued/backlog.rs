@@ -92,5 +92,5 @@ async fn the_followers_of_a_discarded_letter_hold_up_no_other_message() {
     }
     keep_busy(&shop, &receiver, 5..7).await;
     worker.stop(Duration::from_mins(1)).await;
-    assert_eq!(shop.booked().await, Vec::from_iter(0..7));
+    assert_eq!(shop.booked().await, [0, 1, 2, 3, 4, 5, 6]);
 }

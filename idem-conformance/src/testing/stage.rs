@@ -50,13 +50,18 @@ impl Seen {
         self.inside.difference(&self.outside)
     }
 
-    /// If the worker lacks a job that the trial has run, returns a clause that says so, with its semicolon.
+    /// If the worker lacks a job that the trial follows, returns a clause that says so, with its semicolon.
     pub(super) fn missing_job(&self) -> Option<String> {
+        self.missing_among(&self.jobs).map(|text| format!("; {text}"))
+    }
+
+    /// If the worker lacks the job of one of these keys, says so.
+    pub(super) fn missing_among(&self, jobs: &[KeyId]) -> Option<String> {
         let known: Vec<_> = self.worker_routes.iter().filter_map(|route| job_name(route)).collect();
-        let mut names = self.jobs.iter().filter_map(|id| job_name(id.scope().as_str()));
+        let mut names = jobs.iter().filter_map(|id| job_name(id.scope().as_str()));
         let name = names.find(|name| self.has_worker && !known.contains(name))?;
         Some(format!(
-            "; the worker lacks the job `{name}`, and has {known:?}; register it with `Service::job` or \
+            "the worker lacks the job `{name}`, and has {known:?}; register it with `Service::job` or \
              `Worker::job`"
         ))
     }
@@ -137,6 +142,8 @@ pub(super) struct State {
     pub(super) claimed: HashSet<KeyId>,
     /// The keys of jobs that were asked for in this turn.
     pub(super) asked_jobs: HashSet<KeyId>,
+    /// The keys of all jobs that the engine was asked to run, also by a handler.
+    pub(super) run_jobs: HashSet<KeyId>,
     /// The names of the jobs that another program runs.
     pub(super) jobs_elsewhere: HashSet<String>,
     /// The effects that were open before the worker's pass, until the next run shows what became of them.
@@ -156,6 +163,16 @@ impl State {
         if self.turn.is_some() {
             self.lines.push(format!("    {line}"));
         }
+    }
+
+    /// Returns the keys of the jobs that have run, and that no other program finishes.
+    pub(super) fn own_jobs(&self) -> Vec<KeyId> {
+        let is_elsewhere = |name: &str| self.jobs_elsewhere.contains(name);
+        self.run_jobs
+            .iter()
+            .filter(|id| !job_name(id.scope().as_str()).is_some_and(is_elsewhere))
+            .cloned()
+            .collect()
     }
 
     /// Keeps the first mistake, since later ones tend to follow from it.

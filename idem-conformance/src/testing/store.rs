@@ -41,6 +41,9 @@ pub(super) struct Watched {
 impl KeyStore for Watched {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         let stage = &self.stage;
+        if job_name(request.id.scope().as_str()).is_some() {
+            stage.change(|state| state.run_jobs.insert(request.id.clone()));
+        }
         if stage.read(|state| state.turn.is_none()) {
             return self.store.claim(request).await;
         }

@@ -103,11 +103,11 @@ impl<I, O, D> JobName<I, O, D> {
     ///
     /// # Cancel safety
     /// A dropped call may have cancelled the key. The next call says so.
-    pub fn cancel<'a, K: Serialize>(
+    pub fn cancel<K: Serialize>(
         self,
-        engine: &'a Engine,
+        engine: &Engine,
         key: K,
-    ) -> impl Future<Output = Result<KeyStatus, Error>> + Send + use<'a, I, O, D, K> {
+    ) -> impl Future<Output = Result<KeyStatus, Error>> + Send + use<'_, I, O, D, K> {
         let id = encode::id(&self.scope(), key);
         let policy = self.effective_policy();
         async move { engine.cancel(&id?, &policy).await }
@@ -172,6 +172,9 @@ where
     ///
     /// Use it to [run](Job::run) the job from a handler, or to give it to a worker and a relay by hand. It
     /// registers nothing, so the service or the worker needs the same work under this name.
+    ///
+    /// A job that a handler runs is an operation of its own, and no effect of the request. So let the job write
+    /// the rows for its calls: the worker finishes the job, but not a request that has failed without an effect.
     pub fn job<S, F, Fut>(self, engine: &Engine, state: S, work: F) -> Job<I, O>
     where
         S: Clone + Send + Sync + 'static,

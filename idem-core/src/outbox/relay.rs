@@ -144,7 +144,7 @@ pub struct Relay {
     pub(crate) job_limits: HashMap<String, Arc<Semaphore>>,
     /// The lock that a job holds if its previous run never returned. Such a job may have crashed its process,
     /// so only one of them runs at a time.
-    crash_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) crash_lock: Arc<tokio::sync::Mutex<()>>,
     batch: u32,
     concurrency: usize,
     lease: Duration,

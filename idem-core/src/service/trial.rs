@@ -24,18 +24,18 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     }
 }
 
-impl Relay {
-    /// Returns the scope and the key of the job in a message, unless the message cannot be read. If this relay
+impl StoredMessage {
+    /// Returns the scope and the key of the job in this message, unless it cannot be read. If the relay
     /// has the job, it also returns a future that runs it, whatever its time. Not a stable interface.
     #[doc(hidden)]
     pub fn job_in_trial(
         &self,
-        message: &StoredMessage,
+        relay: Option<&Relay>,
     ) -> Option<(KeyId, Option<impl Future<Output = Result<(), String>> + Send + use<>>)> {
-        let queued: QueuedJob = serde_json::from_slice(&message.payload).ok()?;
+        let queued: QueuedJob = serde_json::from_slice(&self.payload).ok()?;
         let scope = Scope::new(format!("{JOB}{}", queued.name)).ok()?;
         let id = KeyId::new(scope, Key::new(&queued.key).ok()?);
-        let job = self.jobs.get(&queued.name).cloned().flatten();
+        let job = relay.and_then(|relay| relay.jobs.get(&queued.name)?.clone());
         let run = job.map(|job| async move {
             let ended = job.run_queued(&queued, Permits::default(), Arc::default()).await;
             ended.map_err(|error| error.cause().to_owned())

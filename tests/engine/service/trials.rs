@@ -25,6 +25,7 @@ type Checked = Result<(), BoxError>;
 enum Mistake {
     None,
     JobIsNotRegistered,
+    NoRelay,
     NoRestore,
     OwnKey,
     OwnKeyThroughOutbox,
@@ -62,7 +63,11 @@ impl App {
     }
 
     fn wire(&self) -> (Router, Service<Self>) {
-        let mut service = Service::new(&self.engine, &self.store, self.clone());
+        let mut service = if self.mistake == Mistake::NoRelay {
+            Service::without_outbox(&self.engine, &self.store, self.clone())
+        } else {
+            Service::new(&self.engine, &self.store, self.clone())
+        };
         if self.mistake != Mistake::JobIsNotRegistered {
             service.job(RENEWAL, renew);
         }
@@ -80,6 +85,7 @@ impl App {
         };
         let router = service
             .route("POST /join", idem.resumable(join))
+            .merge(service.route("POST /now", idem.resumable(pay_now)))
             .merge(service.route("POST /move", idem.resumable(cancel_and_queue)));
         (router.layer(Extension(Account("ann".to_owned()))).with_state(self.clone()), service)
     }
@@ -111,6 +117,11 @@ async fn renew(mut op: Operation, app: App, month: u32) -> Checked {
     let mut tx = app.store.begin(op).await?;
     tx.emit(successor).await?;
     Ok(tx.finish(()).await?)
+}
+
+async fn pay_now(op: Operation, State(app): State<App>) -> Result<Reply, Problem> {
+    RENEWAL.job(&app.engine, app.clone(), renew).run(1, 1).await?;
+    Ok(op.complete(StoredResponse::new(200, "")?).await?.into())
 }
 
 /// Wrong: the cancellation stays if the transaction fails.
@@ -157,6 +168,7 @@ async fn each_mistake_is_named_with_its_correction() {
     let own_key =
         "`renewal` has queued its own key, which never runs a second time; give its successor a key";
     for (mistake, expected) in [
+        (Mistake::NoRelay, "the service has no relay; create it with `Service::new`"),
         (Mistake::NoRestore, "add an extension that it reads with `restore`"),
         (Mistake::OwnKey, own_key),
         (Mistake::OwnKeyThroughOutbox, own_key),
@@ -218,6 +230,26 @@ async fn a_worker_that_lacks_the_job_is_blamed_and_not_its_reconciliation() {
             Ok(trial.run(|| job.run(1, 1)).await?)
         });
         assert!(!story.await.contains("no reconciliation"));
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_a_handler_runs_is_finished_and_has_to_be_registered() {
+    let pay = async |trial: &Trial<SqliteHarness>, mistake, leaves: bool| {
+        let app = App::new(trial, mistake);
+        if leaves {
+            trial.send_and_leave(&app.start(trial), &request("POST /now")).await;
+        } else {
+            assert_eq!(trial.send(&app.start(trial), &request("POST /now")).await.status(), 200);
+        }
+        let successors = sqlx::query("SELECT 1 FROM idempotency_key_outbox").fetch_all(app.store.pool());
+        assert_eq!(successors.await?.len(), app.bank.ledger().len());
+        Ok(())
+    };
+    for leaves in [false, true] {
+        crash_test(harness().await, async |trial| pay(trial, Mistake::None, leaves).await).await;
+        let expected = "without a fault; the worker lacks the job `renewal`";
+        assert_fails(expected, async |trial| pay(trial, Mistake::JobIsNotRegistered, leaves).await).await;
     }
 }
 

@@ -211,6 +211,12 @@ impl<H: Harness> Trial<H> {
             let report = self.read(self.turn(Turn::Worker, worker.pass()).await);
             self.stage.change(|state| state.seen.settled += report.settled);
             self.stage.stop_at_mistake();
+            // The worker resumes a handler and the job that it runs at once, so the handler may find it busy.
+            let runs_job = self.stage.read(|state| state.path.is_some() && !state.run_jobs.is_empty());
+            if runs_job && report.settled > 0 && report.unsettled > 0 {
+                worker.end_pauses();
+                continue;
+            }
             if report.unsettled > 0
                 && !self.stage.read(|state| state.needs_finding)
                 && !self.read(self.harness.store().stuck(1).await).iter().any(|stuck| stuck.in_doubt)

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body::Body;
-use idem_core::{BoxError, store::State};
+use idem_core::{BoxError, KeyId, store::State};
 use tower::Service;
 
 use super::{Trial, client::RETRIES, exchange};
-use crate::Harness;
+use crate::{Harness, testing::stage};
 
 impl<H: Harness> Trial<H> {
     /// Like [`send`](Self::send), for a client that leaves for good after the fault. The worker then finishes
@@ -45,7 +45,7 @@ impl<H: Harness> Trial<H> {
     async fn leave_to_worker(&self) {
         // The worker asks about a keyed call only after its third failure, or after its window.
         for round in 0..2 * RETRIES {
-            if !self.is_open().await {
+            if self.open_keys().await.is_empty() {
                 return;
             }
             self.harness.elapse(self.stage.read(|state| state.lease)).await;
@@ -54,10 +54,10 @@ impl<H: Harness> Trial<H> {
             }
             self.work().await;
         }
-        if !self.is_open().await {
+        let keys = self.open_keys().await;
+        if keys.is_empty() {
             return;
         }
-        let keys = self.keys();
         let stuck = self.read(self.harness.store().stuck(100).await);
         let is_in_doubt = stuck.iter().any(|stuck| stuck.in_doubt && keys.contains(&stuck.id));
         if !is_in_doubt || self.stage.read(|state| state.plan.is_none() || state.needs_finding) {
@@ -70,8 +70,14 @@ impl<H: Harness> Trial<H> {
         self.stage.change(|state| state.is_in_doubt = true);
     }
 
-    async fn is_open(&self) -> bool {
-        let Some(id) = self.stage.read(|state| state.id.clone()) else { return false };
-        self.find(&id).await.is_some_and(|record| record.state == State::InProgress)
+    /// Returns the keys that are in progress, of the request and of the jobs that its handler has run.
+    async fn open_keys(&self) -> Vec<KeyId> {
+        let mut open = Vec::new();
+        for id in [self.keys(), self.stage.read(stage::State::own_jobs)].concat() {
+            if self.find(&id).await.is_some_and(|record| record.state == State::InProgress) {
+                open.push(id);
+            }
+        }
+        open
     }
 }

@@ -21,9 +21,10 @@ use crate::{Harness, testing::stage::job_name, trail::lock};
 
 /// The outbox of a trial's service.
 pub(in crate::testing) struct Queue {
-    store: Arc<dyn Search>,
-    /// It only supplies the jobs, and never claims a message.
-    relay: Relay,
+    /// `None` if the harness has no outbox.
+    store: Option<Arc<dyn Search>>,
+    /// It only supplies the jobs, and never claims a message. `None` for `Service::without_outbox`.
+    relay: Option<Relay>,
     /// The messages that the trial has run. They stay in the outbox.
     done: Mutex<HashSet<MessageId>>,
 }
@@ -48,16 +49,15 @@ impl<H: Harness> Trial<H> {
     ///
     /// The trial uses the service's worker as [`worker`](Self::worker) describes, and runs nothing in the
     /// background. It stands for all of your processes, so it ignores `without_worker` and `without_relay`. It
-    /// fails if a job has queued its own key, or if a job is queued that the service lacks.
+    /// fails if a job has queued its own key, or if a job is queued or run that the service lacks.
     pub fn start<S: Clone + Send + Sync + 'static>(&self, service: Service<S>) -> Running {
         let (running, worker, relay) = service.start_in_trial();
         self.worker(worker);
-        if let Some(relay) = relay {
-            let Some(store) = self.harness.job_store() else {
-                self.stage.fail("the trial cannot read the queued jobs; implement `Harness::job_store`")
-            };
-            self.queue.get_or_init(|| Queue { store, relay, done: Mutex::default() });
+        let store = self.harness.job_store();
+        if relay.is_some() && store.is_none() {
+            self.stage.fail("the trial cannot read the queued jobs; implement `Harness::job_store`");
         }
+        self.queue.get_or_init(|| Queue { store, relay, done: Mutex::default() });
         running
     }
 
@@ -81,7 +81,7 @@ impl<H: Harness> Trial<H> {
     /// A job that has begun continues, and the next call may find it still running.
     pub async fn run_queued(&self) -> Vec<String> {
         let Some(queue) = self.queue.get() else {
-            self.stage.fail("`run_queued` needs a service with an outbox; pass it to `Trial::start` first")
+            self.stage.fail("`run_queued` needs a service; pass it to `Trial::start` first")
         };
         let mut waiting = self.checked_jobs(queue).await;
         let mut known: HashSet<_> = waiting.iter().map(|job| job.message.id).collect();
@@ -114,27 +114,33 @@ impl<H: Harness> Trial<H> {
         names
     }
 
-    /// Ends the trial if its service has queued a job that would never run.
-    pub(in crate::testing) async fn check_queue(&self) {
-        if let Some(queue) = self.queue.get() {
-            self.checked_jobs(queue).await;
+    /// Ends a trial with a service if a queued job would never run, or if no worker would finish a job.
+    pub(in crate::testing) async fn check_jobs(&self) {
+        let Some(queue) = self.queue.get() else { return };
+        if let Some(missing) = self.stage.read(|state| state.seen.missing_among(&state.own_jobs())) {
+            self.stage.fail(missing);
         }
+        self.checked_jobs(queue).await;
     }
 
     /// Returns the waiting jobs, and ends the trial if one of them would never run.
     async fn checked_jobs(&self, queue: &Queue) -> Vec<Waiting> {
         let mut waiting = Vec::new();
         for message in self.waiting_messages(queue).await {
-            let Some((id, run)) = queue.relay.job_in_trial(&message) else {
+            let Some((id, run)) = message.job_in_trial(queue.relay.as_ref()) else {
                 self.stage
                     .fail("a queued job cannot be read; if it is encrypted, give the harness its keyring")
             };
             let job = Waiting { message, id, run: run.map(FutureExt::boxed) };
             let name = job.name();
             if job.run.is_none() && !self.stage.read(|state| state.jobs_elsewhere.contains(name)) {
+                let lack = match queue.relay {
+                    Some(_) => "the service lacks it; register it with `Service::job`",
+                    None => "the service has no relay; create it with `Service::new`",
+                };
                 self.stage.fail(format!(
-                    "the job `{name}` is queued, but the service lacks it; register it with `Service::job`, or \
-                     call `Trial::runs_elsewhere` if another program runs it"
+                    "the job `{name}` is queued, but {lack}, or call `Trial::runs_elsewhere` if another program \
+                     runs the job"
                 ));
             }
             if self.find(&job.id).await.is_some_and(|record| Some(record.operation) == job.message.operation)
@@ -147,13 +153,14 @@ impl<H: Harness> Trial<H> {
     }
 
     async fn waiting_messages(&self, queue: &Queue) -> Vec<StoredMessage> {
+        let Some(store) = &queue.store else { return Vec::new() };
         let mut messages = Vec::new();
         let mut filter = JobFilter::default();
         loop {
-            let page = self.read(queue.store.list_jobs(&filter).await);
+            let page = self.read(store.list_jobs(&filter).await);
             let ids = page.messages.iter().map(|message| message.id);
             let ids: Vec<_> = ids.filter(|id| !lock(&queue.done).contains(&MessageId::from(*id))).collect();
-            messages.extend(self.read(queue.store.find_messages(&ids).await));
+            messages.extend(self.read(store.find_messages(&ids).await));
             match page.next {
                 Some(next) => filter.after = next,
                 None => return messages,
