@@ -1,0 +1,92 @@
+//! The process of one release.
+
+use std::{env, io, time::Duration};
+
+use axum::{
+    Extension, Router,
+    extract::{Request, State},
+    middleware::map_request,
+    routing::post,
+};
+use idem::{encryption::Keyring, prelude::*};
+use tokio::{io::AsyncReadExt as _, net::TcpListener};
+
+use super::{
+    Store,
+    app::{Account, App, Due},
+    wiring::{self, RENEWAL},
+};
+use crate::{
+    bank::BankClient,
+    process::{LISTENING, Release, SETTINGS, Settings},
+};
+
+/// So long that the worker takes an operation only once the test has moved the time.
+pub(super) const GRACE: Duration = Duration::from_hours(1);
+
+#[tokio::test]
+#[ignore = "the process that is killed"]
+async fn serve() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_writer(io::stderr).init();
+    let (release, settings): (Release, Settings) = serde_json::from_str(&env::var(SETTINGS)?)?;
+    let mut store = Store::connect(&settings.database).await?;
+    if settings.is_encrypted {
+        store = store.encrypted(Keyring::new(&[7; 32])?);
+    }
+    let app = App { engine: Engine::new(store.clone()), store, bank: BankClient::at(settings.bank), release };
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    println!("{LISTENING}{}", listener.local_addr()?);
+    let terminated = async { _ = tokio::io::stdin().read_u8().await };
+    let with_times = |worker: Worker| worker.grace(GRACE).every(Duration::from_secs(1));
+
+    if let Some(renewal) = app.job_by_hand() {
+        let (router, worker) = wiring::by_hand(&app, &renewal);
+        let router = with_controls(router, &app, &renewal);
+        let worker = with_times(worker);
+        let running = worker.spawn();
+        axum::serve(listener, router).with_graceful_shutdown(terminated).await?;
+        running.stop(Duration::from_secs(5)).await;
+        app.engine.drain(Duration::from_secs(15)).await;
+    } else {
+        let (router, mut service) = wiring::service(&app);
+        service.worker(with_times);
+        let running = service.start();
+        let router = with_controls(router, &app, running.job(RENEWAL));
+        axum::serve(listener, router).with_graceful_shutdown(terminated).await?;
+        running.stop(Duration::from_secs(20)).await;
+    }
+    Ok(())
+}
+
+/// Adds authentication, and the routes with which the test acts on a member's first renewal.
+fn with_controls(router: Router, app: &App, renewal: &Job<Due, ()>) -> Router {
+    let controls = Router::new()
+        .route("/cancel", post(cancel))
+        .route("/queue", post(queue))
+        .route("/run", post(run).with_state(renewal.clone()));
+    router.merge(controls.with_state(app.clone())).layer(map_request(authenticate))
+}
+
+async fn authenticate(mut request: Request) -> Request {
+    let member = request.headers().get("authorization").unwrap().to_str().unwrap().to_owned();
+    request.extensions_mut().insert(Account(member));
+    request
+}
+
+async fn cancel(State(app): State<App>, Extension(Account(member)): Extension<Account>) -> &'static str {
+    let status = match app.job_by_hand() {
+        Some(job) => job.cancel((member, 1)).await,
+        None => RENEWAL.cancel(&app.engine, (member, 1)).await,
+    };
+    status.unwrap().name()
+}
+
+async fn queue(State(app): State<App>, Extension(Account(member)): Extension<Account>) {
+    let mut tx = app.store.pool().begin().await.unwrap();
+    app.store.outbox().add(&mut tx, app.message((member, 1), Duration::ZERO).unwrap()).await.unwrap();
+    app.store.commit(tx).await.unwrap();
+}
+
+async fn run(State(renewal): State<Job<Due, ()>>, Extension(Account(member)): Extension<Account>) {
+    renewal.run((member.clone(), 1), (member, 1)).await.unwrap();
+}
