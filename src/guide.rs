@@ -80,3 +80,6 @@ pub mod tutorial {}
 #[doc(hidden)]
 #[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod webhooks {}
+#[doc = include_str!("links.md")]
+#[doc = include_str!("../docs/guides/wiring.md")]
+pub mod wiring {}
