@@ -3,10 +3,9 @@
 use std::{sync::OnceLock, time::Duration};
 
 use axum::Json;
-use idem::{Effect, Engine, Job, Operation, engine::EffectName, outbox::Message};
+use idem::{BoxError, Effect, JobName, Operation, engine::EffectName, outbox::Message};
 
-use super::Store;
-use crate::provider::Provider;
+use super::shop::{Shop, policy};
 
 pub(super) const FEE: EffectName<String> = EffectName::new("fee");
 
@@ -14,28 +13,29 @@ pub(super) const FEE: EffectName<String> = EffectName::new("fee");
 static HELD: OnceLock<String> = OnceLock::new();
 
 /// The input is the order's item, and the result is the charge.
-pub(super) type Fee = Job<String, String>;
+///
+/// A job runs again if its key ends before its message, which a burst can hold up for any time.
+pub(super) const JOB: JobName<String, String> =
+    JobName::new("fee").policy(|| policy(Duration::from_hours(30 * 24)));
 
-pub(super) fn job(engine: &Engine, store: Store, provider: Provider, window: Duration) -> Fee {
-    Job::new(engine, "fee", async move |mut op: Operation, item: String| {
-        let call =
-            async |key: idem::engine::ProviderKey| Ok(provider.charge(&name(&item), &key.hex()).await?);
-        let charge = op.effect(FEE, Effect::keyed(window), call).await?;
-        if HELD.get().is_some_and(|held| item.starts_with(held)) {
-            return Err("the driver holds this fee".into());
-        }
-        let mut tx = store.begin(op).await?;
-        sqlx::query("INSERT INTO fees (item, charge) VALUES ($1, $2)")
-            .bind(&item)
-            .bind(&charge)
-            .execute(&mut *tx)
-            .await?;
-        Ok(tx.finish(charge).await?)
-    })
+pub(super) async fn charge(mut op: Operation, shop: Shop, item: String) -> Result<String, BoxError> {
+    let Shop { store, provider, retention: window } = shop;
+    let call = async |key: idem::engine::ProviderKey| Ok(provider.charge(&name(&item), &key.hex()).await?);
+    let charge = op.effect(FEE, Effect::keyed(window), call).await?;
+    if HELD.get().is_some_and(|held| item.starts_with(held)) {
+        return Err("the driver holds this fee".into());
+    }
+    let mut tx = store.begin(op).await?;
+    sqlx::query("INSERT INTO fees (item, charge) VALUES ($1, $2)")
+        .bind(&item)
+        .bind(&charge)
+        .execute(&mut *tx)
+        .await?;
+    Ok(tx.finish(charge).await?)
 }
 
-pub(super) fn message(fee: &Fee, item: &str) -> Result<Message, idem::Error> {
-    Ok(fee.message(name(item), item.to_owned())?)
+pub(super) fn message(item: &str) -> Result<Message, idem::Error> {
+    Ok(JOB.message(name(item), item.to_owned())?)
 }
 
 /// Lets the driver keep jobs half done until it has replaced this process.

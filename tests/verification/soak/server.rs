@@ -8,8 +8,6 @@
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
 
 mod provider;
-#[path = "../../../examples/stacks/src/stop.rs"]
-#[expect(unreachable_pub, reason = "it is a file of another crate")]
 mod stop;
 
 #[path = "."]

@@ -4,17 +4,20 @@ use std::time::Duration;
 
 use axum::{
     Json, Router,
-    extract::State,
-    http::{StatusCode, request::Parts},
+    extract::{Request, State},
+    http::StatusCode,
+    middleware::map_request,
     routing::{get, post},
 };
 use idem::{
-    BoxError, Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse,
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse,
     encryption::Keyring,
     engine::EffectName,
-    outbox::{Message, Outgoing, Publisher, Relay},
-    worker::{Finding, OpenEffect, Worker},
+    outbox::{Message, Outgoing, Publisher},
+    service::Service,
+    worker::{Finding, OpenEffect},
 };
+use serde::{Deserialize, Serialize};
 use sqlx::{AssertSqlSafe, Row as _};
 use tower_http::{
     catch_panic::CatchPanicLayer, compression::CompressionLayer, decompression::RequestDecompressionLayer,
@@ -23,7 +26,7 @@ use tower_http::{
 
 use super::{
     Store,
-    fee::{self, FEE, Fee},
+    fee::{self, FEE},
 };
 use crate::{
     provider::{NO_KEY, Provider},
@@ -37,11 +40,21 @@ const TIMEOUT: Duration = Duration::from_secs(25);
 const CHARGE: EffectName<String> = EffectName::new("charge");
 
 #[derive(Clone)]
-struct Shop {
-    store: Store,
-    provider: Provider,
-    retention: Duration,
-    fee: Fee,
+pub(super) struct Shop {
+    pub(super) store: Store,
+    pub(super) provider: Provider,
+    pub(super) retention: Duration,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Account(String);
+
+async fn authenticate(mut request: Request) -> Request {
+    if let Ok(name) = request.headers().get("account").map_or(Ok("42"), |it| it.to_str()) {
+        let account = Account(name.to_owned());
+        request.extensions_mut().insert(account);
+    }
+    request
 }
 
 async fn charge(
@@ -49,7 +62,7 @@ async fn charge(
     State(shop): State<Shop>,
     Json(item): Json<String>,
 ) -> Result<Reply, Problem> {
-    let Shop { store, provider, retention, fee } = shop;
+    let Shop { store, provider, retention } = shop;
     let call = async |key: idem::engine::ProviderKey| Ok(provider.charge(&item, &key.hex()).await?);
     let charge = op.effect(CHARGE, Effect::keyed(retention), call).await?;
     if item.ends_with("slow") {
@@ -59,7 +72,7 @@ async fn charge(
     }
     if item.contains("-unbilled") {
         let mut tx = store.begin(op).await?;
-        tx.emit(fee::message(&fee, &item)?).await?;
+        tx.emit(fee::message(&item)?).await?;
         op = tx.rollback().await;
     }
     let mut tx = store.begin(op).await?;
@@ -75,7 +88,7 @@ async fn charge(
     }
     tx.emit(Message::json("order.placed", &item)?).await?;
     if item.contains("-billed") {
-        tx.emit(fee::message(&fee, &item)?).await?;
+        tx.emit(fee::message(&item)?).await?;
     }
     // Only the stored answer has this word, so the driver can look for it after the sweep.
     Ok(tx.complete(StoredResponse::json(201, &format!("confidential {charge}"))?).await?.into())
@@ -130,26 +143,43 @@ impl Publisher for Broker {
     }
 }
 
+fn has_short_times() -> bool {
+    std::env::var_os("SOAK_DEFAULT_TIMES").is_none()
+}
+
+/// With the default times, routes and jobs keep their default retention too.
+pub(super) fn policy(retention: Duration) -> Policy {
+    if !has_short_times() {
+        return Policy::default();
+    }
+    Policy::default().lease(LEASE).retention(retention).call_within(LEASE).provider_max_delay(GRACE)
+}
+
 /// Each key is the name of its item.
-fn worker(shop: &Shop) -> Worker {
-    let Shop { ref store, provider, retention, ref fee } = *shop;
-    let relay = Relay::new(store.clone(), Broker).every(Duration::from_millis(200)).lease(LEASE).keep(GRACE);
-    let find = async move |open: OpenEffect| {
+fn service(engine: &Engine, shop: &Shop) -> Service<Shop> {
+    let Shop { ref store, provider, retention } = *shop;
+    let find = async |open: OpenEffect, Shop { provider, .. }: Shop| {
         Ok(provider.find(open.case.id.key().as_str()).await?.map_or(Finding::DidNotHappen, Finding::Happened))
     };
-    Worker::new(store)
-        .keep_answers(retention)
-        .keep_decisions(retention)
-        .with(relay.job(fee))
-        .job(fee)
-        .reconcile(CHARGE, find)
-        .reconcile(FEE, find)
-        .reconcile_handler("payouts", async move |record| {
+    let mut service = Service::new(engine, store, shop.clone());
+    service.job(fee::JOB, fee::charge);
+    service.publisher(Broker);
+    service.reconcile(CHARGE, find);
+    service.reconcile(FEE, find);
+    service.relay(|relay| relay.every(Duration::from_millis(200)).lease(LEASE).keep(GRACE));
+    service.worker(|worker| worker.keep_answers(retention).keep_decisions(retention));
+    service.worker(|worker| {
+        worker.reconcile_handler("payouts", async move |record| {
             Ok(match provider.find(record.id.key().as_str()).await? {
                 Some(charge) => Finding::Happened(StoredResponse::json(201, &charge)?),
                 None => Finding::DidNotHappen,
             })
         })
+    });
+    if has_short_times() {
+        service.worker(|worker| worker.every(Duration::from_secs(1)).grace(GRACE));
+    }
+    service
 }
 
 pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) -> Result<(), BoxError> {
@@ -160,40 +190,23 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     }
     store.migrate().await?;
     store.check().await?;
-    let has_short_times = std::env::var_os("SOAK_DEFAULT_TIMES").is_none();
-    let mut policy = Policy::default();
-    if has_short_times {
-        policy =
-            policy.lease(LEASE).retention(retention + GRACE).call_within(LEASE).provider_max_delay(GRACE);
-    }
+    let policy = policy(retention + GRACE);
     policy.check()?;
     let engine = Engine::new(store.clone());
-    let account = |request: &Parts| {
-        Scope::new(request.headers.get("account").map_or(Ok("42"), |it| it.to_str()).ok()?).ok()
-    };
-    // A job runs again if its key ends before its message, which a burst can hold up for any time.
-    let fee_policy = policy.clone().retention(Duration::from_hours(30 * 24));
-    let fee = fee::job(&engine, store.clone(), provider, retention).policy(fee_policy);
-    let idem = Idempotency::recommended(engine.clone(), account).policy(policy);
-    let shop = Shop { store, provider, retention, fee };
-    let mut worker = worker(&shop);
-    if has_short_times {
-        worker = worker.every(Duration::from_secs(1)).grace(GRACE);
-    }
-    let payouts = idem.clone().completable("payouts").at_most_once(pay_out);
-    worker = worker.route("POST /payouts", &payouts, shop.clone());
+    let idem = Idempotency::for_account::<Account>(engine.clone()).policy(policy);
+    let shop = Shop { store, provider, retention };
+    let mut service = service(&engine, &shop);
+    let payouts = service.route("POST /payouts", idem.clone().completable("payouts").at_most_once(pay_out));
     let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
         // The plain handler charges on each call, so the ledger shows if a worker has reached it.
-        post(pay_out)
+        Router::new().route("/charges", post(pay_out))
     } else {
-        let charge = idem.resumable(charge);
-        worker = worker.route("POST /charges", &charge, shop.clone());
-        post(charge)
+        service.route("POST /charges", idem.resumable(charge))
     };
-    let app = Router::new()
-        .route("/charges", charges)
-        .route("/payouts", post(payouts))
+    let app = charges
+        .merge(payouts)
         .route("/keys", get(idem.status()).delete(idem.cancel()))
+        .layer(map_request(authenticate))
         .layer(RequestBodyLimitLayer::new(4096))
         .layer(RequestDecompressionLayer::new())
         .layer(TimeoutLayer::with_status_code(StatusCode::REQUEST_TIMEOUT, TIMEOUT))
@@ -205,6 +218,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         .route("/sql", post(sql))
         .with_state(shop);
     let listener = crate::listen().await?;
-    let worker = worker.spawn();
-    Ok(stop::run(axum::serve(listener, app).with_graceful_shutdown(terminated), engine, worker).await?)
+    let running = service.start();
+    Ok(stop::run(axum::serve(listener, app).with_graceful_shutdown(terminated).into_future(), running)
+        .await?)
 }
