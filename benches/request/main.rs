@@ -19,6 +19,7 @@ mod ours;
 mod peer;
 mod picture;
 mod recipe;
+mod service;
 mod standby;
 
 use std::{env, time::Duration};
@@ -93,6 +94,12 @@ async fn measure(plan: Plan) {
     }
     if is_asked("limit") || plan.each.is_zero() {
         Box::pin(limit::measure(&plan, &server)).await;
+        if !plan.each.is_zero() {
+            return;
+        }
+    }
+    if is_asked("service") || plan.each.is_zero() {
+        Box::pin(service::measure(&plan, direct.clone(), &pool)).await;
         if !plan.each.is_zero() {
             return;
         }

@@ -19,7 +19,7 @@ SELECT (n % 100)::text, gen_random_uuid()::text, operation, attempt, token, fing
   clock_timestamp() + interval '1 day', is_late, name
 FROM (SELECT * FROM idempotency_key LIMIT 1) k, generate_series(1, $1) n";
 
-const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
+pub(crate) const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
 /// The README's handler, whose body is the same for both stores.
 macro_rules! charge {
@@ -36,6 +36,7 @@ macro_rules! charge {
         }
     };
 }
+pub(crate) use charge;
 
 pub(crate) async fn store(server: PgConnectOptions) -> PostgresStore {
     let pool = PostgresStore::pool_options().max_connections(CONNECTIONS).connect_lazy_with(server);
@@ -55,11 +56,16 @@ pub(crate) async fn plain_and_encrypted(server: PgConnectOptions) -> [[Router; 2
     [routers(&store), routers(&store.clone().encrypted(Keyring::new(&[7; 32]).expect("a key")))]
 }
 
-pub(crate) async fn on_sqlite(folder: &Path) -> Router {
+pub(crate) async fn sqlite_store(folder: &Path) -> SqliteStore {
     let url = format!("sqlite://{}", folder.join("idem.db").display());
     let store = SqliteStore::connect(&url).await.expect("a store");
     store.migrate().await.expect("tables");
     sqlx::raw_sql(crate::ORDERS).execute(store.pool()).await.expect("a table");
+    store
+}
+
+pub(crate) async fn on_sqlite(folder: &Path) -> Router {
+    let store = sqlite_store(folder).await;
     let idem = layer(store.clone());
     with_once(&idem).route("/charges", post(idem.resumable(charge!(SqliteStore)))).with_state(store)
 }
