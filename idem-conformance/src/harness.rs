@@ -55,8 +55,8 @@ pub trait Harness: Send + Sync + Sized + 'static {
         false
     }
 
-    /// The same store, if it has an outbox and implements `list_jobs` and `find_messages`. Only a crash test with
-    /// a `Service` needs it, to read the queued jobs. `None` by default.
+    /// The same store, if it has an outbox and implements `list_jobs` and `find_messages`. Only a crash test
+    /// with a `Service` needs it, to read the queued jobs. `None` by default.
     fn job_store(&self) -> Option<Arc<dyn Search>> {
         None
     }

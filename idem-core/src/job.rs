@@ -181,9 +181,9 @@ where
 
     /// Runs the job once for this key, or returns the result of an earlier run.
     ///
-    /// The key is text, a number, or a tuple such as `(subscription, period, attempt)`. The input is stored as
-    /// JSON of at most 256 KiB, and the work gets the value that is read back from it. If another run has the
-    /// key, this does not wait. After a failure that has done nothing, the key is free for any input.
+    /// The key is text, a number, or a tuple such as `(subscription, period, attempt)`. The input is stored
+    /// as JSON of at most 256 KiB, and the work gets the value that is read back from it. If another run has
+    /// the key, this does not wait. After a failure that has done nothing, the key is free for any input.
     ///
     /// # Errors
     /// Each [`JobError`] means that the job is not known to be done.

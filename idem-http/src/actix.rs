@@ -92,8 +92,8 @@ impl Idempotency {
         Self::new(engine, scope).settings(crate::Idempotency::with_recommended)
     }
 
-    /// Creates a wrapper for the account `A`, **a type that holds only the account's stable id,** since a retry
-    /// with another value is charged again.
+    /// Creates a wrapper for the account `A`, **a type that holds only the account's stable id,** since a
+    /// retry with another value is charged again.
     ///
     /// Your middleware puts `A` into the extensions of each request, and a handler takes it as
     /// `web::ReqData<A>`. The rules of [`crate::Idempotency::for_account`] apply.

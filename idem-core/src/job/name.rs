@@ -167,14 +167,15 @@ where
         encode::delayed(queued, time.into(), &policy, self.longest_delay)
     }
 
-    /// Builds the job, with the settings of this name. `work` gets a clone of `state` in each run, and follows
-    /// the rules of [`Job::new`].
+    /// Builds the job, with the settings of this name. `work` gets a clone of `state` in each run, and
+    /// follows the rules of [`Job::new`].
     ///
     /// Use it to [run](Job::run) the job from a handler, or to give it to a worker and a relay by hand. It
     /// registers nothing, so the service or the worker needs the same work under this name.
     ///
-    /// A job that a handler runs is an operation of its own, and no effect of the request. So let the job write
-    /// the rows for its calls: the worker finishes the job, but not a request that has failed without an effect.
+    /// A job that a handler runs is an operation of its own, and no effect of the request. So let the job
+    /// write the rows for its calls: the worker finishes the job, but not a request that has failed without
+    /// an effect.
     pub fn job<S, F, Fut>(self, engine: &Engine, state: S, work: F) -> Job<I, O>
     where
         S: Clone + Send + Sync + 'static,

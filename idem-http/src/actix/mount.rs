@@ -20,8 +20,9 @@ use crate::idempotency::declared::DeclaredRoute;
 /// A route that [`Service::route`](idem_core::service::Service::route) has returned. Create it outside the
 /// closure of `HttpServer::new`, and give a clone to `App::service` or `Scope::service`.
 ///
-/// Before version 4.14, actix-web reports the first pattern that fits a path, whatever its method, and the route
-/// refuses a request with another pattern. With those versions, add `POST /orders/new` before `GET /orders/{id}`.
+/// Before version 4.14, actix-web reports the first pattern that fits a path, whatever its method, and the
+/// route refuses a request with another pattern. With those versions, add `POST /orders/new` before
+/// `GET /orders/{id}`.
 ///
 /// ```
 /// use actix_web::{App, web};

@@ -29,8 +29,9 @@ impl Idempotency {
     /// ```
     ///
     /// The scope is `Scope::new(&account)`, so `A` has to serialize as text, a number or a tuple. A request
-    /// gets 500 and claims nothing if it has no `A`, or one that its scope does not give back unchanged. In an
-    /// existing service, use this method only in place of `recommended`, and only if each scope keeps its text.
+    /// gets 500 and claims nothing if it has no `A`, or one that its scope does not give back unchanged. In
+    /// an existing service, use this method only in place of `recommended`, and only if each scope keeps its
+    /// text.
     pub fn for_account<A>(engine: Engine) -> Self
     where
         A: Serialize + DeserializeOwned + PartialEq + Clone + Send + Sync + 'static,

@@ -102,7 +102,8 @@ impl Name {
     }
 }
 
-/// Queues all jobs, and runs a relay until the outbox is empty. Returns the runs in the order of their starts.
+/// Queues all jobs, and runs a relay until the outbox is empty. Returns the runs in the order of their
+/// starts.
 async fn play(plan: &Plan) -> (Vec<Run>, Vec<Entry>) {
     let fixture = Fixture::new();
     let engine = fixture.engine.clone().max_running(plan.engine_limit);
@@ -203,7 +204,8 @@ fn assert_each_job_succeeds_once_and_in_order(plan: &Plan, runs: &[Run]) {
 
 /// Counts the jobs that start in a row while a name has a due job and no running one.
 fn assert_no_name_starves(plan: &Plan, runs: &[Run]) {
-    // Each other name may have one claim first, which fills the slots and prefetches up to four jobs for each.
+    // Each other name may have one claim first, which fills the slots and prefetches up to four jobs for
+    // each.
     let most = 5 * plan.slots * (plan.names.len() - 1) + plan.stops.len() * plan.slots;
     for (name, Name { jobs, .. }) in plan.names.iter().enumerate() {
         // A job with an order key may have to wait for the jobs of other names.

@@ -1,4 +1,5 @@
-//! An outbox in memory. It follows tokio's clock, so a test in paused time does not depend on the machine's speed.
+//! An outbox in memory. It follows tokio's clock, so a test in paused time does not depend on the machine's
+//! speed.
 
 mod store;
 mod table;
@@ -18,7 +19,8 @@ use uuid::Uuid;
 
 use table::{Row, Stage, Table};
 
-/// An outbox that keeps the contract of the SQL stores, and notes what relays ask of it. Clones share the messages.
+/// An outbox that keeps the contract of the SQL stores, and notes what relays ask of it. Clones share the
+/// messages.
 #[derive(Clone, Debug)]
 pub struct MemoryOutbox {
     keys: Arc<dyn Admin>,

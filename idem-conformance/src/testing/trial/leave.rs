@@ -13,9 +13,9 @@ impl<H: Harness> Trial<H> {
     /// Like [`send`](Self::send), for a client that leaves for good after the fault. The worker then finishes
     /// the request if it is still open. Returns the response, if the client has got one.
     ///
-    /// In some trials the request does nothing at all, so assert that it has done either everything or nothing.
-    /// That shows a handler which relies on a retry, such as one that cancels a job and then fails to queue its
-    /// replacement.
+    /// In some trials the request does nothing at all, so assert that it has done either everything or
+    /// nothing. That shows a handler which relies on a retry, such as one that cancels a job and then fails
+    /// to queue its replacement.
     ///
     /// # Panics
     /// Ends the trial if the request stays open, unless it is [in doubt](Self::is_in_doubt) after a fault.

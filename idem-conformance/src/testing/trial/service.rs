@@ -44,12 +44,12 @@ impl Waiting {
 }
 
 impl<H: Harness> Trial<H> {
-    /// Takes the place of `Service::start`, for a service that was built with [`engine`](Self::engine). Call it
-    /// once, before the request.
+    /// Takes the place of `Service::start`, for a service that was built with [`engine`](Self::engine). Call
+    /// it once, before the request.
     ///
     /// The trial uses the service's worker as [`worker`](Self::worker) describes, and runs nothing in the
-    /// background. It stands for all of your processes, so it ignores `without_worker` and `without_relay`. It
-    /// fails if a job has queued its own key, or if a job is queued or run that the service lacks.
+    /// background. It stands for all of your processes, so it ignores `without_worker` and `without_relay`.
+    /// It fails if a job has queued its own key, or if a job is queued or run that the service lacks.
     pub fn start<S: Clone + Send + Sync + 'static>(&self, service: Service<S>) -> Running {
         let (running, worker, relay) = service.start_in_trial();
         self.worker(worker);
@@ -71,8 +71,8 @@ impl<H: Harness> Trial<H> {
     /// returns their names. The result leaves out a job whose key was cancelled or done already.
     ///
     /// The jobs run one at a time and without faults, in the order of their times. What
-    /// they queue waits for the next call, so each call runs one period of a schedule. No clock moves: if a job
-    /// takes its successor's time from a row of yours, move that time into the past first.
+    /// they queue waits for the next call, so each call runs one period of a schedule. No clock moves: if a
+    /// job takes its successor's time from a row of yours, move that time into the past first.
     ///
     /// # Panics
     /// Ends the trial if a job fails, or for the mistakes that [`start`](Self::start) names.
@@ -104,7 +104,8 @@ impl<H: Harness> Trial<H> {
                 }
             }
             lock(&queue.done).insert(job.message.id.into());
-            // A message that `Outbox::add` has written names no operation, so only its novelty shows its source.
+            // A message that `Outbox::add` has written names no operation, so only its novelty shows its
+            // source.
             for later in self.checked_jobs(queue).await {
                 if known.insert(later.message.id) && later.id == job.id {
                     self.stage.fail(own_key(name));

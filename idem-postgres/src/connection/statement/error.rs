@@ -98,7 +98,8 @@ impl Failure {
     /// Whether a unique index has refused the statement.
     ///
     /// A statement with `ON CONFLICT` is then sent again. During a `REINDEX CONCURRENTLY` that clause covers
-    /// only one of the two indexes, and the other may have the plain name already. A repeat sees the other row.
+    /// only one of the two indexes, and the other may have the plain name already. A repeat sees the other
+    /// row.
     pub(crate) fn is_unique_violation(&self) -> bool {
         matches!(self, Self::Other(StoreErrorKind::Invalid, _)) && self.has_code("23505")
     }
