@@ -44,16 +44,16 @@ async fn switch_and_go_back(path: &'static str, is_encrypted: bool) {
     sqlx::query(TABLE).execute(store.pool()).await.unwrap();
     let bank = Bank::start().await;
     let settings = Settings { database: url, bank: bank.url.clone(), is_encrypted };
-    let mut story = Story { store, bank, settings, path, paid: BTreeMap::new(), cancelled: BTreeSet::new() };
+    let mut club = Story { store, bank, settings, path, paid: BTreeMap::new(), cancelled: BTreeSet::new() };
     for (old, new) in SWITCHES {
         let members = Members::of(old, new);
-        story.kill_after_the_charges(old, &members).await;
-        story.finish_by_retries(old, new, &members).await;
-        story.finish_by_worker(new, &members).await;
-        story.pass_a_period(new).await;
+        club.kill_after_the_charges(old, &members).await;
+        club.finish_by_retries(old, new, &members).await;
+        club.finish_by_worker(new, &members).await;
+        club.pass_a_period(new).await;
     }
     // The successors that the last release has queued run too.
-    story.pass_a_period(Release::BackWithoutName).await;
+    club.pass_a_period(Release::BackWithoutName).await;
 }
 
 /// The members who join before one switch. Each is named for what happens to its request or first renewal.
