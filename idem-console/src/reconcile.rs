@@ -5,34 +5,35 @@ mod causes;
 mod columns;
 mod decided;
 mod excerpt;
+mod findings;
 mod others;
+mod remarks;
 mod results;
 mod reused;
 mod rows;
+mod sort;
 mod template;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use crate::{
     Desk, Refused,
-    batch::{Findings, Proposal, named},
+    batch::Proposal,
     label::label,
     shape::Known,
-    sheet::{Row, Sheet, is_named},
+    sheet::{Sheet, is_named},
 };
 pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
-use reused::{Comparison, FilteredOut};
-use rows::{Said, damage};
-use template::Filled;
+use findings::findings;
+use remarks::{Remarks, spans};
+use reused::Comparison;
+use rows::Said;
+use sort::Sorted;
 
 /// The status of every row of a file that has no column for it.
 const EVERY_ROW: &str = "*";
-/// How many spans of rows a sentence names.
-const SPANS: usize = 200;
-/// How many rows stand beside one decision.
-const SHOWN: usize = 5;
 
 /// What a person says about a file. `None` leaves the choice to the names in its header.
 #[derive(Debug, Default)]
@@ -96,31 +97,8 @@ pub struct Plan {
 /// The rows of each call.
 type Rows<'a> = BTreeMap<Call<'a>, Vec<Said<'a>>>;
 
-/// Is told how many records were compared with the file so far.
+/// A callback that is told how many records were compared with the file so far.
 type Progress<'a> = &'a mut (dyn FnMut(usize) + Send);
-
-/// The rows of a file, by what they are about.
-#[derive(Default)]
-struct Sorted<'a> {
-    said: Rows<'a>,
-    filtered_out: FilteredOut<'a>,
-    /// The rows of calls that are not in doubt.
-    unmatched: Vec<&'a Row>,
-}
-
-/// Remarks, each with the rows that it is about.
-#[derive(Default)]
-struct Remarks(BTreeMap<String, BTreeSet<usize>>);
-
-impl Remarks {
-    fn add(&mut self, remark: impl Into<String>, row: &Row) {
-        self.0.entry(remark.into()).or_default().insert(row.number);
-    }
-
-    fn sentences(self) -> impl Iterator<Item = String> {
-        self.0.into_iter().map(|(remark, rows)| format!("{}: {remark}", spans(&Vec::from_iter(rows))))
-    }
-}
 
 impl Desk {
     /// Matches the rows of a file with the operations in doubt, and writes nothing. `progress` is told how many
@@ -200,23 +178,6 @@ fn absent_effect(chosen: &str, effects: &[String]) -> String {
     }
 }
 
-/// Says why a row that names several calls in doubt decides none of them.
-fn several(
-    row: &Row,
-    matched: &[Call<'_>],
-    calls: &Calls<'_>,
-    columns: &Columns<'_>,
-    reading: &Reading,
-) -> String {
-    let has_id = columns.read(row, reading, true).result().is_some_and(Filled::has_id);
-    let is_only_one = |call: &Call<'_>| {
-        let is_alone = calls.case(*call).is_some_and(|case| case.open().len() == 1);
-        is_alone && matched.iter().filter(|it| it.effect == call.effect).count() == 1
-    };
-    let way_out = if has_id && matched.iter().any(is_only_one) { causes::CHOOSE_AN_EFFECT } else { "" };
-    causes::several_in_doubt(matched, calls, columns) + way_out
-}
-
 /// Returns a warning for each named status that no row has, since a script cannot know the statuses of its next
 /// file. If no row has any of them, or the file has no statuses, the wrong column is read, which is an error.
 fn absent_statuses(columns: &Columns<'_>, reading: &Reading) -> Result<Vec<String>, String> {
@@ -261,87 +222,6 @@ impl Plan {
         })
     }
 
-    fn read<'a>(
-        &mut self,
-        key: usize,
-        columns: &Columns<'a>,
-        reading: &Reading,
-        calls: &'a Calls<'_>,
-        unusable: &mut Remarks,
-    ) -> Sorted<'a> {
-        let Sorted { said: mut rows, mut filtered_out, mut unmatched } = Sorted::default();
-        let mut left_out = Vec::new();
-        for row in columns.rows {
-            let refused = |why: &str| Said::refused(row, why);
-            let matched = calls.named_by(row.cell(key));
-            // If its cells have moved, it holds up each call that any of them names. A footer names none.
-            if !columns.fits(row) || matched.is_empty() && row.cells.len() < columns.header.cells.len() {
-                let why = columns.ragged();
-                let named: Vec<_> = row.cells.iter().flat_map(|cell| calls.named_by(cell)).collect();
-                unmatched.extend(named.is_empty().then_some(row));
-                for call in named {
-                    rows.entry(call).or_default().push(refused(&why));
-                }
-                continue;
-            }
-            let (is_kept, meaning) = (columns.is_kept(row), columns.meaning(row, reading));
-            if is_kept && !matched.is_empty() {
-                self.count(columns.status_of(row), &meaning);
-            }
-            match matched[..] {
-                _ if !is_kept || meaning == Meaning::Ignored => {
-                    self.left_out += 1;
-                    left_out.extend(matched.iter().map(|call| (*call, row, meaning.clone())));
-                }
-                [] => match damage(row.cell(key), calls) {
-                    Some(why) => unusable.add(why, row),
-                    None => unmatched.push(row),
-                },
-                [call] => {
-                    let said = columns.read(row, reading, !calls.is_id(row.cell(key)));
-                    let outdated = calls.case(call).and_then(|case| columns.outdated(&said, case));
-                    let outdated = outdated.filter(|_| !columns.status_of(row).is_empty());
-                    rows.entry(call).or_default().push(outdated.map_or(said, refused));
-                }
-                _ => {
-                    let why = several(row, &matched, calls, columns, reading);
-                    for call in matched {
-                        rows.entry(call).or_default().push(refused(&why));
-                    }
-                }
-            }
-        }
-        // A wrong "not done" moves money twice, so the other rows of such a call must not vanish.
-        for (call, row, meaning) in left_out {
-            if !columns.is_kept(row) {
-                filtered_out.entry(call).or_default().push(row);
-            }
-            let Some(rows) = rows.get_mut(&call).filter(|rows| rows.iter().any(|it| it.says == Ok(None)))
-            else {
-                continue;
-            };
-            if matches!(meaning, Meaning::Happened(_)) && !columns.is_of_another_kind(row) {
-                rows.push(Said::refused(
-                    row,
-                    "the filter leaves it out, but it says that a call happened which another row denies; filter by the kind of call, or settle it by hand",
-                ));
-            } else {
-                let shown = columns.line(row, reading);
-                self.warnings
-                    .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
-            }
-        }
-        Sorted { said: rows, filtered_out, unmatched }
-    }
-
-    fn count(&mut self, status: String, meaning: &Meaning) {
-        match self.statuses.iter_mut().find(|(known, ..)| *known == status) {
-            Some((_, rows, _)) => *rows += 1,
-            None if status.is_empty() || status.contains(char::REPLACEMENT_CHARACTER) => {}
-            None => self.statuses.push((status, 1, meaning.clone())),
-        }
-    }
-
     /// Counts the decided calls by their meaning.
     pub fn totals(&self) -> String {
         let calls: usize = self.proposals.iter().map(|it| it.case.open().len()).sum();
@@ -352,75 +232,5 @@ impl Plan {
             rows => format!(" {rows} rows are left out."),
         };
         format!("Of the decided calls, {happened} happened and {} did not.{left_out}", calls - happened)
-    }
-}
-
-/// The findings of each operation whose rows can all be used and agree.
-fn findings(
-    calls: &Calls<'_>,
-    said: &Rows<'_>,
-    columns: &Columns<'_>,
-    reading: &Reading,
-    problems: &mut Vec<String>,
-) -> Vec<Findings> {
-    let (said, mut all): (Vec<_>, _) = (said.iter().collect(), Vec::new());
-    for effects in said.chunk_by(|(one, _), (other, _)| one.case == other.case) {
-        let Some(case) = effects.first().and_then(|(call, _)| calls.case(**call)) else { continue };
-        let rows = || effects.iter().flat_map(|(_, rows)| rows.iter());
-        let mut numbers: Vec<_> = rows().map(|it| it.row.number).collect();
-        numbers.sort_unstable();
-        let (source, mut findings) = (spans(&numbers), Vec::new());
-        let mut problem = |why: &str| problems.push(format!("{}: {why}", named(case, &source)));
-        // Each of its rows is named already.
-        if rows().all(|it| it.says.is_err()) {
-            continue;
-        }
-        if calls.chosen_effect().is_some() && case.open().len() > 1 {
-            let open = causes::listed(case.open().iter().map(|it| label(it)).collect());
-            let keys = if rows().any(|it| it.is_by_reference) { "use provider keys and " } else { "" };
-            problem(&format!(
-                "each of {open} needs a finding, and only the chosen effect is decided; {keys}choose no effect, or use the console's list"
-            ));
-            continue;
-        }
-        for (call, rows) in effects {
-            let results: BTreeSet<_> = rows.iter().map(|it| it.result().map(|it| &it.result)).collect();
-            let effect = label(call.effect);
-            match results.first() {
-                _ if rows.iter().any(|it| it.says.is_err()) => problem("one of its rows cannot be used"),
-                Some(result) if results.len() == 1 => {
-                    findings.push((call.effect.to_owned(), result.cloned()));
-                }
-                Some(None) if results.len() == 2 => problem(&format!(
-                    "one row says that {effect} happened, and another that it did not; ignore the status of an earlier try"
-                )),
-                Some(_) | None => {
-                    problem(&format!(
-                        "the rows differ about {effect}, which may have been done twice; ask the provider, and settle it by hand"
-                    ));
-                }
-            }
-        }
-        if findings.len() == effects.len() {
-            let lines = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
-            let excerpts = rows().take(SHOWN).map(|it| columns.excerpt(it.row)).collect();
-            all.push(Findings { case: case.clone(), effects: findings, source, cells: lines, excerpts });
-        }
-    }
-    all
-}
-
-/// Names sorted rows, such as `rows 2 to 40, 44`.
-fn spans(rows: &[usize]) -> String {
-    let all: Vec<_> = rows.chunk_by(|one, next| *next <= one + 1).collect();
-    let span = |span: &&[usize]| match span {
-        [first, .., last] if first != last => format!("{first} to {last}"),
-        _ => span.first().map(ToString::to_string).unwrap_or_default(),
-    };
-    let named = all.iter().take(SPANS).map(span).collect::<Vec<_>>().join(", ");
-    match (rows.len(), all.iter().skip(SPANS).map(|span| span.len()).sum::<usize>()) {
-        (1, _) => format!("row {named}"),
-        (_, 0) => format!("rows {named}"),
-        (_, more) => format!("rows {named} and {more} later ones"),
     }
 }
