@@ -7,7 +7,7 @@ use idem_core::{
 };
 use serde_json::{Value, json};
 
-use crate::{Output, arguments::Database, open, progress::Progress, refusal, sqlite, table::table};
+use crate::{Output, arguments::Database, exit, open, progress::Progress, refusal, sqlite, table::table};
 
 pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -> Output {
     if database.demo {
@@ -30,13 +30,16 @@ pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -
             let table = format!("{:?}", it.table).to_lowercase();
             json!({ "table": table, "rows": it.rows, "added": it.added, "only_in_target": it.only_in_target })
         });
-        return Ok((format!("{}\n", tables.collect::<Value>()), 0));
+        return Ok((format!("{}\n", tables.collect::<Value>()), exit::DONE));
     }
     let rows = copied.iter().map(|it| {
         [it.table.name().to_owned(), it.rows.to_string(), it.added.to_string(), it.only_in_target.to_string()]
     });
     let counts = table(["TABLE", "IN THE SOURCE", "ADDED", "ONLY IN THE TARGET"], rows);
-    Ok((format!("{counts}Compared: {to} has every row of {from}. Your own tables were not copied.\n"), 0))
+    Ok((
+        format!("{counts}Compared: {to} has every row of {from}. Your own tables were not copied.\n"),
+        exit::DONE,
+    ))
 }
 
 /// Opens one side. `--schema` and `--table` are about Postgres.

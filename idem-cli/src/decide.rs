@@ -8,7 +8,7 @@ use idem_core::admin::Notes;
 use crate::{
     Output,
     arguments::{Answer, Decision, Settle},
-    confirm, input,
+    confirm, exit, input,
 };
 
 pub(crate) async fn settle(desk: &Desk, case: &Case, arguments: Settle) -> Output {
@@ -61,11 +61,11 @@ async fn decide(desk: &Desk, case: &Case, ruling: &Ruling, decision: &Decision) 
         write!(words, "\nWarning: {warning}.")?;
     }
     if decision.ask.dry_run {
-        return Ok((format!("{words}\nNothing was written.\n"), 0));
+        return Ok((format!("{words}\nNothing was written.\n"), exit::DONE));
     }
     if !confirm(&format!("{words}\nReason: {}\nDecide this?", decision.why), decision.ask.yes)? {
-        return Ok(("Nothing was written.\n".to_owned(), 3));
+        return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
     desk.decide(case, ruling, &signed).await?;
-    Ok((format!("{words}\nDecided.\n"), 0))
+    Ok((format!("{words}\nDecided.\n"), exit::DONE))
 }

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::{
     Output,
     arguments::{Ask, Database},
-    confirm,
+    confirm, exit,
     look::counted,
     open,
 };
@@ -31,11 +31,12 @@ pub(crate) async fn run(database: &Database, account: &str, ask: &Ask, json: boo
     let mut erased = store.erase_scope(&scope, true).await?;
     if !ask.dry_run {
         if !confirm(&format!("{place}: Erase {} for good?", counts(&erased)), ask.yes)? {
-            return Ok(("Nothing was written.\n".to_owned(), 3));
+            return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
         }
         erased = store.erase_scope(&scope, false).await?;
     }
-    let code = if !ask.dry_run && erased.open + erased.unpublished > 0 { 5 } else { 0 };
+    let code =
+        if !ask.dry_run && erased.open + erased.unpublished > 0 { exit::NEEDS_PERSON } else { exit::DONE };
     if !json {
         return Ok((report(&place, &erased, ask.dry_run)?, code));
     }

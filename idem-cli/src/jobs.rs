@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::{
     Output,
     arguments::Jobs,
-    confirm,
+    confirm, exit,
     look::{counted, json_lines, none, table_of_jobs},
     outbox, refusal,
     table::{line, table},
@@ -45,7 +45,7 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
         }));
     }
     if counts.counts.is_empty() && lines.is_empty() {
-        return Ok(("No queued job is scheduled, waiting, failing or dead.\n".to_owned(), 0));
+        return Ok(("No queued job is scheduled, waiting, failing or dead.\n".to_owned(), exit::DONE));
     }
     let rows = counts.counts.iter().map(|it| {
         let [scheduled, waiting, failing, dead] =
@@ -63,7 +63,7 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
     if let Some(cursor) = next {
         writeln!(text, "For further ones, add --cursor {cursor}")?;
     }
-    Ok((text, 0))
+    Ok((text, exit::DONE))
 }
 
 /// Describes queued jobs. `idem` is the start of each suggested command.
@@ -106,12 +106,12 @@ async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs
     } else if confirm(&format!("{words}\n{}", line(&plan.question())), ask.yes)? {
         plan.apply(desk).await
     } else {
-        return Ok(("Nothing was written.\n".to_owned(), 3));
+        return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     };
     let code = match plan.problems.first() {
         Some(problem) if changed.is_empty() && arguments.job.is_some() => return Err(refusal(problem)),
-        Some(_) => 5,
-        None => 0,
+        Some(_) => exit::NEEDS_PERSON,
+        None => exit::DONE,
     };
     if json {
         let report = json!({ "dry_run": ask.dry_run, "words": plan.words(), "changed": changed, "problems": plan.problems });

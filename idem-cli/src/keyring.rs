@@ -12,7 +12,7 @@ use idem_core::{
     error::Invalid,
 };
 
-use crate::{arguments::Database, refusal, table::table};
+use crate::{arguments::Database, exit, refusal, table::table};
 
 pub(crate) const NEEDED: &str =
     "Give that key with --keyring or IDEM_KEYRING. If the keyring has it already, the value is damaged.";
@@ -35,18 +35,19 @@ pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (Stri
     {
         let newest = store.list_records(&Filter::default()).await.unwrap_or_default().records;
         if newest.iter().any(|record| !record.sealed().is_empty()) || seems_encrypted(store).await {
-            return (format!("\n{name} is empty, but this database has encrypted content.\n"), 1);
+            return (format!("\n{name} is empty, but this database has encrypted content.\n"), exit::FAILED);
         }
-        return (String::new(), 0);
+        return (String::new(), exit::DONE);
     }
     // Reading every row would make the check slow for a service without encryption.
     if keyring.is_none() && !seems_encrypted(store).await {
-        return (String::new(), 0);
+        return (String::new(), exit::DONE);
     }
     let used = match usage(store).await {
         Ok(used) => used,
         Err(error) => {
-            return (format!("The keys in use could not be listed: {error}\n"), keyring.is_some().into());
+            let code = if keyring.is_some() { exit::FAILED } else { exit::DONE };
+            return (format!("The keys in use could not be listed: {error}\n"), code);
         }
     };
     let ids = keyring.as_ref().map(Keyring::key_ids).unwrap_or_default();
@@ -71,9 +72,12 @@ pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (Stri
     let rows = rows.chain(unused.map(|id| row(Some(id), [0; 3])));
     let listed = table(["ENCRYPTION KEY", "RECORDS", "OPEN", "MESSAGES", "IN THE KEYRING"], rows);
     if used.iter().any(|it| is_refused(it.key_id.as_ref())) {
-        return (format!("\n{listed}\nA service with this keyring could not open all that is stored.\n"), 1);
+        return (
+            format!("\n{listed}\nA service with this keyring could not open all that is stored.\n"),
+            exit::FAILED,
+        );
     }
-    (format!("\n{listed}"), 0)
+    (format!("\n{listed}"), exit::DONE)
 }
 
 /// Refuses to write a decision in a form that no stored content has, since the service may not be able to read it.

@@ -12,6 +12,7 @@ use serde_json::json;
 use crate::{
     Output,
     arguments::List,
+    exit,
     look::{json_lines, none},
     table::table,
 };
@@ -24,12 +25,14 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
     query.check()?;
     let (mut lines, mut next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
     if lines.is_empty() && !query.route.is_empty() && !query.route.contains(" /") {
-        query.route.insert_str(0, "idem:job ");
+        query.route.insert_str(0, Scope::JOB_PREFIX);
         (lines, next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
     }
     // The scope of a job is its name, after this prefix.
-    let of_job =
-        query.scope.as_ref().and_then(|scope| Scope::new(format!("idem:job {}", scope.as_str())).ok());
+    let of_job = query
+        .scope
+        .as_ref()
+        .and_then(|scope| Scope::new(format!("{}{}", Scope::JOB_PREFIX, scope.as_str())).ok());
     if lines.is_empty() && of_job.is_some() {
         query.scope = of_job;
         (lines, next) = desk.list(&query, list.limit as usize, Duration::MAX).await?;
@@ -42,7 +45,7 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
         return Ok((
             "No operation matches. A route has its method and its pattern, such as `POST /orders/{id}`, and a job its name. Ended \
              operations are deleted after their retention. One that has recorded no effect, step or value keeps no route.\n".to_owned(),
-            0,
+            exit::DONE,
         ));
     }
     let rows = lines.into_iter().map(|Line { summary, reference, words, .. }| {
@@ -57,5 +60,5 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
         ]
     });
     let more = next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
-    Ok((table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows) + &more, 0))
+    Ok((table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows) + &more, exit::DONE))
 }

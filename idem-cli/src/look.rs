@@ -6,12 +6,12 @@ use idem_console::{
     __command::{JobLine, Query},
     Backlog, Case, Condition, Desk, Listed, Waiting, utc,
 };
-use idem_core::admin::Notes;
+use idem_core::{Scope, admin::Notes};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::{
-    Output, input,
+    Output, exit, input,
     table::{line, table},
 };
 
@@ -20,7 +20,7 @@ const WHOLE_REFERENCE: &str =
 
 /// Prints JSON.
 pub(crate) fn json_lines(value: &impl Serialize) -> Output {
-    Ok((serde_json::to_string_pretty(value)? + "\n", 0))
+    Ok((serde_json::to_string_pretty(value)? + "\n", exit::DONE))
 }
 
 /// A time span for a table.
@@ -53,7 +53,11 @@ pub(crate) async fn overview(
         Some(most) => JobLine::is_any_overdue(desk, most).await?,
         None => false,
     };
-    let code = if check && (needs_person || has_late_job || abandoned.iter().any(is_late)) { 5 } else { 0 };
+    let code = if check && (needs_person || has_late_job || abandoned.iter().any(is_late)) {
+        exit::NEEDS_PERSON
+    } else {
+        exit::DONE
+    };
     let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
     // The count does not change the exit code, and its search is most of the work.
     let retries = if check && !json { None } else { count_retries(desk).await };
@@ -135,7 +139,7 @@ async fn count_retries(desk: &Desk) -> Option<(usize, Option<String>)> {
 }
 
 fn is_job(waiting: &Waiting) -> bool {
-    waiting.route.as_ref().is_some_and(|route| route.starts_with("idem:job "))
+    waiting.route.as_ref().is_some_and(|route| route.starts_with(Scope::JOB_PREFIX))
 }
 
 pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
@@ -148,7 +152,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
         return json_lines(&listed);
     }
     if listed.is_empty() {
-        return Ok(("No operation waits for a decision.\n".to_owned(), 0));
+        return Ok(("No operation waits for a decision.\n".to_owned(), exit::DONE));
     }
     let rows = listed.into_iter().map(|listed| {
         let age = none(listed.age_seconds.map(ago));
@@ -184,7 +188,7 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
             ["NAME", "ROUTE", "FIRST OPEN EFFECT", "LAST RUN", "AGE", "DECIDE", "REFERENCE", "LAST FAILURE"],
             rows,
         ),
-        0,
+        exit::DONE,
     ))
 }
 
@@ -198,7 +202,10 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
         let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\
                     Their references, provider keys, results and responses are searched only in the 300,000 newest records.\n\
                     Encrypted ones are searched only with their keyring.\n";
-        return Ok((if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}{queued}") }, 4));
+        return Ok((
+            if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}{queued}") },
+            exit::NOT_FOUND,
+        ));
     }
     if json {
         return json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>());
@@ -219,7 +226,7 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
     });
     let note =
         if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
-    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note + &queued, 0))
+    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note + &queued, exit::DONE))
 }
 
 pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
@@ -268,7 +275,7 @@ pub(crate) async fn log(desk: &Desk, json: bool) -> Output {
         return json_lines(&log.iter().map(entry).collect::<Vec<_>>());
     }
     if log.is_empty() {
-        return Ok(("No decisions.\n".to_owned(), 0));
+        return Ok(("No decisions.\n".to_owned(), exit::DONE));
     }
     let rows = log.into_iter().map(|(name, it)| {
         [
@@ -279,5 +286,5 @@ pub(crate) async fn log(desk: &Desk, json: bool) -> Output {
             it.decided.reason().to_owned(),
         ]
     });
-    Ok((table(["TIME", "NAME", "DECISION", "BY", "WHY"], rows), 0))
+    Ok((table(["TIME", "NAME", "DECISION", "BY", "WHY"], rows), exit::DONE))
 }

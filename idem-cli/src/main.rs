@@ -6,6 +6,7 @@ mod arguments;
 mod copy;
 mod decide;
 mod erase;
+mod exit;
 mod input;
 mod jobs;
 mod keyring;
@@ -94,10 +95,10 @@ fn main() -> ExitCode {
             // There is no other place to report to.
             let _ = writeln!(io::stderr(), "idem: {}", printable(&tables::with_remedy(&text)));
             match error.downcast_ref() {
-                Some(Refused::Decision(_)) => 3,
-                Some(Refused::NotFound(_)) => 4,
-                None if error.is::<Invalid>() => 2,
-                Some(Refused::Store(_) | Refused::Unknown(_)) | None => 1,
+                Some(Refused::Decision(_)) => exit::REFUSED,
+                Some(Refused::NotFound(_)) => exit::NOT_FOUND,
+                None if error.is::<Invalid>() => exit::WRONG_ARGUMENTS,
+                Some(Refused::Store(_) | Refused::Unknown(_)) | None => exit::FAILED,
             }
             .into()
         }
@@ -199,12 +200,14 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Copy { from, to }) => copy::run(&database, &from, &to, json).await,
         Some(Command::Conformance { distribute }) => trial::conformance(&database, distribute).await,
         Some(Command::Bench(bench)) => trial::bench(&database, bench, json).await,
-        Some(Command::Alerts { dashboard: true }) => Ok((include_str!("dashboard.json").to_owned(), 0)),
-        Some(Command::Alerts { dashboard: false }) => Ok((include_str!("alerts.yml").to_owned(), 0)),
+        Some(Command::Alerts { dashboard: true }) => {
+            Ok((include_str!("dashboard.json").to_owned(), exit::DONE))
+        }
+        Some(Command::Alerts { dashboard: false }) => Ok((include_str!("alerts.yml").to_owned(), exit::DONE)),
         Some(Command::Completions { shell }) => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Arguments::command(), "idem", &mut script);
-            Ok((String::from_utf8(script)?, 0))
+            Ok((String::from_utf8(script)?, exit::DONE))
         }
     }
 }

@@ -6,7 +6,7 @@ use idem_core::admin::Decided;
 use crate::{
     Output,
     arguments::{Database, Order},
-    confirm, erase,
+    confirm, erase, exit,
     look::json_lines,
     shell,
     show::ending_of_job,
@@ -27,13 +27,13 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
     if let Some(question) = orders.question().filter(|_| !decision.ask.dry_run)
         && !confirm(&format!("{words}\nReason: {}\n{question}", decision.why), decision.ask.yes)?
     {
-        return Ok(("Nothing was written.\n".to_owned(), 3));
+        return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
     let given = orders.give(desk, &decided, decision.ask.dry_run).await;
     let code = match given.problems.first() {
         Some(problem) if scope.is_none() => return Err(problem.clone().into()),
-        _ if given.is_partial() => 5,
-        _ => 0,
+        _ if given.is_partial() => exit::NEEDS_PERSON,
+        _ => exit::DONE,
     };
     if json {
         return Ok((json_lines(&given)?.0, code));

@@ -8,7 +8,7 @@ use idem_console::{
 use crate::{
     Output,
     arguments::{Action, Which},
-    confirm,
+    confirm, exit,
     look::{counted, json_lines},
     table::table,
 };
@@ -23,9 +23,9 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
             return json_lines(&groups);
         }
         if groups.is_empty() {
-            return Ok(("No dead letters.\n".to_owned(), 0));
+            return Ok(("No dead letters.\n".to_owned(), exit::DONE));
         }
-        return Ok((table_of(&groups), 0));
+        return Ok((table_of(&groups), exit::DONE));
     };
     let is_retry = matches!(action, Action::Retry);
     let (mut text, code) = act(desk, action, groups, which).await?;
@@ -55,10 +55,10 @@ async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Whic
         format!("{warning}{place}: {verb} {}?", counted(ids.len() as u64, "dead letter", "dead letters"));
     if ids.is_empty() || which.ask.dry_run {
         let matching = counted(ids.len() as u64, "dead letter matches", "dead letters match");
-        return Ok((format!("{warning}{place}: {matching}. Nothing was written.\n"), 0));
+        return Ok((format!("{warning}{place}: {matching}. Nothing was written.\n"), exit::DONE));
     }
     if !confirm(&question, which.ask.yes)? {
-        return Ok(("Nothing was written.\n".to_owned(), 3));
+        return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
     let changed = match action {
         Action::Retry => desk.retry(&ids).await?,
@@ -70,7 +70,7 @@ async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Whic
             if which.ask.yes { &*warning } else { "" },
             counted(changed, "message", "messages")
         ),
-        0,
+        exit::DONE,
     ))
 }
 

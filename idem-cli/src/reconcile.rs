@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::{
     Output,
     arguments::Reconcile,
-    confirm, input,
+    confirm, exit, input,
     look::{counted, json_lines, none},
     progress::Progress,
     shell::quote,
@@ -61,9 +61,9 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         text.push_str("Nothing was written.\n");
     }
     let code = match if ask.dry_run { all } else { written } {
-        0 => 3,
-        decided if decided < plan.doubts || !plan.problems.is_empty() => 5,
-        _ => 0,
+        0 => exit::REFUSED,
+        decided if decided < plan.doubts || !plan.problems.is_empty() => exit::NEEDS_PERSON,
+        _ => exit::DONE,
     };
     if !json {
         return Ok((text, code));

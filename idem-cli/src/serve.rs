@@ -14,7 +14,7 @@ use idem_core::error::Invalid;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
-use crate::{Output, say};
+use crate::{Output, exit, say};
 
 /// Serves the pages until the process ends. Only a browser that has opened the printed address gets in.
 pub(crate) async fn console(desk: Desk, listen: SocketAddr, by: Option<String>) -> Output {
@@ -44,5 +44,5 @@ pub(crate) async fn console(desk: Desk, listen: SocketAddr, by: Option<String>) 
     };
     let app = Router::new().route("/enter/{token}", get(enter)).merge(console.router());
     axum::serve(listener, app).await?;
-    Ok((String::new(), 0))
+    Ok((String::new(), exit::DONE))
 }

@@ -7,7 +7,7 @@ use idem_console::{__command::JobLine, Case, Choice, Condition, Desk, Details, N
 use crate::{
     Output,
     arguments::Show,
-    jobs, keyring,
+    exit, jobs, keyring,
     look::{json_lines, none},
     shell::{blank, quote},
     table::{line, table},
@@ -50,7 +50,7 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
         next_step(&mut steps, &case, &report, idem, &seen)?;
     }
     history(&mut text, report.details, case.is_job())?;
-    Ok((text + &steps, 0))
+    Ok((text + &steps, exit::DONE))
 }
 
 /// A queued job has a record only while it runs, and once it has done something.
@@ -58,7 +58,7 @@ async fn queued(desk: &Desk, idem: &str, text: String, reveal: bool, json: bool)
     match &*JobLine::find(desk, &text, reveal).await? {
         [] => Err(Refused::NotFound(text).into()),
         lines if json => json_lines(&serde_json::json!({ "jobs": lines })),
-        lines => Ok((jobs::describe(lines, idem)?, 0)),
+        lines => Ok((jobs::describe(lines, idem)?, exit::DONE)),
     }
 }
 

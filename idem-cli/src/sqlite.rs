@@ -10,7 +10,7 @@ use idem_core::{BoxError, error::Invalid};
 use idem_sqlite::{Settings, SqliteStore};
 use sqlx::{ConnectOptions as _, SqliteConnection, sqlite::SqliteConnectOptions};
 
-use crate::{Output, arguments::Database, keyring, tables};
+use crate::{Output, arguments::Database, exit, keyring, tables};
 
 /// Returns whether the arguments name a SQLite file.
 pub(crate) fn is_chosen(database: &Database) -> bool {
@@ -81,7 +81,7 @@ pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bo
     let url = url(database)?;
     if !print {
         SqliteStore::connect(url).await?.migrate().await?;
-        return Ok(("The tables are up to date.\n".to_owned(), 0));
+        return Ok(("The tables are up to date.\n".to_owned(), exit::DONE));
     }
     let is_new = !url.parse::<SqliteConnectOptions>()?.get_filename().exists()
         && !url.split(['?', '&']).any(|parameter| parameter == "mode=rw");
@@ -94,7 +94,7 @@ pub(crate) async fn migrate(database: &Database, print: bool, no_transaction: bo
     } else {
         SqliteStore::connect(url).await?.migration().await?
     };
-    Ok((tables::printed(&sql, no_transaction), 0))
+    Ok((tables::printed(&sql, no_transaction), exit::DONE))
 }
 
 /// The copy gets its name when it is whole and on the disk. Only its owner can read it.
@@ -127,5 +127,5 @@ pub(crate) async fn backup(database: &Database, to: &Path) -> Output {
     if cfg!(unix) {
         File::open(folder)?.sync_all()?;
     }
-    Ok((format!("The backup is in {}.\n", to.display()), 0))
+    Ok((format!("The backup is in {}.\n", to.display()), exit::DONE))
 }

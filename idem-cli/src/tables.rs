@@ -4,7 +4,7 @@ use humantime::Duration;
 use idem_core::{admin::Admin, encryption::Keyring, error::StoreError, store::MAX_SPAN};
 use idem_postgres::{Distribution, PostgresStore, Replication, Settings, Warning};
 
-use crate::{Output, arguments::Database, connect, keyring};
+use crate::{Output, arguments::Database, connect, exit, keyring};
 
 /// How many rows one statement deletes.
 const SWEPT: u32 = 1000;
@@ -128,7 +128,7 @@ pub(crate) async fn migrate(
             Some(by) => store.distribution_sql(by).await?,
             None => store.migration().await?,
         };
-        return Ok((printed(&sql, no_transaction), 0));
+        return Ok((printed(&sql, no_transaction), exit::DONE));
     }
     match distribute {
         Some(by) => store.distribute(by).await?,
@@ -148,7 +148,7 @@ pub(crate) async fn migrate(
     {
         text = format!("{text}warning: check fails for this role: {}\n", with_remedy(&error.to_string()));
     }
-    Ok((text, 0))
+    Ok((text, exit::DONE))
 }
 
 pub(crate) fn printed(sql: &str, no_transaction: bool) -> String {
@@ -165,9 +165,9 @@ pub(crate) async fn sweep(
     if let Some(span) = keep_decisions {
         swept += in_batches(async || store.sweep_decisions(MAX_SPAN.min(*span), SWEPT).await).await?;
     }
-    let Some(span) = keep_answers else { return Ok((format!("{swept} rows deleted.\n"), 0)) };
+    let Some(span) = keep_answers else { return Ok((format!("{swept} rows deleted.\n"), exit::DONE)) };
     let dropped = in_batches(async || store.drop_answers(MAX_SPAN.min(*span), SWEPT).await).await?;
-    Ok((format!("{swept} rows deleted, and {dropped} responses dropped.\n"), 0))
+    Ok((format!("{swept} rows deleted, and {dropped} responses dropped.\n"), exit::DONE))
 }
 
 async fn in_batches(batch: impl AsyncFn() -> Result<u64, StoreError>) -> Result<u64, StoreError> {

@@ -19,7 +19,7 @@ use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
 use tokio::signal;
 use uuid::Uuid;
 
-use crate::{Output, arguments::Database, only_postgres, reach};
+use crate::{Output, arguments::Database, exit, only_postgres, reach};
 pub(crate) use bench::bench;
 pub(crate) use conformance::conformance;
 use postgres::Schema;
@@ -92,7 +92,7 @@ async fn in_scratch(
     for scratch in scratches {
         if let Err(left) = scratch.remove().await {
             drop(writeln!(io::stderr(), "idem: {}", crate::printable(&left)));
-            output = output.map(|(text, _)| (text, 1));
+            output = output.map(|(text, _)| (text, exit::FAILED));
         }
     }
     output

@@ -4,7 +4,7 @@ use std::mem::discriminant;
 use std::time::{Duration, SystemTime};
 
 use idem_core::{
-    KeyStatus,
+    KeyStatus, Scope,
     admin::{Doubt, Notes, Recorded, Stuck},
     engine::ProviderKey,
     store::{Record, State, state::status},
@@ -137,7 +137,7 @@ impl Case {
     /// Whether it is a job. Not a stable interface.
     #[doc(hidden)]
     pub fn is_job(&self) -> bool {
-        self.record.id.scope().as_str().starts_with("idem:job ")
+        self.record.id.scope().as_str().starts_with(Scope::JOB_PREFIX)
     }
 
     /// A relay tries a job again that has failed and left nothing open. Returns nothing, or a sentence after a full stop.

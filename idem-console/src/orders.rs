@@ -65,14 +65,14 @@ impl Orders {
     /// # Errors
     /// `Store`.
     pub async fn for_account(desk: &Desk, scope: Scope, stop: bool) -> Result<Self, Refused> {
-        let job = Scope::new(format!("idem:job {}", scope.as_str()));
+        let job = Scope::new(format!("{}{}", Scope::JOB_PREFIX, scope.as_str()));
         let (mut orders, scope) = match (Self::for_scope(desk, scope.clone(), stop).await?, job) {
-            (it, Ok(job)) if it.open.is_empty() && !scope.as_str().starts_with("idem:job ") => {
+            (it, Ok(job)) if it.open.is_empty() && !scope.as_str().starts_with(Scope::JOB_PREFIX) => {
                 (Self::for_scope(desk, job.clone(), stop).await?, job)
             }
             (orders, _) => (orders, scope),
         };
-        if let Some(name) = scope.as_str().strip_prefix("idem:job ").filter(|_| stop) {
+        if let Some(name) = scope.as_str().strip_prefix(Scope::JOB_PREFIX).filter(|_| stop) {
             // The count must not keep anybody from stopping.
             let counted = desk.count_other_jobs(name, &orders.open).await;
             orders.waiting_jobs = counted.unwrap_or_else(|error| {

@@ -16,6 +16,7 @@ use super::{Scratch, in_scratch, postgres::Trial};
 use crate::{
     Output,
     arguments::{Bench, Database},
+    exit,
 };
 
 pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> Output {
@@ -51,9 +52,9 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
             && let Err(error) = fs::write(path, report.svg())
         {
             show(&format!("idem: cannot write the chart: {error}"));
-            return Ok((text, 1));
+            return Ok((text, exit::FAILED));
         }
-        Ok((text, 0))
+        Ok((text, exit::DONE))
     })
     .await
 }

@@ -69,7 +69,7 @@ impl Seen {
 
 /// Returns the name of the job that has this scope or stored route.
 pub(super) fn job_name(scope: &str) -> Option<&str> {
-    scope.strip_prefix("idem:job ")
+    scope.strip_prefix(idem_core::Scope::JOB_PREFIX)
 }
 
 /// A call that was carried out.

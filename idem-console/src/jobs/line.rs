@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
+use idem_core::{KeyId, Scope, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
 use serde::Serialize;
 
 use crate::{
@@ -92,7 +92,7 @@ impl JobLine {
         let (name, cause) = error.map(split_name).unzip();
         let content = message.job();
         let record = content.as_ref().ok().map(|(id, _)| id.clone());
-        let job = record.as_ref().and_then(|id| id.scope().as_str().strip_prefix("idem:job "));
+        let job = record.as_ref().and_then(|id| id.scope().as_str().strip_prefix(Scope::JOB_PREFIX));
         let revealed = content.as_ref().ok().filter(|_| reveal);
         let next_try = message.due_at.max(message.created_at);
         Self {

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::{
-    KeyId,
+    KeyId, Scope,
     error::Invalid,
     values::keyring::{Keyring, MAGIC, OVERHEAD, SealedValue, Unopened},
 };
@@ -14,7 +14,7 @@ use crate::{
 pub(crate) const SEALED: &str = "idem:sealed ";
 /// Precedes the name of a job in its scope and its route, so that no account and no HTTP route can be
 /// mistaken for a job.
-pub(crate) const JOB: &str = "idem:job ";
+pub(crate) const JOB: &str = Scope::JOB_PREFIX;
 /// The default retention of a job, which is the same as in the recommended settings of a route.
 pub(crate) const JOB_RETENTION: std::time::Duration = std::time::Duration::from_hours(30 * 24);
 const FIELD: &str = "request";

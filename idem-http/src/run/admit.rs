@@ -44,7 +44,7 @@ impl Settings {
     pub(crate) fn scope_of(&self, parts: &request::Parts) -> Result<Scope, Rejection> {
         match (self.scope)(parts) {
             None => Err(Rejection::Misconfigured(self.no_scope.clone().map_or(NO_SCOPE.into(), Into::into))),
-            Some(scope) if scope.as_str().starts_with("idem:job ") => {
+            Some(scope) if scope.as_str().starts_with(Scope::JOB_PREFIX) => {
                 Err(Rejection::Misconfigured(OF_JOB.into()))
             }
             Some(scope) => Ok(scope),
