@@ -12,6 +12,7 @@ pub(crate) mod operation_tx;
 mod search;
 pub(crate) mod step;
 mod transaction;
+pub(crate) mod write_set;
 
 use std::time::Duration;
 

@@ -31,7 +31,7 @@ mod store;
 
 pub use idem_core::outbox::{MemoryPublisher, Message, MessageId, Outgoing, Publisher, Relay};
 pub use inbox::Inbox;
-pub use keys::{operation_tx::OperationTx, step::StepTx};
+pub use keys::{operation_tx::OperationTx, step::StepTx, write_set::WriteSet};
 pub use outbox::Outbox;
 pub use settings::Settings;
 pub use store::SqliteStore;

@@ -3,7 +3,9 @@
 pub(crate) mod call;
 pub(crate) mod group;
 pub(crate) mod leases;
+pub(crate) mod messages;
 pub(crate) mod row;
+pub(crate) mod writes;
 
 use std::{
     collections::{BTreeSet, HashMap},

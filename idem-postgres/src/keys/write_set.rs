@@ -126,6 +126,18 @@ impl WriteSet {
         Ok(completed)
     }
 
+    /// Commits with the result of a [job](idem_core::Job), and returns it for the job's work to return.
+    ///
+    /// # Errors
+    /// Those of [`complete`](Self::complete). `Invalid` if the result does not serialise.
+    ///
+    /// # Cancel safety
+    /// As for [`complete`](Self::complete).
+    pub async fn finish<O: serde::Serialize + Send>(self, result: O) -> Result<O, Error> {
+        let response = StoredResponse::json(200, &result)?;
+        self.complete(response).await.map(|_| result)
+    }
+
     fn push<'q>(mut self, mut query: impl Execute<'q, Postgres>, needs_one_row: bool) -> Self {
         let (arguments, is_persistent, sql) = (query.take_arguments(), query.persistent(), query.sql());
         let invalid = |why| refusal(StoreErrorKind::Invalid, self.statements.len(), why);

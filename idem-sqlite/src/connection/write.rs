@@ -68,7 +68,7 @@ struct Opening<'a> {
 /// The process's writing connection, with the state that outlasts a transaction.
 pub(crate) struct Writer {
     /// The connection between two transactions. It is `None` after a transaction that did not end cleanly,
-    /// which was rolled back by closing its connection.
+    /// which was rolled back by closing its connection, and after [`Write::close_at_end`].
     idle: Option<Connection>,
     pub(super) reading: Reading,
     busy_since: Instant,
@@ -94,6 +94,7 @@ impl Default for Writer {
 struct Connection {
     sqlite: SqliteConnection,
     hooks: Arc<Hooks>,
+    is_reusable: bool,
 }
 
 /// The flags of SQLite's commit and rollback hooks, with which the store vetoes commits. Some errors make
@@ -230,7 +231,7 @@ impl Database {
         });
         handle.set_rollback_hook(move || at_rollback.has_rolled_back.store(true, Ordering::Release));
         drop(handle);
-        Ok(Connection { sqlite, hooks })
+        Ok(Connection { sqlite, hooks, is_reusable: true })
     }
 }
 
@@ -260,6 +261,11 @@ impl Write {
     /// Whether an error or the handler has ended the transaction.
     pub(crate) fn has_rolled_back(&self) -> bool {
         self.connection.hooks.has_rolled_back.load(Ordering::Acquire)
+    }
+
+    /// Closes the connection after this transaction, so that the next one gets a new connection.
+    pub(crate) fn close_at_end(&mut self) {
+        self.connection.is_reusable = false;
     }
 
     pub(crate) async fn commit(self, database: &Database) -> Result<(), Failure> {
@@ -327,7 +333,7 @@ impl Write {
     }
 
     fn release(mut self) {
-        self.writer.idle = Some(self.connection);
+        self.writer.idle = Some(self.connection).filter(|connection| connection.is_reusable);
         self.writer.ended_at = Instant::now();
         let held = self.writer.began_at.elapsed();
         self.writer.fairness.note_busy(held);

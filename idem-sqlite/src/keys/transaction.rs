@@ -21,11 +21,10 @@ use crate::{
         pools::ReservationGuard,
         write::{FirstRows, Write},
     },
-    outbox,
     records::{
         Records,
         call::{Call, owned},
-        first_read,
+        first_read, messages,
     },
 };
 
@@ -78,7 +77,7 @@ impl HandlerTx {
     pub(super) async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
         self.has_job |= message.is_job();
         let ((id, message), now) = (self.messages.for_outbox(message), self.write.time());
-        outbox::insert(&mut self.write, id, Some(self.messages.operation()), &message, now).await?;
+        messages::insert(&mut self.write, id, Some(self.messages.operation()), &message, now).await?;
         Ok(id)
     }
 

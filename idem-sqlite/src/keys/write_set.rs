@@ -1,0 +1,187 @@
+//! A completion whose statements are known in advance, so that the store can run them, and run them again.
+//!
+//! `Patience` decides how long a run keeps trying to begin its transaction.
+
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use idem_core::{
+    Error, Operation, StoredResponse,
+    engine::Completed,
+    error::{StoreError, StoreErrorKind},
+    outbox::MessageCounter,
+    store::{Claim, transaction::Patience},
+};
+use sqlx::{Execute, Sqlite};
+
+use super::transaction::HandlerTx;
+use crate::{
+    Message, SqliteStore,
+    records::{
+        call::{Call, owned},
+        writes::{Statement, Writes},
+    },
+};
+
+/// How often a write set runs again after a commit whose outcome was unknown, and that was rolled back.
+const MAX_REPEATS: usize = 3;
+
+/// Statements and messages that are committed together with the response, or not at all.
+///
+/// Nothing runs before [`complete`](Self::complete). Use [`SqliteStore::begin`] if you need a result of a
+/// statement.
+///
+/// `last_insert_rowid()` holds only after a successful insert of the same write set. Before that, and after
+/// an insert that was ignored or became an update, it may name a row of another operation.
+///
+/// ```no_run
+/// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
+/// use idem_sqlite::{Message, SqliteStore};
+///
+/// async fn settle(op: Operation, store: SqliteStore, order: i64) -> Result<Completed, BoxError> {
+///     let writes = store
+///         .write_set(op)
+///         .execute_one(sqlx::query("UPDATE orders SET settled = true WHERE id = $1").bind(order))
+///         .emit(Message::json("order.settled", &order)?);
+///     Ok(writes.complete(StoredResponse::json(201, &order)?).await?)
+/// }
+/// ```
+#[must_use = "nothing is written before `complete`"]
+pub struct WriteSet {
+    store: SqliteStore,
+    operation: Operation,
+    statements: Vec<Result<Statement, StoreError>>,
+    messages: Vec<Message>,
+}
+
+impl SqliteStore {
+    /// Starts to collect the writes that end the operation.
+    pub fn write_set(&self, operation: Operation) -> WriteSet {
+        operation.expect_transaction();
+        WriteSet { store: self.clone(), operation, statements: Vec::new(), messages: Vec::new() }
+    }
+}
+
+#[expect(single_use_lifetimes, reason = "`impl Trait` needs the name")]
+impl WriteSet {
+    /// Adds one statement, such as `sqlx::query(…).bind(…)`. The rows that it returns are dropped.
+    pub fn execute<'q>(self, query: impl Execute<'q, Sqlite>) -> Self {
+        self.push(query, false)
+    }
+
+    /// Adds a statement that has to insert, update or delete exactly one row. Otherwise nothing is committed.
+    /// SQLite counts no rows for a `SELECT`, a view or a trigger.
+    pub fn execute_one<'q>(self, query: impl Execute<'q, Sqlite>) -> Self {
+        self.push(query, true)
+    }
+
+    /// Adds a message to the outbox, with the id that [`OperationTx::emit`](crate::OperationTx::emit) would
+    /// give it.
+    pub fn emit(mut self, message: Message) -> Self {
+        self.messages.push(message.in_current_trace());
+        self
+    }
+
+    /// Runs the statements in order, and commits them with the messages and the response.
+    ///
+    /// # Errors
+    /// Those of [`SqliteStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete).
+    /// `RolledBack` if a statement failed, or tried to begin or end a transaction; the log has its number and
+    /// SQLite's result code. `Invalid` if a value could not be encoded.
+    ///
+    /// # Cancel safety
+    /// A dropped call may still commit, and the engine then waits for it. Otherwise, as after a dropped write
+    /// set, a success can no longer end the operation.
+    pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
+        let Self { store, operation, statements, messages } = self;
+        let operation = operation.join_transaction().await?;
+        let statements = match statements.into_iter().collect() {
+            Ok(statements) => statements,
+            Err(error) => return Err(operation.failed(error)),
+        };
+        let claim = Arc::clone(operation.claim());
+        let has_job = messages.iter().any(Message::is_job);
+        let mut counter = MessageCounter::new(&claim, "");
+        let messages = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
+        let writes = Arc::new(Writes { operation: counter.operation(), statements, messages });
+        let retention = operation.retention();
+        let patience = operation.patience();
+
+        // Only the first attempt is given the response as it is stored, so it keeps that for the repeats.
+        let first = Arc::new(OnceLock::new());
+        let kept = Arc::clone(&first);
+        let commit = move |response| {
+            let completion = Completion { store, claim, writes, has_job, response, retention, patience };
+            Box::pin(Arc::clone(first.get_or_init(|| Arc::new(completion))).commit())
+        };
+        let mut repeats = 0..MAX_REPEATS;
+        let again = move || repeats.next().and(kept.get().cloned()).map(Completion::commit);
+        operation.complete_or_repeat(response, commit, again).await
+    }
+
+    /// Commits with the result of a [job](idem_core::Job), and returns it for the job's work to return.
+    ///
+    /// # Errors
+    /// Those of [`complete`](Self::complete). `Invalid` if the result does not serialise.
+    ///
+    /// # Cancel safety
+    /// As for [`complete`](Self::complete).
+    pub async fn finish<O: serde::Serialize + Send>(self, result: O) -> Result<O, Error> {
+        let response = StoredResponse::json(200, &result)?;
+        self.complete(response).await.map(|_| result)
+    }
+
+    fn push<'q>(mut self, query: impl Execute<'q, Sqlite>, needs_one_row: bool) -> Self {
+        self.statements.push(Statement::new(self.statements.len() + 1, query, needs_one_row));
+        self
+    }
+}
+
+impl fmt::Debug for WriteSet {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WriteSet").field("operation", &self.operation).finish_non_exhaustive()
+    }
+}
+
+/// Everything that an attempt to commit a write set needs.
+struct Completion {
+    store: SqliteStore,
+    claim: Arc<Claim>,
+    writes: Arc<Writes>,
+    has_job: bool,
+    response: StoredResponse,
+    retention: Duration,
+    patience: Patience,
+}
+
+impl Completion {
+    async fn commit(self: Arc<Self>) -> Result<(), StoreError> {
+        let committed = self.commit_alone(self.patience.clone()).await;
+        let may_be_done = committed.as_ref().err().is_none_or(|it| it.kind() == StoreErrorKind::Unknown);
+        if self.has_job && may_be_done {
+            self.store.database.job_commits.wake();
+        }
+        committed
+    }
+
+    /// Does what a handler does with [`SqliteStore::begin`].
+    async fn commit_alone(&self, patience: Patience) -> Result<(), StoreError> {
+        let mut tx = HandlerTx::begin(&self.store, &self.claim, "", patience).await?;
+        if !self.writes.is_sharable() {
+            // A pragma outlasts its transaction, even after a rollback.
+            tx.write.close_at_end();
+        }
+        if let Err(error) = self.writes.run(&mut tx.write).await {
+            tx.write.roll_back().await;
+            return Err(error);
+        }
+        tx.commit(self.call()).await
+    }
+
+    fn call(&self) -> Call {
+        Call::Complete(owned(&self.claim), self.response.clone(), self.retention)
+    }
+}

@@ -1,0 +1,113 @@
+//! The statements and messages of a write set, and how they run in a shared transaction or alone.
+
+use futures_util::TryStreamExt as _;
+use idem_core::{
+    error::{StoreError, StoreErrorKind},
+    outbox::{Message, MessageId},
+    store::OperationId,
+};
+use sqlx::{Execute, Executor as _, SqlStr, Sqlite, sqlite::SqliteArguments};
+
+use super::messages;
+use crate::connection::write::Write;
+
+/// The first words of statements that change only rows.
+const SHARABLE: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"];
+
+/// What the end of an operation writes besides its record.
+pub(crate) struct Writes {
+    pub(crate) operation: OperationId,
+    pub(crate) statements: Vec<Statement>,
+    pub(crate) messages: Vec<(MessageId, Message)>,
+}
+
+/// A statement of the application.
+pub(crate) struct Statement {
+    /// Its position in the write set, counted from 1.
+    number: usize,
+    sql: SqlStr,
+    arguments: SqliteArguments,
+    is_persistent: bool,
+    is_sharable: bool,
+    needs_one_row: bool,
+}
+
+impl Writes {
+    /// Returns whether the statements leave nothing behind in their connection.
+    pub(crate) fn is_sharable(&self) -> bool {
+        self.statements.iter().all(|statement| statement.is_sharable)
+    }
+
+    /// Runs the statements, and adds the messages. After an error, the transaction has to be rolled back,
+    /// because SQLite keeps the earlier rows.
+    pub(crate) async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
+        // Each text is sent by itself, since sqlx counts `$1` across all statements of a text.
+        for statement in &self.statements {
+            statement.run(write).await?;
+        }
+        for (id, message) in &self.messages {
+            let now = write.time();
+            messages::insert(write, *id, Some(self.operation), message, now).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Statement {
+    #[expect(single_use_lifetimes, reason = "`impl Trait` needs the name")]
+    pub(crate) fn new<'q>(
+        number: usize,
+        mut query: impl Execute<'q, Sqlite>,
+        needs_one_row: bool,
+    ) -> Result<Self, StoreError> {
+        let arguments = query.take_arguments().map_err(|error| {
+            refusal(StoreErrorKind::Invalid, number, "has a value that cannot be encoded").with_source(error)
+        })?;
+        let arguments = arguments.unwrap_or_default();
+        let is_persistent = query.persistent();
+        let sql = query.sql();
+        let is_sharable = is_sharable(sql.as_str());
+        Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row })
+    }
+
+    async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
+        let failed = |why: &str| refusal(StoreErrorKind::Unavailable, self.number, why);
+        let rows = self.execute(write).await.map_err(|error| {
+            let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
+            let why = code.map_or("failed".to_owned(), |code| format!("failed with code {code}"));
+            failed(&why).with_source(error)
+        })?;
+        if write.has_rolled_back() {
+            return Err(failed("ended the transaction"));
+        }
+        if self.needs_one_row && rows != 1 {
+            return Err(failed(&format!("affected {rows} rows instead of 1")));
+        }
+        Ok(())
+    }
+
+    /// Returns the number of changed rows.
+    async fn execute(&self, write: &mut Write) -> sqlx::Result<u64> {
+        let query = sqlx::query_with(self.sql.clone(), self.arguments.clone()).persistent(self.is_persistent);
+        let results = write.execute_many(query).map_ok(|result| result.rows_affected());
+        let rows: Vec<u64> = results.try_collect().await?;
+        // The results end without an error if the connection's thread dies. Only a text without any
+        // statement has no result otherwise, and such a text is not sharable.
+        if rows.is_empty() && self.is_sharable {
+            return Err(sqlx::Error::WorkerCrashed);
+        }
+        Ok(rows.iter().sum())
+    }
+}
+
+/// Returns whether a text is certainly one statement that changes only rows. It does not parse the text, so
+/// it also refuses a leading comment, and a semicolon in a string.
+fn is_sharable(sql: &str) -> bool {
+    let sql = sql.trim().trim_end_matches(';');
+    let first_word = sql.split(|it: char| !it.is_ascii_alphabetic()).next().unwrap_or_default();
+    !sql.contains(';') && SHARABLE.iter().any(|word| word.eq_ignore_ascii_case(first_word))
+}
+
+fn refusal(kind: StoreErrorKind, number: usize, why: &str) -> StoreError {
+    StoreError::new(kind, "commit").because(format!("statement {number} of the write set {why}"))
+}
