@@ -64,6 +64,8 @@ mod charge {
 
     handlers_of!("charge");
 
+    mod captures;
+
     thread_local! {
         static IS_SOLD_OUT: Cell<bool> = const { Cell::new(false) };
         static IS_LATE: Cell<bool> = const { Cell::new(false) };
@@ -130,6 +132,30 @@ mod charge {
     async fn cancel(key: &str) -> Result<(), ProviderError> {
         reach()?;
         super::super::BANK.with_borrow(Clone::clone).unwrap().void(key).await
+    }
+
+    async fn cancel_payment(key: &str) -> Result<Option<String>, ProviderError> {
+        let charge = super::super::BANK.with_borrow(Clone::clone).unwrap().find(key);
+        if IS_LATE.get() && charge.is_some() {
+            return Ok(charge);
+        }
+        cancel(key).await.map(|()| None)
+    }
+
+    async fn is_captured(authorization: &str, key: &ProviderKey) -> Result<bool, Fault> {
+        Ok(approved(capture(authorization, &key.hex()).await?, key)?.is_some())
+    }
+
+    #[tokio::test]
+    async fn a_charge_at_the_till_stands_if_its_void_is_too_late() {
+        IS_LATE.set(true);
+        crash_test(memory().await, async |trial| {
+            let bank = install(trial.provider("bank").with(Quirk::LosesReplies));
+            let response = trial.send(&app(trial, &(), |op, ()| pay_at_the_till(op)), &request("{}")).await;
+            assert_eq!(response.status(), if bank.ledger().is_empty() { 402 } else { 201 });
+            Ok(())
+        })
+        .await;
     }
 
     #[tokio::test]
