@@ -17,6 +17,7 @@ mod lifecycle;
 mod mistakes;
 mod orders;
 mod pasted;
+mod procedures;
 mod replication;
 mod sqlite;
 mod urls;

@@ -24,26 +24,26 @@ use crate::{
 /// still arrive before that.
 ///
 /// ```
-/// use std::time::Duration;
-/// use idem_core::{Policy, admin::{Admin, Decided, Doubt}};
+/// use idem_core::{BoxError, Policy, admin::{Admin, Decided, Doubt}};
 ///
 /// async fn reconcile(
 ///     store: &dyn Admin,
-///     charge_of: impl Fn(&str) -> Option<String>,
-/// ) -> Result<(), idem_core::BoxError> {
+///     charge_of: impl Fn(&str) -> Result<Option<serde_json::Value>, BoxError>,
+/// ) -> Result<(), BoxError> {
 ///     let decided = Decided::new("anna", "compared with the gateway's list of charges")?;
 ///     for stuck in store.stuck(100).await? {
 ///         if !stuck.in_doubt || stuck.stuck_for < Policy::PROVIDER_MAX_DELAY {
 ///             continue;
 ///         }
 ///         let Some(seen) = stuck.find(store).await? else { continue }; // the record has changed
-///         let Ok(mut doubt) = Doubt::of(&seen) else { continue }; // for a whole handler, see `Decision`
-///         for effect in doubt.open() {
-///             doubt = match charge_of(&doubt.provider_key(&effect).hex()) {
-///                 Some(charge) => doubt.happened(&effect, &charge)?,
-///                 None => doubt.did_not_happen(&effect)?,
-///             };
+///         let Ok(doubt) = Doubt::of(&seen) else { continue }; // for a whole handler, see `Decision`
+///         if doubt.open() != ["charge"] {
+///             continue; // a list of charges says nothing about a refund
 ///         }
+///         let doubt = match charge_of(&doubt.provider_key("charge").hex())? {
+///             Some(charge) => doubt.happened("charge", &charge)?,
+///             None => doubt.did_not_happen("charge")?,
+///         };
 ///         // The store refuses the decision if the record has changed.
 ///         store.resolve(&seen, &doubt.resume()?, &decided, Policy::RETENTION).await?;
 ///     }

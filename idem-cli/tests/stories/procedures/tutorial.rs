@@ -1,0 +1,134 @@
+//! The tutorial's service on a file, with a provider that keeps a ledger.
+
+use std::{
+    path::Path,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use axum::{
+    Json, Router,
+    http::{HeaderMap, Request, StatusCode, Uri},
+};
+use idem::{Engine, service::Running};
+use payments::{App, Store, TABLES, provider::Provider, wire};
+use serde_json::{Value, json};
+use tokio::task::JoinSet;
+use tower::ServiceExt as _;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Mode {
+    #[default]
+    Works,
+    Refuses,
+    LosesReplies,
+}
+
+/// It recognises a repeated charge by its key, but not a repeated refund.
+#[derive(Default)]
+pub(super) struct Bank {
+    mode: Mutex<Mode>,
+    /// The path and the key of each call that was carried out.
+    ledger: Mutex<Vec<(String, String)>>,
+}
+
+impl Bank {
+    pub(super) fn set(&self, mode: Mode) {
+        *self.mode.lock().expect("no panic") = mode;
+    }
+
+    pub(super) fn keys(&self, path: &str) -> Vec<String> {
+        let ledger = self.ledger.lock().expect("no panic");
+        ledger.iter().filter(|(called, _)| called == path).map(|(_, key)| key.clone()).collect()
+    }
+
+    pub(super) fn call(&self, path: &str, key: &str) -> Result<Json<Value>, StatusCode> {
+        let mode = *self.mode.lock().expect("no panic");
+        if mode == Mode::Refuses {
+            return Err(StatusCode::TOO_MANY_REQUESTS);
+        }
+        let entry = (path.to_owned(), key.to_owned());
+        let mut ledger = self.ledger.lock().expect("no panic");
+        if path != "/charges" || !ledger.contains(&entry) {
+            ledger.push(entry);
+        }
+        if mode == Mode::LosesReplies {
+            return Err(StatusCode::GATEWAY_TIMEOUT);
+        }
+        Ok(Json(json!({ "id": key, "status": "succeeded" })))
+    }
+}
+
+pub(super) struct Tutorial {
+    pub(super) store: Store,
+    pub(super) engine: Engine,
+    pub(super) bank: Arc<Bank>,
+    router: Router,
+    running: Running,
+    _provider: JoinSet<std::io::Result<()>>,
+}
+
+impl Tutorial {
+    pub(super) async fn start(folder: &Path, bank: Arc<Bank>, settings: fn(Engine) -> Engine) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let served = Arc::clone(&bank);
+        let answer = async move |uri: Uri, headers: HeaderMap, _body: String| {
+            served.call(uri.path(), headers.get("idempotency-key").expect("a key").to_str().expect("text"))
+        };
+        let mut server = JoinSet::new();
+        server.spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
+
+        let store = Store::connect(&format!("sqlite://{}/shop.db", folder.display())).await.expect("a store");
+        store.migrate().await.expect("migrated");
+        for sql in [TABLES, "INSERT OR IGNORE INTO accounts VALUES ('acct_1', 'token')"] {
+            sqlx::raw_sql(sql).execute(store.pool()).await.expect("the tables");
+        }
+        let provider = Provider { http: reqwest::Client::new(), url, webhook_secret: "secret".into() };
+        let engine = settings(Engine::new(store.clone()));
+        let (router, service) = wire(engine.clone(), App { store: store.clone(), provider });
+        let running = service.without_worker().without_relay().start();
+        Self { store, engine, bank, router, running, _provider: server }
+    }
+
+    /// Starts a service in which the order `first` is paid.
+    pub(super) async fn with_a_payment(folder: &Path) -> Self {
+        let service = Self::start(folder, Arc::default(), |engine| engine).await;
+        assert_eq!(service.pay("pay-first", "first").await, 201);
+        service
+    }
+
+    /// Leaves the database in another folder, because the connections to its file close only in the background.
+    pub(super) async fn stop_into(self, folder: &Path) -> Arc<Bank> {
+        self.running.stop(Duration::from_mins(1)).await;
+        let copy = sqlx::query("VACUUM INTO $1").bind(format!("{}/shop.db", folder.display()));
+        copy.execute(self.store.pool()).await.expect("a copy");
+        self.bank
+    }
+
+    pub(super) async fn pay(&self, key: &str, order: &str) -> StatusCode {
+        self.post("/payments", key, json!({ "order": order, "card": "visa", "cents": 500 })).await
+    }
+
+    /// Refunds the whole first payment.
+    pub(super) async fn refund(&self, key: &str) -> StatusCode {
+        let payment = self.bank.keys("/charges").remove(0);
+        self.post(&format!("/payments/{payment}/refunds"), key, json!(500)).await
+    }
+
+    async fn post(&self, path: &str, key: &str, body: Value) -> StatusCode {
+        let request = Request::post(path).header("idempotency-key", key);
+        let request = request.header("authorization", "Bearer token");
+        let request = request.header("content-type", "application/json").body(body.to_string());
+        self.router.clone().oneshot(request.expect("a request")).await.expect("a response").status()
+    }
+
+    /// Lets so much time pass that no call can be in flight.
+    pub(super) async fn wait(&self) {
+        self.store.__elapse(Duration::from_mins(2)).await.expect("later");
+    }
+
+    pub(super) async fn count(&self, sql: &'static str) -> usize {
+        sqlx::query(sql).fetch_all(self.store.pool()).await.expect("rows").len()
+    }
+}
