@@ -15,7 +15,7 @@ use std::{
 use idem_core::{
     KeyId,
     admin::LoggedDecision,
-    store::{Record, State},
+    store::{Claim, Record, State},
 };
 use sqlx::{AssertSqlSafe, SqliteConnection, sqlite::SqliteRow};
 
@@ -135,6 +135,12 @@ impl Records {
 
     pub(crate) fn get(&self, id: &KeyId) -> Result<Option<&Stored>, Failure> {
         self.rows.get(id).map(Result::as_ref).transpose().map_err(Failure::clone)
+    }
+
+    /// Returns whether the record has the claim's fencing token, and is in progress.
+    pub(crate) fn is_held_by(&self, claim: &Claim) -> Result<bool, Failure> {
+        let record = self.get(claim.id())?.map(|stored| &stored.record);
+        Ok(record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress))
     }
 
     /// Applies a call to its record in memory. The call's result is valid only after the

@@ -68,6 +68,10 @@ impl Failure {
         self.reason == BUSY
     }
 
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.kind == Unknown
+    }
+
     /// Makes the outcome unknown, because a failed commit may still be in the write-ahead log, unless it was
     /// refused or the disk was full.
     pub(crate) fn at_commit(self) -> Self {

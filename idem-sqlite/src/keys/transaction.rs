@@ -9,7 +9,7 @@ use idem_core::{
     Error, KeyId,
     error::{StoreError, StoreErrorKind},
     outbox::{Message, MessageCounter, MessageId},
-    store::{Claim, State, transaction::Patience},
+    store::{Claim, transaction::Patience},
 };
 use tokio::task::JoinSet;
 
@@ -54,8 +54,7 @@ impl HandlerTx {
             let (mut write, rows) =
                 store.queue.leases.keep_during(claim, lock(database, id, retry_policy)).await?;
             let records = Records::read_after(Some(id).zip(rows), vec![id], &mut write).await?;
-            let record = records.get(claim.id())?.map(|stored| &stored.record);
-            if !record.is_some_and(|it| it.fence() == claim.fence() && it.state == State::InProgress) {
+            if !records.is_held_by(claim)? {
                 write.roll_back().await;
                 return Err(Failure::new(StoreErrorKind::ClaimLost, "nothing was written"));
             }

@@ -1,4 +1,4 @@
-//! A completion whose statements are known in advance, so that the store can run them, and run them again.
+//! A completion whose statements are known in advance, so that waiting operations can share one transaction.
 //!
 //! `Patience` decides how long a run keeps trying to begin its transaction.
 
@@ -22,6 +22,7 @@ use crate::{
     Message, SqliteStore,
     records::{
         call::{Call, owned},
+        group::Outcome,
         writes::{Statement, Writes},
     },
 };
@@ -31,8 +32,13 @@ const MAX_REPEATS: usize = 3;
 
 /// Statements and messages that are committed together with the response, or not at all.
 ///
-/// Nothing runs before [`complete`](Self::complete). Use [`SqliteStore::begin`] if you need a result of a
+/// Nothing runs before [`complete`](Self::complete). Write sets that wait for the write lock share one synced
+/// commit, which makes them faster than [`SqliteStore::begin`]. Use that one if you need a result of a
 /// statement.
+///
+/// Write sets in one transaction run one after the other. If one fails, all are rolled back, and each runs
+/// again alone. A write set always runs alone if the schema has the word `DEFERRED`, or if one of its texts
+/// has an inner semicolon or does not begin with `INSERT`, `UPDATE`, `DELETE`, `REPLACE` or `WITH`.
 ///
 /// `last_insert_rowid()` holds only after a successful insert of the same write set. Before that, and after
 /// an insert that was ignored or became an update, it may name a row of another operation.
@@ -159,12 +165,39 @@ struct Completion {
 
 impl Completion {
     async fn commit(self: Arc<Self>) -> Result<(), StoreError> {
-        let committed = self.commit_alone(self.patience.clone()).await;
+        let committed = self.commit_in_group_or_alone().await;
         let may_be_done = committed.as_ref().err().is_none_or(|it| it.kind() == StoreErrorKind::Unknown);
         if self.has_job && may_be_done {
             self.store.database.job_commits.wake();
         }
         committed
+    }
+
+    async fn commit_in_group_or_alone(&self) -> Result<(), StoreError> {
+        let mut patience = self.patience.clone();
+        if self.writes.is_sharable() {
+            let leases = &self.store.queue.leases;
+            if let Outcome::Done(result) =
+                leases.keep_during(&self.claim, self.join_group(&mut patience)).await
+            {
+                return result.map(drop);
+            }
+        }
+        Box::pin(self.commit_alone(patience)).await
+    }
+
+    /// Joins a group, and another one if that got no write lock, for as long as the run may wait.
+    async fn join_group(&self, patience: &mut Patience) -> Outcome {
+        let SqliteStore { database, queue, .. } = &self.store;
+        loop {
+            let before = database.commits();
+            match patience.during(queue.join(self.call(), Some(Arc::clone(&self.writes)))).await {
+                Outcome::Done(Err(error))
+                    if error.kind() == StoreErrorKind::Unavailable
+                        && patience.tries_again(&error, database.commits() != before).await => {}
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Does what a handler does with [`SqliteStore::begin`].

@@ -1,4 +1,10 @@
 //! Group commit: all calls that wait for the write lock share one transaction and one sync.
+//!
+//! Write sets join these groups. If a group with write sets is rolled back, the store's own calls are
+//! repeated first, and then each write set runs alone.
+
+mod deferred;
+mod transaction;
 
 use std::{
     collections::VecDeque,
@@ -22,43 +28,64 @@ use super::{
     call::{Call, CallResult},
     first_read,
     leases::Leases,
+    writes::Writes,
 };
 use crate::connection::{
     Database, clock,
     error::Failure,
     write::{FirstRows, Write},
 };
+use deferred::DeferredConstraints;
 
-/// The most calls of one commit.
+/// A group takes no further member once it has this many calls, statements and messages.
 const MAX_GROUP: usize = 512;
 /// While another transaction has the lock, claims that need no write get their outcome from a snapshot, at
 /// this interval.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(10);
+/// The same while a group with write sets has the lock. It is longer than a usual group takes, because the
+/// group pauses for each snapshot.
+const SNAPSHOT_DURING_GROUP: Duration = Duration::from_millis(100);
 
 pub(crate) struct Queue {
     /// The thread that created the store, which decides in which runtime the `Committer` runs.
     creating_thread: Home,
     database: Arc<Database>,
     pub(crate) leases: Leases,
+    deferred_constraints: DeferredConstraints,
     /// The calls that have arrived. This is `Some` while a `Committer` task serves the queue.
     calls: Mutex<Option<VecDeque<Queued>>>,
 }
 
 struct Queued {
     call: Call,
+    /// The statements and messages, if the call completes a write set.
+    writes: Option<Arc<Writes>>,
+    /// Whether the call was in a group that was rolled back.
+    is_repeat: bool,
     deadline: Instant,
-    reply: oneshot::Sender<CallResult>,
+    reply: oneshot::Sender<Outcome>,
+}
+
+/// What has become of a member of a group.
+pub(crate) enum Outcome {
+    Done(CallResult),
+    /// Nothing of this write set was committed, and it needs a transaction of its own.
+    RunAlone,
 }
 
 impl Queued {
-    fn finish(self, result: CallResult) {
+    fn is_new_write_set(&self) -> bool {
+        self.writes.is_some() && !self.is_repeat
+    }
+
+    fn finish(self, outcome: Outcome) {
         // The caller may have gone.
-        drop(self.reply.send(result));
+        drop(self.reply.send(outcome));
     }
 
     fn fail(self, failure: &Failure) {
         let error = failure.clone().of(self.call.name());
-        self.finish(Err(error));
+        self.finish(Outcome::Done(Err(error)));
     }
 }
 
@@ -67,6 +94,7 @@ impl Queue {
         Self {
             database: Arc::clone(database),
             leases: Leases::new(database),
+            deferred_constraints: DeferredConstraints::default(),
             calls: Mutex::default(),
             creating_thread: Home::here(),
         }
@@ -76,12 +104,22 @@ impl Queue {
         if let Call::Claim(ClaimRequest { lease, .. }) | Call::Renew(_, lease) = &call {
             self.leases.note(*lease);
         }
+        match self.join(call, None).await {
+            Outcome::Done(result) => result,
+            Outcome::RunAlone => unreachable!("only a write set runs alone"),
+        }
+    }
+
+    /// Adds a call to the next group. `writes` have to be sharable, and belong to a `Complete`.
+    pub(crate) async fn join(self: &Arc<Self>, call: Call, writes: Option<Arc<Writes>>) -> Outcome {
         let ((reply, result), name) = (oneshot::channel(), call.name());
         let is_first = {
             let mut calls = self.calls();
             let is_first = calls.is_none();
             calls.get_or_insert_default().push_back(Queued {
                 call,
+                writes,
+                is_repeat: false,
                 deadline: self.database.deadline(),
                 reply,
             });
@@ -93,9 +131,8 @@ impl Queue {
                 .runtime()
                 .spawn(Committer { queue: Arc::clone(self), waiting: VecDeque::new(), is_done: false }.run());
         }
-        result
-            .await
-            .map_err(|_| StoreError::new(StoreErrorKind::Unknown, name).because("its task has stopped"))?
+        let stopped = || StoreError::new(StoreErrorKind::Unknown, name).because("its task has stopped");
+        result.await.unwrap_or_else(|_| Outcome::Done(Err(stopped())))
     }
 
     fn calls(&self) -> MutexGuard<'_, Option<VecDeque<Queued>>> {
@@ -104,25 +141,6 @@ impl Queue {
 
     fn arrived(&self) -> VecDeque<Queued> {
         self.calls().as_mut().map(std::mem::take).unwrap_or_default()
-    }
-
-    async fn commit(
-        &self,
-        group: &[Queued],
-        mut write: Write,
-        (first, rows): (&KeyId, FirstRows),
-    ) -> Result<Vec<CallResult>, Failure> {
-        let ids = group.iter().map(|queued| queued.call.id()).collect();
-        let mut records = Records::read_after(Some(first).zip(rows), ids, &mut write).await?;
-        // The time is read only after the last call has arrived. Otherwise that call's lease would begin
-        // before the call was sent.
-        let now = write.time();
-        let mut results = Vec::with_capacity(group.len());
-        for queued in group {
-            results.push(records.apply(&queued.call, now, &self.leases, &mut write).await?);
-        }
-        records.end(write, &self.database).await?;
-        Ok(results)
     }
 
     /// Returns the outcome of a claim that needs no write, such as a replay. A claim that would be told "in
@@ -148,24 +166,77 @@ impl Committer {
         while !self.ends() {
             let Some((first, needs_sync)) = self.next() else { continue };
             let Some(write) = self.lock(&first, needs_sync).await.transpose() else { continue };
-            self.waiting.append(&mut self.queue.arrived());
-            // A call that has arrived since, and needs a sync, goes into the next group.
-            let fit = self
-                .waiting
-                .iter()
-                .take(MAX_GROUP)
-                .take_while(|queued| needs_sync || !queued.call.needs_sync());
-            let group = self.waiting.drain(..fit.count());
-            let group: Vec<Queued> = group.filter(|queued| !queued.reply.is_closed()).collect();
-            let results = match write {
-                Ok((write, rows)) => self.queue.commit(&group, write, (&first, rows)).await,
-                Err(failure) => Err(failure),
-            };
-            match results {
-                Ok(results) => {
-                    group.into_iter().zip(results).for_each(|(queued, result)| queued.finish(result));
+            let group = self.take_group(needs_sync);
+            match write {
+                Ok((write, rows)) => {
+                    let outcomes = self.commit(&group, write, (&first, rows)).await;
+                    self.finish(group, outcomes);
                 }
                 Err(failure) => group.into_iter().for_each(|queued| queued.fail(&failure)),
+            }
+        }
+    }
+
+    fn take_group(&mut self, is_synced: bool) -> Vec<Queued> {
+        self.waiting.append(&mut self.queue.arrived());
+        let is_repeat = self.waiting.front().is_some_and(|queued| queued.is_repeat);
+        // A call that has arrived since the transaction began, and needs a sync, goes into the next group. No
+        // new call joins a repeat, so that no write set can fail it again.
+        let fits =
+            |queued: &mut Queued| (is_synced || !queued.call.needs_sync()) && queued.is_repeat == is_repeat;
+        let mut group = Vec::new();
+        let mut size = 0;
+        while size < MAX_GROUP
+            && let Some(queued) = self.waiting.pop_front_if(fits)
+        {
+            if !queued.reply.is_closed() {
+                size += 1 + queued.writes.as_ref().map_or(0, |it| it.statements.len() + it.messages.len());
+                group.push(queued);
+            }
+        }
+        group
+    }
+
+    /// Commits a group. A statement of the application can take any time, so later calls are served
+    /// meanwhile, as they are while another transaction has the lock.
+    async fn commit(
+        &mut self,
+        group: &[Queued],
+        write: Write,
+        first: (&KeyId, FirstRows),
+    ) -> Result<Vec<Outcome>, Failure> {
+        let queue = Arc::clone(&self.queue);
+        let mut committing = pin!(queue.commit(group, write, first));
+        if !group.iter().any(Queued::is_new_write_set) {
+            return committing.await;
+        }
+        loop {
+            match timeout(SNAPSHOT_DURING_GROUP, &mut committing).await {
+                Ok(outcomes) => return outcomes,
+                Err(_) => self.serve_without_lock().await,
+            }
+        }
+    }
+
+    /// Gives each member its outcome, or puts the group back if one of its write sets may have failed it.
+    fn finish(&mut self, group: Vec<Queued>, outcomes: Result<Vec<Outcome>, Failure>) {
+        match outcomes {
+            Ok(outcomes) => {
+                group.into_iter().zip(outcomes).for_each(|(queued, outcome)| queued.finish(outcome));
+            }
+            Err(failure) if !failure.is_unknown() && group.iter().any(Queued::is_new_write_set) => {
+                for queued in group.into_iter().rev() {
+                    self.waiting.push_front(Queued { is_repeat: true, ..queued });
+                }
+            }
+            Err(failure) => {
+                for queued in group {
+                    if queued.writes.is_some() && queued.is_repeat {
+                        queued.finish(Outcome::RunAlone);
+                    } else {
+                        queued.fail(&failure);
+                    }
+                }
             }
         }
     }
@@ -215,7 +286,7 @@ impl Committer {
             if let Some(records) = &records
                 && let Some(outcome) = self.queue.outcome_without_write(&queued.call, records).await
             {
-                queued.finish(Ok(Some(outcome)));
+                queued.finish(Outcome::Done(Ok(Some(outcome))));
             } else {
                 self.waiting.push_back(queued);
             }

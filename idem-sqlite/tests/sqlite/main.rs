@@ -20,3 +20,4 @@ mod suite;
 mod syncs;
 mod watched;
 mod wire;
+mod write_sets;

@@ -1,0 +1,86 @@
+//! A write set that waits for the write lock, and one that holds it for long.
+
+use std::{
+    sync::{Mutex, mpsc},
+    time::Duration,
+};
+
+use idem_core::{
+    BoxError, Effect, Engine, Operation, Policy, admin::Admin as _, engine::Answer, error::ErrorKind,
+};
+use idem_sqlite::{Settings, SqliteStore};
+use sqlx::sqlite::SqliteConnectOptions;
+use tokio::{
+    sync::{mpsc::unbounded_channel, oneshot},
+    time::timeout,
+};
+
+use super::{Member, SOUND, assert_whole};
+use crate::rig::{ORDER, Rig, answer, claim, complete, id, is_replayed, request};
+
+/// Only ends a test that hangs.
+const LIMIT: Duration = Duration::from_mins(1);
+
+#[tokio::test]
+async fn without_an_effect_a_busy_file_is_a_rollback() {
+    let rig = Rig::new().await;
+    let Member { running, writes, .. } = Member::new(&rig.another(Duration::from_secs(1)).await, SOUND).await;
+    let long = rig.store.pool().begin_with("BEGIN IMMEDIATE").await.unwrap();
+    let refused = writes.complete(answer()).await;
+    long.rollback().await.unwrap();
+    assert_eq!(running.end(refused).await, Err(ErrorKind::RolledBack));
+    assert_whole(&rig, 0).await;
+}
+
+#[tokio::test]
+async fn an_effect_is_booked_after_a_lock_that_outlasts_its_caller() {
+    let rig = Rig::new().await;
+    let store = rig.another(Duration::from_secs(1)).await;
+    let engine = Engine::new(store.clone());
+    let (hand_over, lock) = oneshot::channel();
+    let work = async move |mut op: Operation| {
+        op.effect("refund", Effect::at_most_once(), async |_| Ok(())).await?;
+        drop(hand_over.send(store.pool().begin_with("BEGIN IMMEDIATE").await?));
+        Ok::<_, BoxError>(store.write_set(op).execute(ORDER).complete(answer()).await?)
+    };
+    let policy = Policy::default().settle_within(Duration::from_secs(2));
+    let ran = engine.run(id("k"), request("k").fingerprints, &policy, work).await;
+    assert!(!matches!(ran, Ok(Answer::Executed(_))));
+    lock.await.unwrap().rollback().await.unwrap();
+    assert_eq!(engine.drain(LIMIT).await, 0);
+    assert!(is_replayed(&rig.store, "k").await);
+    assert_eq!(rig.count("orders").await, 1);
+}
+
+#[tokio::test]
+async fn a_slow_statement_stops_no_replay_and_uses_up_no_lease() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "done").await;
+    let (enter, mut entered) = unbounded_channel();
+    let (gate, opened) = mpsc::channel::<()>();
+    let opened = Mutex::new(opened);
+    let options: SqliteConnectOptions = rig.harness.url().parse().unwrap();
+    let options = options.collation("slow", move |one, other| {
+        enter.send(()).unwrap();
+        opened.lock().unwrap().recv().unwrap_err();
+        one.cmp(other)
+    });
+    let store = SqliteStore::with(options, Settings::new()).await.unwrap();
+    let slow = Member::new(&store, "DELETE FROM orders WHERE item = 'none' COLLATE slow").await;
+    let key = slow.key.clone();
+    let record = async |key: &str| rig.store.find(&id(key)).await.unwrap().unwrap();
+    rig.sql("UPDATE idempotency_key SET lease_until = (unixepoch() + 4) * 1000000").await;
+    let first_end = record(&key).await.lease_until;
+
+    let meanwhile = async {
+        entered.recv().await.unwrap();
+        timeout(LIMIT, async { while record(&key).await.lease_until == first_end {} }).await.unwrap();
+        assert!(timeout(LIMIT, is_replayed(&store, "done")).await.unwrap());
+        assert_eq!(rig.count("orders").await, 0);
+        drop(gate);
+    };
+    let (_owner, end, ()) = tokio::join!(biased; claim(&store, "new"), slow.complete(), meanwhile);
+    assert_eq!(end, Ok(()));
+    let ended_at = record(&key).await.state.ended_at().unwrap();
+    assert!(record("new").await.claimed_at >= ended_at, "a lease of the group begins after the statement");
+}
