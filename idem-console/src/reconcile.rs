@@ -14,7 +14,7 @@ mod rows;
 mod sort;
 mod template;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::{
     Desk, Refused,
@@ -140,7 +140,7 @@ impl Desk {
             return Ok(plan);
         };
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
-        let Sorted { mut said, filtered_out, unmatched } =
+        let Sorted { mut said, filtered_out, unmatched, overruled } =
             plan.read(key, &columns, reading, &calls, &mut unusable);
         self.refuse_other_results(&calls, &mut said, &columns, reading.any_shape, &mut known, &mut warnings)
             .await;
@@ -162,10 +162,18 @@ impl Desk {
             plan.unmatched = Some(format!("No {what} in doubt matches {}", spans(&numbers)));
             plan.warnings.splice(..0, self.contradictions(&unmatched, key, &columns, reading).await?);
         }
-        plan.warnings.extend(warnings.sentences());
         let findings = findings(&calls, &said, &columns, reading, &mut plan.problems);
         let (proposals, refused) = self.propose(findings, reading.any_shape, &mut known).await;
         plan.problems.extend(refused);
+        let decided: HashSet<_> = proposals.iter().map(|it| it.case.record.operation).collect();
+        for (call, row) in overruled {
+            if calls.case(call).is_some_and(|case| decided.contains(&case.record.operation)) {
+                let shown = columns.line(row, reading);
+                plan.warnings
+                    .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
+            }
+        }
+        plan.warnings.extend(warnings.sentences());
         plan.warnings.splice(..0, self.twins_of(&proposals).await);
         Ok(Plan { proposals, ..plan })
     }

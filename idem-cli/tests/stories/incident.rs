@@ -14,6 +14,8 @@ mod mixed;
 mod queued;
 #[path = "incident/slips.rs"]
 mod slips;
+#[path = "incident/twins.rs"]
+mod twins;
 
 use std::sync::{Arc, Mutex};
 

@@ -19,6 +19,8 @@ pub(super) struct Sorted<'a> {
     pub(super) filtered_out: FilteredOut<'a>,
     /// The rows of calls that are not in doubt.
     pub(super) unmatched: Vec<&'a Row>,
+    /// The rows that are left out, although another row says that their call did not happen.
+    pub(super) overruled: Vec<(Call<'a>, &'a Row)>,
 }
 
 impl Plan {
@@ -30,7 +32,7 @@ impl Plan {
         calls: &'a Calls<'_>,
         unusable: &mut Remarks,
     ) -> Sorted<'a> {
-        let Sorted { said: mut rows, mut filtered_out, mut unmatched } = Sorted::default();
+        let Sorted { said: mut rows, mut filtered_out, mut unmatched, mut overruled } = Sorted::default();
         let mut left_out = Vec::new();
         for row in columns.rows {
             let refused = |why: &str| Said::refused(row, why);
@@ -87,12 +89,10 @@ impl Plan {
                     "the filter leaves it out, but it says that a call happened which another row denies; filter by the kind of call, or settle it by hand",
                 ));
             } else {
-                let shown = columns.line(row, reading);
-                self.warnings
-                    .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
+                overruled.push((call, row));
             }
         }
-        Sorted { said: rows, filtered_out, unmatched }
+        Sorted { said: rows, filtered_out, unmatched, overruled }
     }
 
     fn count(&mut self, status: String, meaning: &Meaning) {
