@@ -13,6 +13,9 @@ use crate::{
     table::{line, table},
 };
 
+/// Until the response is stored, a retry can resume the operation and pay a second time.
+const BY_HAND: &str = "look up its calls, and give the response first. Only after that has succeeded, pay, book or undo by hand";
+
 /// `idem` is the start of each suggested command.
 pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) -> Output {
     let case = match desk.find_one(&arguments.operation).await {
@@ -192,7 +195,7 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
             writeln!(text, "{}", ending_of_job(case, idem))?;
         }
         if report.blocked && case.choice() != Choice::Answer {
-            writeln!(text, "Or finish or undo the work by hand, and give the response:\n{answer}")?;
+            writeln!(text, "Or {BY_HAND}:\n{answer}")?;
         }
     } else if report.blocked {
         writeln!(
@@ -216,18 +219,15 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
         Choice::Answer if !report.sealed.is_empty() => {
             writeln!(text, "Show it with its keyring before you decide. Only if that key is lost for good:")?;
             sealed_effect(text, case)?;
-            writeln!(
-                text,
-                "Finish or undo the work by hand, and give the response with the current keyring:\n{answer}"
-            )?;
+            writeln!(text, "With the current keyring, {BY_HAND}:\n{answer}")?;
         }
         Choice::Answer if !report.blocked && report.notes.iter().any(|note| note.is_voided) => writeln!(
             text,
-            "The provider may have forgotten the key, so no void is sent any more. Cancel or book that call by \
-             hand, and give the response:\n{answer}"
+            "The provider may have forgotten the key, so no void is sent any more. Look the call up, and give \
+             the response first. Cancel or book that call by hand only after that has succeeded:\n{answer}"
         )?,
         Choice::Answer if report.blocked => {
-            writeln!(text, "Or finish or undo the work by hand, and give the response:\n{answer}")?;
+            writeln!(text, "Or {BY_HAND}:\n{answer}")?;
         }
         Choice::Answer => writeln!(
             text,
@@ -261,7 +261,7 @@ pub(crate) fn ending_of_job(case: &Case, idem: &str) -> String {
         String::new()
     } else {
         format!(
-            "It has begun or done: {}. Look these up, and book or undo them by hand first.\n",
+            "It has begun or done: {}. Look these up, and book or undo them only after you have ended the job.\n",
             effects.join(", ")
         )
     };

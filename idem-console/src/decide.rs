@@ -88,7 +88,7 @@ fn unsettled(case: &Case) -> String {
     if case.effects().is_empty() {
         format!("the effects of {name} cannot be read: correct recovery_data in SQL, or give the response")
     } else {
-        format!("{name} owes a void: cancel or book that call by hand, and give the response")
+        format!("{name} owes a void: give the response first, and only then cancel or book that call by hand")
     }
 }
 
