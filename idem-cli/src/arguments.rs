@@ -7,7 +7,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use clap_complete::Shell;
-use idem_console::__command::{JobAction, JobQuery, Query};
+use idem_console::__command::{JobAction, JobQuery, JobState, Query};
 use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
@@ -216,8 +216,8 @@ pub(crate) struct Jobs {
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) name: Option<String>,
     /// Only jobs in this state
-    #[arg(long, value_parser = JobQuery::STATES)]
-    pub(crate) state: Option<String>,
+    #[arg(long, value_parser = job_state())]
+    pub(crate) state: Option<JobState>,
     /// Only jobs whose error contains this text
     #[arg(long)]
     pub(crate) error: Option<String>,
@@ -406,6 +406,10 @@ fn job_action() -> impl TypedValueParser<Value = JobAction> {
         "cancel" => JobAction::Cancel,
         _ => JobAction::Discard,
     })
+}
+
+fn job_state() -> impl TypedValueParser<Value = JobState> {
+    PossibleValuesParser::new(JobQuery::STATES).try_map(|name| name.parse::<JobState>())
 }
 
 fn column() -> impl TypedValueParser<Value = Distribution> {

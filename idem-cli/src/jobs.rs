@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use idem_console::{
-    __command::{JobAction, JobCounts, JobLine, JobPlan, JobQuery},
+    __command::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     Desk,
 };
 use idem_core::error::Invalid;
@@ -19,14 +19,18 @@ use crate::{
 };
 
 pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
-    let [name, state, error, cursor] =
-        [&arguments.name, &arguments.state, &arguments.error, &arguments.cursor]
-            .map(|it| it.clone().unwrap_or_default());
-    let query = JobQuery { name, state, error, cursor };
+    // Scripts pass an empty text for no filter, such as the cursor of the first page.
+    let filter = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
+    let query = JobQuery {
+        name: filter(&arguments.name),
+        state: arguments.state,
+        error: filter(&arguments.error),
+        cursor: filter(&arguments.cursor),
+    };
     let Some(action) = arguments.action else { return list(desk, &query, &arguments, json).await };
     let plan = match &arguments.job {
-        Some(job) => JobPlan::for_one(desk, action, job, &query.name).await?,
-        None if query.name.is_empty() => {
+        Some(job) => JobPlan::for_one(desk, action, job, query.name.as_deref()).await?,
+        None if query.name.is_none() => {
             return Err(Invalid::new("an action", "given one job, or --name").into());
         }
         None => JobPlan::for_all(desk, action, &query).await?,
@@ -35,7 +39,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
 }
 
 async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Output {
-    let counts = JobCounts::of(desk, &query.name).await?;
+    let counts = JobCounts::of(desk, query.name.as_deref()).await?;
     let (lines, next) = query.list(desk, arguments.limit as usize, usize::MAX, arguments.reveal).await?;
     if json {
         let JobCounts { counts, counts_are_partial, dead_groups } = counts;
@@ -87,10 +91,10 @@ pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Err
         for (name, fact) in facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))) {
             writeln!(text, "  {name:<13} {}", line(&fact))?;
         }
-        if matches!(it.state, "failing" | "dead") {
+        if matches!(it.state, JobState::Failing | JobState::Dead) {
             writeln!(text, "To try it again:  {idem} jobs retry {}", it.id)?;
         }
-        if it.state != "done" {
+        if it.state != JobState::Done {
             let action = if it.unreadable.is_some() { "discard" } else { "cancel" };
             writeln!(text, "To end it:        {idem} jobs {action} {}", it.id)?;
         }

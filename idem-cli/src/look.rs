@@ -242,7 +242,7 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
         [
             it.label().to_owned(),
             it.job.clone(),
-            it.state.to_owned(),
+            it.state.to_string(),
             tries,
             none(it.next_try.clone()),
             none(cause),

@@ -37,7 +37,7 @@ pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json
 
 /// An error only costs the advice, since the retry may be written already.
 async fn has_failing_jobs(desk: &Desk) -> bool {
-    JobCounts::of(desk, "").await.is_ok_and(|jobs| jobs.counts.iter().any(|count| count.failing > 0))
+    JobCounts::of(desk, None).await.is_ok_and(|jobs| jobs.counts.iter().any(|count| count.failing > 0))
 }
 
 async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Which) -> Output {

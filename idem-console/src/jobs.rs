@@ -4,6 +4,7 @@ mod actions;
 mod find;
 mod line;
 mod scan;
+mod state;
 
 use std::{
     collections::BTreeMap,
@@ -19,30 +20,31 @@ use serde::Serialize;
 
 pub use actions::{JobAction, JobPlan};
 pub use line::JobLine;
-pub(crate) use line::JobState;
 use scan::{Scan, cursor_text, filter_of};
+pub use state::JobState;
 
 use crate::{
     Desk, Refused,
-    letters::{LetterGroup, groups, has_error, job_of_topic},
+    cause::{Cause, job_of_topic},
+    letters::{LetterGroup, groups},
     rough,
     store::optional,
 };
 
-/// How many dead, due and later jobs are counted at most.
+/// The most jobs that are counted in each part of the queue; see [`Desk::first_jobs`].
 const COUNTED: usize = 5_000;
 
 /// A relay holds or pauses a message for at most so long. A message that is due later is scheduled.
 const LONGEST_PAUSE: Duration = Duration::from_hours(1);
 
-/// The filters of a list of jobs. An empty text filters nothing.
+/// The filters of a list of jobs.
 #[derive(Clone, Debug, Default)]
 #[expect(missing_docs, reason = "the options of `idem jobs`")]
 pub struct JobQuery {
-    pub name: String,
-    pub state: String,
-    pub error: String,
-    pub cursor: String,
+    pub name: Option<String>,
+    pub state: Option<JobState>,
+    pub error: Option<String>,
+    pub cursor: Option<String>,
 }
 
 /// How many jobs there are of each name.
@@ -64,7 +66,7 @@ pub struct JobCount {
     pub waiting: u64,
     pub failing: u64,
     pub dead: u64,
-    /// Since the time of the oldest job that is not scheduled.
+    /// The seconds since the time of the oldest job that is not scheduled.
     pub oldest_seconds: Option<u64>,
 }
 
@@ -80,7 +82,7 @@ impl JobCounts {
     ///
     /// # Errors
     /// `Store`, also if it cannot list jobs.
-    pub async fn of(desk: &Desk, name: &str) -> Result<Self, Refused> {
+    pub async fn of(desk: &Desk, name: Option<&str>) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
         let (messages, counts_are_partial) = desk.first_jobs(name, COUNTED, now).await?;
         let mut counts = BTreeMap::<&str, JobCount>::new();
@@ -141,12 +143,13 @@ impl JobQuery {
         reads: usize,
         now: SystemTime,
     ) -> Result<(Vec<StoredMessage>, Option<String>), Refused> {
-        let state = &*self.state;
         let is_wanted = |message: &StoredMessage| {
-            (state.is_empty() || JobState::of(message, now).name() == state)
-                && has_error(&message.topic, message.error.as_deref(), &self.error)
+            let cause = Cause::read(&message.topic, message.error.as_deref().unwrap_or_default());
+            self.state.is_none_or(|state| state == JobState::of(message, now))
+                && self.error.as_ref().is_none_or(|text| cause.matches(text))
         };
-        let until = matches!(state, "waiting" | "failing").then(|| now + LONGEST_PAUSE);
+        let until =
+            matches!(self.state, Some(JobState::Waiting | JobState::Failing)).then(|| now + LONGEST_PAUSE);
         let mut filter = self.start(now)?;
         let mut found = Vec::new();
         loop {
@@ -154,24 +157,20 @@ impl JobQuery {
             let scan = Scan { filter, most: limit - found.len(), reads, until };
             let (messages, next) = scan.run(desk, is_wanted).await?;
             found.extend(messages);
-            if next.is_some() || !is_dead || state == "dead" {
+            if next.is_some() || !is_dead || self.state == Some(JobState::Dead) {
                 return Ok((found, next.map(|next| cursor_text(is_dead, next))));
             }
-            filter = filter_of(&self.name, false);
+            filter = filter_of(self.name.as_deref(), false);
         }
     }
 
     fn start(&self, now: SystemTime) -> Result<JobFilter, Invalid> {
-        if !self.state.is_empty() && !Self::STATES.contains(&&*self.state) {
-            return Err(Invalid::new("state", "scheduled, waiting, failing or dead"));
-        }
-        let mut filter = filter_of(&self.name, matches!(&*self.state, "" | "dead"));
-        if self.state == "scheduled" {
+        let mut filter = filter_of(self.name.as_deref(), matches!(self.state, None | Some(JobState::Dead)));
+        if self.state == Some(JobState::Scheduled) {
             filter.after.0 = now;
         }
-        if !self.cursor.is_empty() {
-            let cursor =
-                scan::cursor(&self.cursor).ok_or(Invalid::new("cursor", "one that a list has given"))?;
+        if let Some(cursor) = &self.cursor {
+            let cursor = scan::cursor(cursor).ok_or(Invalid::new("cursor", "one that a list has given"))?;
             (filter.is_dead, filter.after) = cursor;
         }
         Ok(filter)
@@ -188,7 +187,7 @@ impl JobLine {
         let is_overdue =
             |message: &StoredMessage| now.duration_since(message.created_at).is_ok_and(|age| age >= by);
         let scan = Scan {
-            filter: filter_of("", false),
+            filter: filter_of(None, false),
             most: 1,
             reads: usize::MAX,
             until: Some(now + LONGEST_PAUSE),

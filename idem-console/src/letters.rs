@@ -10,14 +10,16 @@ use serde::Serialize;
 use tracing::warn;
 use uuid::Uuid;
 
-use crate::{Desk, Refused, rough};
+use crate::{
+    Desk, Refused,
+    cause::{Cause, job_of_topic},
+    rough,
+};
 
 /// How many dead letters are grouped at most.
 pub(crate) const LETTERS: u32 = 10_000;
 /// How many messages one statement releases, so that the relay can work meanwhile.
 const RELEASED: usize = 500;
-/// How `JobError::Retry` begins. That advice is for a program.
-pub(crate) const RETRY: &str = "the job is not done; run it again with the same key: ";
 
 /// Dead letters with the same topic and error. Digits in errors are `#`. The error of a job is without its name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,7 +61,7 @@ impl LetterGroup {
             warn!("there may be more dead letters: these are the oldest {LETTERS}");
         }
         letters.retain(|it| {
-            topic.is_none_or(|topic| topic == it.topic) && has_error(&it.topic, Some(&it.error), error)
+            topic.is_none_or(|topic| topic == it.topic) && Cause::read(&it.topic, &it.error).matches(error)
         });
         Ok(groups(letters))
     }
@@ -77,53 +79,28 @@ impl LetterGroup {
     }
 }
 
-/// The largest group comes first.
+/// Groups dead letters by topic and cause, the largest group first.
 pub(crate) fn groups(letters: impl IntoIterator<Item = DeadLetter>) -> Vec<LetterGroup> {
     let mut groups: BTreeMap<(String, String), LetterGroup> = BTreeMap::new();
     for letter in letters {
-        let error = common_error(&letter.topic, &letter.error);
-        let name = job_of_topic(&letter.topic).and_then(|_| split_name(&letter.error).0);
-        let group = groups.entry((letter.topic, error)).or_insert_with_key(|(topic, error)| LetterGroup {
-            letters: Letters {
-                topic: topic.clone(),
-                error: error.clone(),
-                oldest_seconds: 0,
-                ids: Vec::new(),
-            },
-            names: Vec::new(),
-        });
+        let cause = Cause::read(&letter.topic, &letter.error);
+        let group =
+            groups.entry((letter.topic, cause.grouped())).or_insert_with_key(|(topic, error)| LetterGroup {
+                letters: Letters {
+                    topic: topic.clone(),
+                    error: error.clone(),
+                    oldest_seconds: 0,
+                    ids: Vec::new(),
+                },
+                names: Vec::new(),
+            });
         group.letters.oldest_seconds = group.letters.oldest_seconds.max(letter.dead_for.as_secs());
         group.letters.ids.push(letter.id.to_string());
-        group.names.extend(name.map(ToOwned::to_owned));
+        group.names.extend(cause.name.map(ToOwned::to_owned));
     }
     let mut groups: Vec<_> = groups.into_values().collect();
     groups.sort_by_key(|group| Reverse(group.letters.ids.len()));
     groups
-}
-
-/// Whether the error contains this text, with or without its numbers.
-pub(crate) fn has_error(topic: &str, error: Option<&str>, text: &str) -> bool {
-    let error = error.unwrap_or_default();
-    error.contains(text) || common_error(topic, error).contains(text) || without_digits(error).contains(text)
-}
-
-/// Returns the name of the job, with `_` for each space, if this is the topic of one.
-pub(crate) fn job_of_topic(topic: &str) -> Option<&str> {
-    topic.strip_prefix("idem.job.")
-}
-
-/// Splits the error of a job into the name of its operation and the cause.
-pub(crate) fn split_name(error: &str) -> (Option<&str>, &str) {
-    let is_name = |name: &str| name.len() == 8 && name.bytes().all(|it| it.is_ascii_hexdigit());
-    let Some((name, cause)) = error.split_once(": ").filter(|(name, _)| is_name(name)) else {
-        return (None, error);
-    };
-    (Some(name), cause.strip_prefix(RETRY).unwrap_or(cause))
-}
-
-/// Returns the error that a group has in common.
-pub(crate) fn common_error(topic: &str, error: &str) -> String {
-    without_digits(if job_of_topic(topic).is_some() { split_name(error).1 } else { error })
 }
 
 /// A job's key is kept for a time that only its code knows. It had not ended when its message died, so that time
@@ -176,22 +153,4 @@ fn message_ids(ids: &[String]) -> Result<Vec<MessageId>, Refused> {
         Err(_) => Err(Refused::Decision(format!("{id} is not the id of a message"))),
     };
     ids.iter().map(parse).collect()
-}
-
-/// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
-fn without_digits(error: &str) -> String {
-    // The id of a key of encryption is what a person needs.
-    if error.starts_with("the message is sealed with the key ") {
-        return error.replace(char::is_control, " ");
-    }
-    let mut text = String::new();
-    for it in error.chars() {
-        if !it.is_ascii_digit() {
-            // A browser would send another line break back.
-            text.push(if it.is_control() { ' ' } else { it });
-        } else if !text.ends_with('#') {
-            text.push('#');
-        }
-    }
-    text
 }

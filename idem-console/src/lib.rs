@@ -21,6 +21,7 @@ mod activity;
 mod backlog;
 mod batch;
 mod case;
+mod cause;
 mod decide;
 mod demo;
 mod desk;
@@ -63,7 +64,7 @@ pub use web::{Console, Person};
 pub mod __command {
     pub use crate::{
         batch::Proposal,
-        jobs::{JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery},
+        jobs::{JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
         label::escape_directions,
         letters::LetterGroup,
         list::{Line, Query},

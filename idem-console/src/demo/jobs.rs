@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use idem_core::{BoxError, Engine, Job, admin::copy::StoredMessage, store::Record};
 use uuid::Uuid;
 
-use crate::letters::RETRY;
+use crate::cause::RETRY;
 
 /// How many of the demo's dead letters are jobs.
 pub(super) const DEAD: usize = 6;

@@ -7,7 +7,7 @@ use std::{
 
 use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
 
-use super::{JobLine, JobQuery, scan::MOST};
+use super::{JobLine, JobQuery, JobState, scan::MOST};
 use crate::{Desk, Refused, letters::expiry_warning, refused::refused};
 
 /// How long a cancelled key is kept after the job's time: the default retention of a job.
@@ -18,7 +18,7 @@ const CANCELLED_FOR: Duration = Duration::from_hours(30 * 24);
 pub enum JobAction {
     /// Makes a failing or dead job due, with its tries counted anew.
     Retry,
-    /// Cancels its key, and then deletes its message.
+    /// Cancels the job's key, and then deletes its message.
     Cancel,
     /// Deletes the message of a job that is dead or cannot be read.
     Discard,
@@ -29,18 +29,23 @@ pub enum JobAction {
 pub struct JobPlan {
     action: JobAction,
     now: SystemTime,
-    /// The jobs that it will change.
+    /// The jobs that the action will change.
     pub jobs: Vec<JobLine>,
-    /// A sentence for each job that it leaves as it is.
+    /// A sentence for each job that the action leaves as it is.
     pub problems: Vec<String>,
 }
 
 impl JobPlan {
-    /// Checks the action for the job that a text names, among all jobs with this `name` unless that is empty.
+    /// Checks the action for the job that a text names, among all jobs with this `name` if one is given.
     ///
     /// # Errors
     /// `NotFound`. `Decision` if it names several jobs, or the action is not possible. `Store`.
-    pub async fn for_one(desk: &Desk, action: JobAction, text: &str, name: &str) -> Result<Self, Refused> {
+    pub async fn for_one(
+        desk: &Desk,
+        action: JobAction,
+        text: &str,
+        name: Option<&str>,
+    ) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
         let plan = Self::of(desk, action, &desk.jobs_named(text, name, now).await?, now, true).await?;
         match (plan.jobs.is_empty(), plan.problems.first()) {
@@ -57,17 +62,17 @@ impl JobPlan {
     /// As for [`JobQuery::list`].
     pub async fn for_all(desk: &Desk, action: JobAction, query: &JobQuery) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
-        let states = match (action, &*query.state) {
-            (JobAction::Retry, "") => vec!["dead", "failing"],
-            (JobAction::Cancel | JobAction::Discard, "") => {
+        let states = match (action, query.state) {
+            (JobAction::Retry, None) => vec![JobState::Dead, JobState::Failing],
+            (JobAction::Cancel | JobAction::Discard, None) => {
                 return refused("say with --state which of these jobs you mean, since this cannot be undone");
             }
-            (_, state) => vec![state],
+            (_, Some(state)) => vec![state],
         };
         let mut messages = Vec::new();
         let mut has_more = false;
         for state in states {
-            let query = JobQuery { state: state.to_owned(), ..query.clone() };
+            let query = JobQuery { state: Some(state), ..query.clone() };
             let (found, next) = query.messages(desk, MOST, usize::MAX, now).await?;
             messages.extend(found);
             has_more |= next.is_some();
@@ -109,12 +114,12 @@ impl JobPlan {
         }
     }
 
-    /// Asks whether to write it.
+    /// Asks whether to write the action.
     pub fn question(&self) -> String {
         match &*self.jobs {
             [only] => format!("{} the job {} ({})?", self.verb(), only.label(), only.job),
             jobs => {
-                let states: BTreeSet<_> = jobs.iter().map(|line| line.state).collect();
+                let states: BTreeSet<_> = jobs.iter().map(|line| line.state.name()).collect();
                 format!("{} {} {} jobs?", self.verb(), jobs.len(), Vec::from_iter(states).join(" or "))
             }
         }
@@ -180,10 +185,10 @@ impl JobPlan {
 /// Says why the action is not possible, as the rest of a sentence that begins with the job.
 async fn obstacle(desk: &Desk, action: JobAction, line: &JobLine) -> Result<Option<String>, Refused> {
     Ok(match (action, &line.record, line.state) {
-        (_, _, "done") => Some("is done".to_owned()),
-        (JobAction::Retry, _, "failing" | "dead")
+        (_, _, JobState::Done) => Some("is done".to_owned()),
+        (JobAction::Retry, _, JobState::Failing | JobState::Dead)
         | (JobAction::Discard, None, _)
-        | (JobAction::Discard, _, "dead") => None,
+        | (JobAction::Discard, _, JobState::Dead) => None,
         (JobAction::Retry, _, state) => Some(format!("is {state}, and has not failed")),
         (JobAction::Discard, Some(_), _) => Some("can be read and is not dead, so cancel it".to_owned()),
         (JobAction::Cancel, None, _) => {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Case, Desk, Refused,
-    letters::{job_of_topic, split_name},
+    cause::{Cause, job_of_topic},
     pasted::bare,
     sought::whole,
     store::optional,
@@ -33,7 +33,7 @@ impl JobLine {
     /// `Store`.
     pub async fn find(desk: &Desk, text: &str, reveal: bool) -> Result<Vec<Self>, Refused> {
         let (_, now) = desk.store.place().await?;
-        let mut found = desk.jobs_named(text, "", now).await?;
+        let mut found = desk.jobs_named(text, None, now).await?;
         found.truncate(FOUND);
         desk.job_lines(&found, now, reveal).await
     }
@@ -57,7 +57,7 @@ impl Desk {
     pub(super) async fn jobs_named(
         &self,
         text: &str,
-        name: &str,
+        name: Option<&str>,
         now: SystemTime,
     ) -> Result<Vec<StoredMessage>, Refused> {
         let whole = whole(text);
@@ -69,8 +69,8 @@ impl Desk {
                 return Ok(found);
             }
         }
-        let (messages, has_more) = if name.is_empty() {
-            optional(self.first_jobs("", MOST, now).await)?.unwrap_or_default()
+        let (messages, has_more) = if name.is_none() {
+            optional(self.first_jobs(None, MOST, now).await)?.unwrap_or_default()
         } else {
             let all = |is_dead| Scan {
                 filter: filter_of(name, is_dead),
@@ -84,11 +84,12 @@ impl Desk {
             )
         };
         // The error names a job even if its content cannot be read.
-        let is_named =
-            |it: &StoredMessage| it.error.as_deref().and_then(|error| split_name(error).0) == Some(word);
+        let is_named = |it: &StoredMessage| {
+            it.error.as_deref().and_then(|error| Cause::read(&it.topic, error).name) == Some(word)
+        };
         let (mut found, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_named);
         let is_meant = |id: &KeyId| id.name() == word || [text.trim(), &whole].contains(&id.key().as_str());
-        let most = if name.is_empty() { BYTES } else { usize::MAX };
+        let most = if name.is_none() { BYTES } else { usize::MAX };
         let (others, is_partial) = self.jobs_with(&others, most, |id| id.is_some_and(is_meant)).await?;
         found.extend(others);
         if found.is_empty() && (has_more || is_partial) {
@@ -108,7 +109,8 @@ impl Desk {
         except: &[KeyId],
     ) -> Result<(usize, bool), Refused> {
         let (_, now) = self.store.place().await?;
-        let (mut messages, has_more) = optional(self.first_jobs(name, MOST, now).await)?.unwrap_or_default();
+        let (mut messages, has_more) =
+            optional(self.first_jobs(Some(name), MOST, now).await)?.unwrap_or_default();
         messages.retain(|message| message.dead_at.is_none());
         let (others, is_partial) =
             self.jobs_with(&messages, BYTES, |id| id.is_none_or(|id| !except.contains(id))).await?;

@@ -5,49 +5,15 @@ use std::time::SystemTime;
 use idem_core::{KeyId, Scope, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
 use serde::Serialize;
 
+use super::JobState;
 use crate::{
     Condition, Desk, Refused,
-    letters::{job_of_topic, split_name},
+    cause::{Cause, job_of_topic},
     utc,
 };
 
 /// How many messages are read with their content at once. Each has up to 1 MiB.
 pub(super) const WITH_CONTENT: usize = 100;
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum JobState {
-    /// Its time has not come.
-    Scheduled,
-    /// It waits for a relay, or runs for the first time.
-    Waiting,
-    Failing,
-    Dead,
-    Done,
-}
-
-impl JobState {
-    pub(crate) fn of(message: &StoredMessage, now: SystemTime) -> Self {
-        // A job that was deferred has an error without a try.
-        let tries = message.tries - i32::from(message.token.is_some());
-        match message {
-            StoredMessage { published_at: Some(_), .. } => Self::Done,
-            StoredMessage { dead_at: Some(_), .. } => Self::Dead,
-            StoredMessage { error: Some(_), .. } if tries > 0 => Self::Failing,
-            _ if message.created_at > now => Self::Scheduled,
-            _ => Self::Waiting,
-        }
-    }
-
-    pub(super) const fn name(self) -> &'static str {
-        match self {
-            Self::Scheduled => "scheduled",
-            Self::Waiting => "waiting",
-            Self::Failing => "failing",
-            Self::Dead => "dead",
-            Self::Done => "done",
-        }
-    }
-}
 
 /// A queued job.
 #[derive(Serialize)]
@@ -59,7 +25,7 @@ pub struct JobLine {
     pub job: String,
     /// The name of its operation in the logs.
     pub name: Option<String>,
-    pub state: &'static str,
+    pub state: JobState,
     /// When it was queued, or the time of a delayed job.
     pub time: String,
     pub next_try: Option<String>,
@@ -88,8 +54,8 @@ pub struct JobLine {
 impl JobLine {
     fn of(message: &StoredMessage, now: SystemTime, reveal: bool) -> Self {
         let state = JobState::of(message, now);
-        let error = message.error.as_deref().filter(|_| matches!(state, JobState::Failing | JobState::Dead));
-        let (name, cause) = error.map(split_name).unzip();
+        let error = message.error.as_deref().filter(|_| state.has_failed());
+        let cause = error.map(|error| Cause::read(&message.topic, error));
         let content = message.job();
         let record = content.as_ref().ok().map(|(id, _)| id.clone());
         let job = record.as_ref().and_then(|id| id.scope().as_str().strip_prefix(Scope::JOB_PREFIX));
@@ -98,12 +64,12 @@ impl JobLine {
         Self {
             id: message.id.to_string(),
             job: job.or(job_of_topic(&message.topic)).unwrap_or(&message.topic).to_owned(),
-            name: record.as_ref().map(KeyId::name).or(name.flatten().map(ToOwned::to_owned)),
-            state: state.name(),
+            name: record.as_ref().map(KeyId::name).or_else(|| cause.as_ref()?.name.map(ToOwned::to_owned)),
+            state,
             time: utc(&message.created_at),
             next_try: (!matches!(state, JobState::Dead | JobState::Done)).then(|| utc(&next_try)),
             tries: message.tries.unsigned_abs(),
-            cause: cause.map(ToOwned::to_owned),
+            cause: cause.map(|cause| cause.text.to_owned()),
             queued_by: message.operation.map(|it| it.to_string()),
             operation: None,
             has_ended: false,
@@ -117,25 +83,25 @@ impl JobLine {
         }
     }
 
-    /// What a person should know besides its state.
+    /// Returns what a person should know besides the job's state.
     pub fn note(&self) -> Option<String> {
         match &self.unreadable {
             Some(why) => Some(format!("It cannot be read: {why}")),
-            None if self.has_ended && self.state != "done" => {
+            None if self.has_ended && self.state != JobState::Done => {
                 Some("The job has ended or is cancelled, so a further try does nothing".to_owned())
             }
             None => None,
         }
     }
 
-    /// The name of its operation, or else the id of its message.
+    /// Returns the name of the job's operation, or else the id of its message.
     pub fn label(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.id)
     }
 }
 
 impl Desk {
-    /// Reads the content and the record of each job. One whose message is gone meanwhile is left out.
+    /// Reads the content and the record of each job. A job whose message is gone meanwhile is left out.
     pub(crate) async fn job_lines(
         &self,
         messages: &[StoredMessage],
@@ -161,7 +127,7 @@ impl Desk {
         Ok(lines)
     }
 
-    /// Keeps their order.
+    /// Reads these messages again with their content, in the same order.
     pub(super) async fn with_content(
         &self,
         messages: &[StoredMessage],

@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use crate::Desk;
 
-/// How many dead, due and later jobs are searched or changed at most.
+/// The most jobs that a search reads in each part of the queue, and that an action takes of one state.
 pub(super) const MOST: usize = 10_000;
 
 /// The least number of messages in a read, since many of them may not be wanted.
@@ -20,11 +20,11 @@ type Cursor = (SystemTime, i64, Uuid);
 
 pub(super) struct Scan {
     pub(super) filter: JobFilter,
-    /// The most messages that it returns.
+    /// The most messages that the scan returns.
     pub(super) most: usize,
     /// The most calls of the store.
     pub(super) reads: usize,
-    /// It ends at messages that are due later.
+    /// The scan ends at the first message that is due after this time.
     pub(super) until: Option<SystemTime>,
 }
 
@@ -57,10 +57,11 @@ impl Scan {
 }
 
 impl Desk {
-    /// Returns at most `most` each of the dead, the due and the later jobs, and whether there may be more.
+    /// Returns the first `most` jobs of each part of the queue: the dead letters, the messages that are due,
+    /// and those that are not due yet. Also returns whether there may be more.
     pub(super) async fn first_jobs(
         &self,
-        name: &str,
+        name: Option<&str>,
         most: usize,
         now: SystemTime,
     ) -> Result<(Vec<StoredMessage>, bool), StoreError> {
@@ -79,10 +80,10 @@ impl Desk {
     }
 }
 
-pub(super) fn filter_of(name: &str, is_dead: bool) -> JobFilter {
+pub(super) fn filter_of(name: Option<&str>, is_dead: bool) -> JobFilter {
     let mut filter = JobFilter::default();
     filter.is_dead = is_dead;
-    filter.topic = (!name.is_empty()).then(|| StoredMessage::topic_of_job(name));
+    filter.topic = name.map(StoredMessage::topic_of_job);
     filter
 }
 
@@ -91,7 +92,7 @@ pub(super) fn cursor_text(is_dead: bool, (time, position, id): Cursor) -> String
     format!("{}_{micros}_{position}_{}", if is_dead { "dead" } else { "due" }, id.simple())
 }
 
-/// Also returns whether it is among the dead letters.
+/// Reads a cursor, and returns first whether it points into the dead letters.
 pub(super) fn cursor(text: &str) -> Option<(bool, Cursor)> {
     let [kind @ ("dead" | "due"), micros, position, id] = *text.split('_').collect::<Vec<_>>() else {
         return None;

@@ -13,7 +13,7 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page, query},
 };
 use crate::{
-    jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery},
+    jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     refused::refused,
 };
 
@@ -32,16 +32,25 @@ struct JobsPage {
 }
 
 impl JobsPage {
+    fn next_link(&self, cursor: &str) -> String {
+        let name = self.filters.name.as_deref().unwrap_or_default();
+        self.link(name, self.filters.state.map_or("", JobState::name), cursor)
+    }
+
     fn link(&self, name: &str, state: &str, cursor: &str) -> String {
         format!("{}/jobs{}", self.frame.base, query([("name", name), ("state", state), ("cursor", cursor)]))
     }
 }
 
 pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let [name, state, cursor] =
-        ["name", "state", "cursor"].map(|it| field(&fields, it).unwrap_or_default().to_owned());
-    let filters = JobQuery { name, state, cursor, ..JobQuery::default() };
-    let counts = JobCounts::of(&frame.desk, &filters.name);
+    let filter = |name| field(&fields, name).filter(|value| !value.is_empty());
+    let filters = JobQuery {
+        name: filter("name").map(ToOwned::to_owned),
+        state: filter("state").map(str::parse).transpose().or_page(&frame)?,
+        cursor: filter("cursor").map(ToOwned::to_owned),
+        ..JobQuery::default()
+    };
+    let counts = JobCounts::of(&frame.desk, filters.name.as_deref());
     let (counts, (lines, next)) =
         tokio::try_join!(counts, filters.list(&frame.desk, LINES, READS, false)).or_page(&frame)?;
     Ok(page(&JobsPage { frame, filters, counts, lines, next }))
@@ -91,7 +100,7 @@ pub(super) async fn act(
         _ => return refused("The form names no action.").or_page(&frame),
     };
     frame.may_decide()?;
-    let mut plan = JobPlan::for_one(&frame.desk, action, &id, "").await.or_page(&frame)?;
+    let mut plan = JobPlan::for_one(&frame.desk, action, &id, None).await.or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
         let facts = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
         let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };

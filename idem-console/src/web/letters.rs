@@ -16,8 +16,9 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
 };
 use crate::{
+    cause::{Cause, job_of_topic},
     jobs::JobLine,
-    letters::{LETTERS, LetterGroup, common_error, groups, job_of_topic},
+    letters::{LETTERS, LetterGroup, groups},
     refused::refused,
 };
 
@@ -55,8 +56,10 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
     if is_job && !JobLine::find(&frame.desk, &id, false).await.or_page(&frame)?.is_empty() {
         return Ok(Redirect::to(&format!("{}/job/{id}", frame.base)).into_response());
     }
-    let error = common_error(&letter.topic, &letter.error);
-    group.retain(|other| other.topic == letter.topic && common_error(&other.topic, &other.error) == error);
+    let error = Cause::read(&letter.topic, &letter.error).grouped();
+    group.retain(|other| {
+        other.topic == letter.topic && Cause::read(&other.topic, &other.error).grouped() == error
+    });
     let at = group.iter().position(|other| other.id == letter.id).unwrap_or(0);
     Ok(page(&LetterPage { frame, letter, group, at }))
 }

@@ -1,0 +1,65 @@
+//! Reads the error that a relay has stored with a message. No other module knows the core's sentences.
+
+/// How `JobError::Retry` begins. That advice is for a program.
+pub(crate) const RETRY: &str = "the job is not done; run it again with the same key: ";
+/// How the error of a message begins that a relay could not open.
+const SEALED: &str = "the message is sealed with the key ";
+
+/// Why the last try of a message has failed.
+pub(crate) struct Cause<'a> {
+    stored: &'a str,
+    /// The name of the job's operation. An event has none.
+    pub(crate) name: Option<&'a str>,
+    /// The cause as lists print it.
+    pub(crate) text: &'a str,
+}
+
+impl<'a> Cause<'a> {
+    pub(crate) fn read(topic: &str, stored: &'a str) -> Self {
+        match stored.split_once(": ") {
+            Some((name, rest)) if job_of_topic(topic).is_some() && is_operation_name(name) => {
+                Self { stored, name: Some(name), text: rest.strip_prefix(RETRY).unwrap_or(rest) }
+            }
+            Some(_) | None => Self { stored, name: None, text: stored },
+        }
+    }
+
+    /// Returns the text that a group of causes has in common.
+    pub(crate) fn grouped(&self) -> String {
+        without_digits(self.text)
+    }
+
+    /// Returns whether `--error` with this text selects the message.
+    pub(crate) fn matches(&self, text: &str) -> bool {
+        self.stored.contains(text)
+            || self.grouped().contains(text)
+            || without_digits(self.stored).contains(text)
+    }
+}
+
+/// Returns the name of the job, with `_` for each space, if this is the topic of one.
+pub(crate) fn job_of_topic(topic: &str) -> Option<&str> {
+    topic.strip_prefix("idem.job.")
+}
+
+pub(crate) fn is_operation_name(word: &str) -> bool {
+    word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+/// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
+fn without_digits(error: &str) -> String {
+    // The id of a key of encryption is what a person needs.
+    if error.starts_with(SEALED) {
+        return error.replace(char::is_control, " ");
+    }
+    let mut text = String::new();
+    for it in error.chars() {
+        if !it.is_ascii_digit() {
+            // A browser would send another line break back.
+            text.push(if it.is_control() { ' ' } else { it });
+        } else if !text.ends_with('#') {
+            text.push('#');
+        }
+    }
+    text
+}
