@@ -4,6 +4,7 @@ use idem::{BoxError, Delayed, Effect, JobName, Operation, outbox::Message};
 use serde_json::json;
 
 use crate::App;
+use crate::webhook::{FREE_ORDER, SETTLE, TAKE_ORDER};
 
 /// How long a payment may stay pending.
 pub const DEADLINE: Duration = Duration::from_hours(1);
@@ -12,22 +13,37 @@ pub const CANCEL: JobName<String, (), Delayed> =
     JobName::new("cancel payment").longest_delay(DEADLINE.saturating_mul(2));
 
 const IS_PENDING: &str = "SELECT 1 FROM payments WHERE id = $1 AND state = 'pending'";
-const FAIL: &str = "UPDATE payments SET state = 'failed' WHERE id = $1 AND state = 'pending'";
-const FREE_ORDER: &str = "DELETE FROM orders WHERE payment = $1";
+
+#[derive(serde::Serialize, serde::Deserialize)]
+enum Cancellation {
+    /// The payment has succeeded first.
+    Paid,
+    /// `false` leaves nothing to book. It is stored as a bare boolean, so earlier results still decode.
+    #[serde(untagged)]
+    Cancelled(bool),
+}
 
 pub async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxError> {
     // A second cancellation does no harm, so each call may read the row anew.
     let call = async |_| {
-        let pending = sqlx::query(IS_PENDING).bind(&id).fetch_optional(app.store.pool()).await?;
-        Ok(pending.is_some() && app.provider.cancel(&id).await?)
+        if sqlx::query(IS_PENDING).bind(&id).fetch_optional(app.store.pool()).await?.is_none() {
+            return Ok(Cancellation::Cancelled(false));
+        }
+        Ok(if app.provider.cancel(&id).await? { Cancellation::Cancelled(true) } else { Cancellation::Paid })
     };
-    let is_cancelled = op.effect("cancel", Effect::repeatable(), call).await?;
+    let (state, update_order) = match op.effect("cancel", Effect::repeatable(), call).await? {
+        Cancellation::Paid => ("paid", TAKE_ORDER),
+        Cancellation::Cancelled(true) => ("failed", FREE_ORDER),
+        Cancellation::Cancelled(false) => return Ok(()),
+    };
 
+    // These are the webhook's statements, so whichever comes second changes nothing.
     let mut tx = app.store.begin(op).await?;
-    if is_cancelled && sqlx::query(FAIL).bind(&id).execute(&mut *tx).await?.rows_affected() > 0 {
-        sqlx::query(FREE_ORDER).bind(&id).execute(&mut *tx).await?;
-        let payment = json!({ "id": id, "state": "failed" });
-        tx.emit(Message::json("payment.failed", &payment)?.ordered_by(&id)?).await?;
+    if sqlx::query(SETTLE).bind(state).bind(&id).execute(&mut *tx).await?.rows_affected() > 0 {
+        let has_order = sqlx::query(update_order).bind(&id).execute(&mut *tx).await?.rows_affected() > 0;
+        let change = if state == "paid" && !has_order { "duplicate" } else { state };
+        let payment = json!({ "id": id, "state": state });
+        tx.emit(Message::json(format!("payment.{change}"), &payment)?.ordered_by(&id)?).await?;
     }
     Ok(tx.finish(()).await?)
 }

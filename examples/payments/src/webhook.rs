@@ -7,11 +7,11 @@ use serde_json::{Value, json};
 use crate::App;
 
 /// A customer can still pay after a failure, so only `paid` is final.
-const SETTLE: &str = "UPDATE payments SET state = $1 WHERE id = $2 AND state NOT IN ('paid', $1)";
+pub const SETTLE: &str = "UPDATE payments SET state = $1 WHERE id = $2 AND state NOT IN ('paid', $1)";
 /// Changes no row if another payment has the order.
-const TAKE_ORDER: &str = "INSERT INTO orders SELECT account, order_id, id FROM payments WHERE id = $1
+pub const TAKE_ORDER: &str = "INSERT INTO orders SELECT account, order_id, id FROM payments WHERE id = $1
     ON CONFLICT (account, id) DO UPDATE SET payment = $1 WHERE orders.payment = $1";
-const FREE_ORDER: &str = "DELETE FROM orders WHERE payment = $1";
+pub const FREE_ORDER: &str = "DELETE FROM orders WHERE payment = $1";
 
 fn verify(secret: &str, headers: &HeaderMap, body: &[u8]) -> Option<()> {
     let mac = Hmac::<sha2::Sha256>::new_from_slice(secret.as_bytes()).ok()?.chain_update(body);

@@ -12,7 +12,7 @@ use axum::{
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use idem::{Engine, outbox::Relay, service::Running};
+use idem::{Effect, Engine, outbox::Relay, service::Running};
 use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, wire};
 use serde_json::{Value, json};
 
@@ -233,15 +233,61 @@ async fn an_abandoned_payment_frees_its_order_once_the_provider_has_cancelled_it
 }
 
 #[tokio::test]
-async fn a_payment_that_succeeds_just_before_its_deadline_keeps_its_order() {
+async fn a_payment_that_succeeds_before_its_deadline_is_booked_once_with_or_without_its_webhook() {
     let shop = Shop::with(&[(200, "requires_action"), (200, "succeeded")]).await;
     assert_eq!(shop.pay().await, 202);
     shop.wait(61).await;
+    assert_eq!(shop.booked().await, ["paid", "payment.paid", "payment.pending"]);
     assert_eq!(
         [shop.pay_with("p2").await, shop.event("e1", "charge.succeeded", Some("ch_1")).await],
         [409, 204]
     );
     assert_eq!(shop.booked().await, ["paid", "payment.paid", "payment.pending"]);
+}
+
+/// The payment is pending, and a run of its deadline has failed after recording this result.
+async fn shop_with_recorded_cancellation(recorded: Value) -> Shop {
+    let shop = Shop::with(&[(200, "requires_action"), (200, "ch_2: succeeded")]).await;
+    assert_eq!(shop.pay().await, 202);
+    let job =
+        deadline::CANCEL.job(&Engine::new(shop.store.clone()), recorded, async |mut op, recorded, _| {
+            op.effect("cancel", Effect::repeatable(), async |_| Ok(recorded)).await?;
+            Err("the final transaction has failed".into())
+        });
+    job.run("ch_1", "ch_1".to_owned()).await.unwrap_err();
+    shop
+}
+
+#[tokio::test]
+async fn the_recorded_cancellations_of_an_earlier_copy_keep_their_meaning() {
+    for (recorded, booked) in [
+        (false, &["payment.pending", "pending"][..]),
+        (true, &["failed", "payment.failed", "payment.pending"]),
+    ] {
+        let shop = shop_with_recorded_cancellation(json!(recorded)).await;
+        shop.running.job(deadline::CANCEL).run("ch_1", "ch_1".to_owned()).await.unwrap();
+        assert_eq!(shop.booked().await, booked);
+    }
+}
+
+#[tokio::test]
+async fn a_deadline_does_not_book_a_success_again_that_the_webhook_has_booked_meanwhile() {
+    let shop = shop_with_recorded_cancellation(json!("Paid")).await;
+    assert_eq!(shop.event("e1", "charge.succeeded", Some("ch_1")).await, 204);
+    shop.running.job(deadline::CANCEL).run("ch_1", "ch_1".to_owned()).await.unwrap();
+    assert_eq!(shop.booked().await, ["paid", "payment.paid", "payment.pending"]);
+}
+
+#[tokio::test]
+async fn a_deadline_books_a_success_as_a_duplicate_if_another_payment_has_taken_the_order_meanwhile() {
+    let shop = shop_with_recorded_cancellation(json!("Paid")).await;
+    assert_eq!(
+        [shop.event("e1", "charge.failed", Some("ch_1")).await, shop.pay_with("p2").await],
+        [204, 201]
+    );
+    shop.wait(61).await;
+    let booked = ["paid", "paid", "payment.duplicate", "payment.failed", "payment.paid", "payment.pending"];
+    assert_eq!(shop.booked().await, booked);
 }
 
 #[tokio::test]
