@@ -1,5 +1,7 @@
 //! A charge whose response is lost: the client retries, the card is charged once, and the order is booked.
 //!
+//! A real service also registers a reconciliation for its call, as `reconciliation.rs` does.
+//!
 //! ```text
 //! cargo run --example charge
 //! ```
@@ -86,9 +88,11 @@ async fn send(router: &Router, item: &str) -> Result<u16, BoxError> {
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().init();
     let folder = tempfile::tempdir()?;
     let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await?;
     store.migrate().await?;
+    store.check().await?;
     sqlx::query("CREATE TABLE orders (item text, charge text)").execute(store.pool()).await?;
 
     let app = App { store: store.clone(), provider: Provider::default() };

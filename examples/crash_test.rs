@@ -3,6 +3,8 @@
 //!
 //! To see it catch a mistake, let the `INSERT` below write through `app.store.pool()` before `begin`.
 //!
+//! A real service also registers a reconciliation for its call, as `reconciliation.rs` does.
+//!
 //! ```text
 //! cargo run --example crash_test
 //! ```
@@ -42,7 +44,8 @@ async fn buy(mut op: Operation, State(app): State<App>, Json(item): Json<String>
     Ok(tx.complete(StoredResponse::json(201, &charge)?).await?.into())
 }
 
-/// A server's `main` calls this function too, with its own engine and provider.
+/// A server's `main` calls this function too, with its own engine and provider. It also installs a log and
+/// checks its store, as in `charge.rs`.
 fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
     let mut service = Service::new(&engine, &app.store, app.clone());
     let idem = Idempotency::for_account::<Account>(engine);

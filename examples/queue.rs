@@ -2,6 +2,8 @@
 //!
 //! It works without HTTP. The message's id is the key of a job, whose outcome decides what to tell the broker.
 //!
+//! A real service also registers a reconciliation for its call, as `reconciliation.rs` does.
+//!
 //! ```text
 //! cargo run --example queue
 //! ```
@@ -84,6 +86,7 @@ async fn consume(payout: &Job<u64, ()>, message: Delivery) -> Verdict {
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().init();
     let (store, bank) = (MemoryStore::new(), Bank::default());
     let engine = Engine::new(store.clone());
     let mut service = Service::without_outbox(&engine, &store, bank.clone());

@@ -63,9 +63,11 @@ async fn ask_the_bank(open: OpenEffect, app: App) -> Result<Finding<String>, Box
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().init();
     let folder = tempfile::tempdir()?;
     let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await?;
     store.migrate().await?;
+    store.check().await?;
     sqlx::query("CREATE TABLE payouts (transfer text, cents bigint)").execute(store.pool()).await?;
 
     let bank = Bank::default();

@@ -87,9 +87,11 @@ async fn deliver(router: &Router, what: &str, body: &'static str, secret: &[u8])
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    tracing_subscriber::fmt().init();
     let folder = tempfile::tempdir()?;
     let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await?;
     store.migrate().await?;
+    store.check().await?;
     sqlx::raw_sql(TABLES).execute(store.pool()).await?;
     let router = Router::new().route("/webhook", post(receive)).with_state(store.clone());
 

@@ -25,7 +25,7 @@ use crate::rig::{Answer, Checked, app, end, exhibit, idem, request};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 const CHARGE: EffectName<String> = EffectName::new("charge");
-const RENEWAL: JobName<i64> = JobName::new("renewal");
+const RENEWAL: JobName<(String, i64, i64)> = JobName::new("renewal");
 const PAYOUT: JobName<i64, (), Delayed> =
     JobName::new("payout").longest_delay(Duration::from_hours(400 * 24));
 
@@ -203,17 +203,19 @@ async fn a_job_takes_its_key_from_the_row() {
         let bank = trial.provider("bank");
         let shop = Shop::open(trial, bank.clone(), is_wrong).await;
         let mut service = Service::new(&trial.engine(), &shop.store, shop.clone());
-        service.job(RENEWAL, pay_out);
+        service.job(RENEWAL, |op, shop, _| pay_out(op, shop, 500));
         let running = trial.start(service);
         let clock = trial.changing("2026-01-31", "2026-02-01");
-        let (subscription, period, cents) = ("sub_1", 7, 500);
+        let subscription = "sub_1";
+        let period = 7;
         let attempt = 1;
         let renew = async || {
             let today = clock();
+            let due = (subscription.to_owned(), period, attempt);
             if is_wrong {
-                running.job(RENEWAL).run((subscription, today), cents).await?;
+                running.job(RENEWAL).run((subscription, today), due).await?;
             } else {
-                running.job(RENEWAL).run((subscription, period, attempt), cents).await?;
+                running.job(RENEWAL).run(due.clone(), due).await?;
             }
             Ok::<_, JobError>(())
         };
