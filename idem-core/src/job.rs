@@ -166,6 +166,13 @@ where
     /// Cancels a key under which nothing was done, for as long as the job keeps its keys. Returns the status
     /// afterwards: anything but `Cancelled` means that a run has come first, and nothing was changed.
     ///
+    /// * **The cancellation commits by itself,** and stays if your transaction fails. On SQLite it would wait
+    ///   for that transaction, so call it before `begin`.
+    /// * **Every caller gets `Cancelled`,** not only the first. Two callers that each queue a replacement
+    ///   would both have it run, so do not use this to [move a job](Self::message_at).
+    /// * **Never queue a cancelled key again.** A repeated cancel does not extend the first one, so the job
+    ///   may run once that has expired.
+    ///
     /// # Errors
     /// Those of [`Engine::cancel`]. `Invalid` if [`run`](Self::run) does not take this key.
     ///

@@ -11,7 +11,8 @@ macro_rules! handlers_of {
 }
 
 mod effects;
-mod renewals;
+mod jobs;
+mod old_schedule;
 mod transactions;
 
 use std::{cell::RefCell, fmt::Display};
@@ -34,7 +35,12 @@ async fn call(input: impl Display + Send, key: &str) -> Result<String, ProviderE
 
 #[test]
 fn every_page_with_a_handler_is_tested() {
-    let tests = [include_str!("manual/effects.rs"), include_str!("manual/transactions.rs")].concat();
+    let tests = [
+        include_str!("manual/effects.rs"),
+        include_str!("manual/jobs.rs"),
+        include_str!("manual/transactions.rs"),
+    ]
+    .concat();
     for page in env!("PAGES").split(' ') {
         assert!(tests.contains(&format!("handlers_of!({page:?})")), "no test includes {page}");
     }

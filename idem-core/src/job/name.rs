@@ -91,12 +91,8 @@ impl<I, O, D> JobName<I, O, D> {
         Self { concurrency: Some(runs), ..self }
     }
 
-    /// Cancels a key as [`Job::cancel`] does, and returns its status afterwards: anything but `Cancelled`
-    /// means that a run has come first. A repeated cancel does not extend the first one, so never queue a
-    /// cancelled key again.
-    ///
-    /// **The cancellation commits by itself,** and stays if your transaction fails. On SQLite it would wait
-    /// for that transaction, so call it before `begin`.
+    /// Cancels a key, and returns its status afterwards: anything but `Cancelled` means that a run has come
+    /// first. **The cancellation commits by itself,** and the other warnings of [`Job::cancel`] apply too.
     ///
     /// # Errors
     /// As for [`Job::cancel`].

@@ -56,10 +56,13 @@ where
     /// Postgres and SQLite judge the time by the database's clock, and count the job as waiting only from
     /// then on. With a store that [knows no delays](Message::not_before), the relay uses its own clock.
     ///
-    /// To move a job, [cancel](Self::cancel) it and queue it under a new key. The cancellation commits by
-    /// itself, so a failure between the two loses the job until you repeat both. It is kept for the
-    /// job's retention, so a job that is overdue by more than half of that may run in spite of it. **A relay
-    /// of idem 0.1.5 never runs a delayed job,** so update all processes first.
+    /// To move a job, raise a version in your row and queue the job under it, in one transaction. The job's
+    /// first step has to take that row, as "Moving a job" in the guide on jobs shows.
+    ///
+    /// A [cancellation](Self::cancel) is kept for the job's retention, so a job that is overdue by more than
+    /// half of that may run in spite of it. If a redelivered message can queue the job again, the retention
+    /// has to cover that redelivery plus the delay. **A relay of idem 0.1.5 never runs a delayed job,** so
+    /// update all processes first.
     ///
     /// ```no_run
     /// # use std::time::{Duration, SystemTime};

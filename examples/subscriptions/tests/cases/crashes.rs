@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use chrono::Utc;
 use idem::testing::{self, ProviderError, Quirk, Trial, crash_test};
 use idem::{prelude::*, service::Running};
 use serde_json::{Value, json};
@@ -11,8 +12,9 @@ use super::customer::{Customer, move_to_day, request};
 use super::shop::{add_subscription, days, execute, first_due, invoiced_periods};
 use crate::provider::{Bill, Outcome, Provider};
 use crate::renewal::{RENEWAL, Renewal};
+use crate::subscription::{Due, TABLES};
 use crate::{Store, StoreHarness, harness, store_of};
-use crate::{app::App, repair::BOOK_BY_HAND, subscription::TABLES, wiring::wire};
+use crate::{app::App, repair::BOOK_BY_HAND, wiring::wire};
 
 struct Fake(testing::Provider);
 
@@ -127,6 +129,29 @@ async fn a_renewal_has_one_charge_one_invoice_and_one_successor() {
         })
         .await;
     }
+}
+
+#[tokio::test]
+async fn a_loop_over_due_rows_books_each_charge_although_the_price_changes_and_the_customer_leaves() {
+    const DUE: &str = "SELECT id, period, version FROM subscriptions WHERE active AND due_at <= $1";
+    crash_test(harness().await, async |trial| {
+        let (store, ann, running) = start(trial, trial.provider("bank")).await;
+        add_subscription(&store, days(0)).await;
+        let renew_all = async || {
+            let rows = sqlx::query_as::<_, Due>(DUE).bind(Utc::now().timestamp());
+            for due in rows.fetch_all(store.pool()).await.unwrap() {
+                _ = running.job(RENEWAL).run(due.clone(), due).await;
+            }
+        };
+        trial.run_once(renew_all).await;
+        execute(&store, "UPDATE subscriptions SET cents = 1200, active = false").await;
+        trial.run(renew_all).await;
+        let row = ann.look().await;
+        assert_eq!(row["charging"], false);
+        assert_paid(trial, if row["period"] == 1 { &[] } else { &[1] }).await;
+        Ok(())
+    })
+    .await;
 }
 
 #[tokio::test]
