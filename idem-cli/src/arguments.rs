@@ -218,7 +218,7 @@ pub(crate) struct Jobs {
     /// Only jobs in this state
     #[arg(long, value_parser = job_state())]
     pub(crate) state: Option<JobState>,
-    /// Only jobs whose error contains this text
+    /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each, or whose whole name in the list it is
     #[arg(long)]
     pub(crate) error: Option<String>,
     /// The most jobs in the list
@@ -368,7 +368,7 @@ pub(crate) struct Which {
     /// Only messages of this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only messages whose error contains this text
+    /// Only messages whose printed error contains this text, with its numbers or with `#` for each; the whole name of a job matches too
     #[arg(long, default_value = "")]
     pub(crate) error: String,
     /// Only so many messages

@@ -29,11 +29,14 @@ impl<'a> Cause<'a> {
         without_digits(self.text)
     }
 
-    /// Returns whether `--error` with this text selects the message.
+    /// Returns whether `--error` with this text selects the message. A part of the name would match by
+    /// chance, and the advice would match every job, so neither counts.
     pub(crate) fn matches(&self, text: &str) -> bool {
-        self.stored.contains(text)
+        // A timeline prints the stored error with its name.
+        let has_whole_name = self.name.is_some_and(|name| text.starts_with(name));
+        self.text.contains(text)
             || self.grouped().contains(text)
-            || without_digits(self.stored).contains(text)
+            || (has_whole_name && self.stored.starts_with(text))
     }
 }
 

@@ -118,7 +118,8 @@ pub(crate) fn expiry_warning(dead_for: Duration) -> String {
 
 impl Desk {
     /// Groups the oldest 10,000 dead letters by topic and error, the largest group first. Only errors that contain `error` count, with
-    /// or without their numbers.
+    /// or without their numbers. For a job, `error` is compared with the cause, and with the whole name of
+    /// its operation.
     ///
     /// # Errors
     /// `Store`.
