@@ -7,7 +7,7 @@ use clap::{
     builder::{PossibleValuesParser, TypedValueParser},
 };
 use clap_complete::Shell;
-use idem_console::__command::{JobAction, JobQuery, JobState, Query};
+use idem_console::__command::{DueBefore, JobAction, JobQuery, JobState, Query};
 use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
@@ -74,6 +74,13 @@ pub(crate) enum Command {
     /// Show an operation, and what the next request with its key gets
     Show(Show),
     /// Find operations by name, operation, key, reference, provider key or the id of a charge, or in lines of a log; an ended one needs its whole reference
+    ///
+    /// For an operation that waits, a few words of its reference are enough. A key is looked for as a
+    /// reference too, for up to 30 seconds.
+    ///
+    /// Without --json it also prints queued jobs, which do not change the exit code. If the key of a job is a
+    /// tuple, one whole part finds it, such as the id of a subscription. A key that is stored as a digest,
+    /// because it is too long or not ASCII, has no parts.
     Find {
         /// The text, or `-` for standard input
         text: String,
@@ -209,8 +216,9 @@ pub(crate) struct Jobs {
     /// `retry` a failing or dead job; `cancel` one that has done nothing; `discard` one that is dead or cannot be read
     #[arg(value_parser = job_action())]
     pub(crate) action: Option<JobAction>,
-    /// One job: its name in the list, the id of its message, or its key
-    #[arg(conflicts_with_all = ["state", "error", "cursor"])]
+    /// One job: its name in the list, the id of its message, or its whole key. A name or a key is looked
+    /// for among the first jobs. Once a key is found there, all jobs are searched, and a second match is refused
+    #[arg(conflicts_with_all = ["state", "error", "due_before", "cursor"])]
     pub(crate) job: Option<String>,
     /// Only the jobs that the code calls so, such as `payout`; with one job, it searches all of that name
     #[arg(long, allow_hyphen_values = true)]
@@ -221,6 +229,11 @@ pub(crate) struct Jobs {
     /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each, or whose whole name in the list it is
     #[arg(long)]
     pub(crate) error: Option<String>,
+    /// Only jobs whose own time is before this one, whenever their next try is; without a delay, that is when
+    /// they were queued. Give a span from now such as `2d`, or a date or a time with its zone, such as
+    /// `2027-03-01Z` or `2027-03-01T09:30+01:00`
+    #[arg(long, value_name = "TIME")]
+    pub(crate) due_before: Option<DueBefore>,
     /// The most jobs in the list
     #[arg(long, default_value = "50", conflicts_with = "action", value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub(crate) limit: u32,

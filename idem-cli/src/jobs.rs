@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use idem_console::{
-    __command::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
+    __command::{Found, JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     Desk,
 };
 use idem_core::error::Invalid;
@@ -14,8 +14,10 @@ use crate::{
     arguments::Jobs,
     confirm, exit,
     look::{counted, json_lines, none, table_of_jobs},
-    outbox, refusal,
-    table::{line, table},
+    outbox,
+    progress::Progress,
+    refusal,
+    table::{line, one_per_line, table},
 };
 
 pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
@@ -25,11 +27,16 @@ pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
         name: filter(&arguments.name),
         state: arguments.state,
         error: filter(&arguments.error),
+        due_before: arguments.due_before,
         cursor: filter(&arguments.cursor),
     };
     let Some(action) = arguments.action else { return list(desk, &query, &arguments, json).await };
     let plan = match &arguments.job {
-        Some(job) => JobPlan::for_one(desk, action, job, query.name.as_deref()).await?,
+        Some(job) => {
+            let mut progress = Progress::start();
+            let searched = |jobs| progress.tell(format_args!("searching the queued jobs: {jobs}"));
+            JobPlan::for_one(desk, action, job, query.name.as_deref(), searched).await?
+        }
         None if query.name.is_none() => {
             return Err(Invalid::new("an action", "given one job, or --name").into());
         }
@@ -40,30 +47,43 @@ pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
 
 async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Output {
     let counts = JobCounts::of(desk, query.name.as_deref()).await?;
-    let (lines, next) = query.list(desk, arguments.limit as usize, usize::MAX, arguments.reveal).await?;
+    let (Found { items: lines, warnings, .. }, next) =
+        query.list(desk, arguments.limit as usize, usize::MAX, arguments.reveal).await?;
     if json {
         let JobCounts { counts, counts_are_partial, dead_groups } = counts;
         return json_lines(&json!({
             "counts": counts, "counts_are_partial": counts_are_partial, "dead_groups": dead_groups, "jobs": lines,
-            "next_cursor": next,
+            "next_cursor": next, "warnings": warnings,
         }));
     }
-    if counts.counts.is_empty() && lines.is_empty() {
+    let is_filtered =
+        !matches!(query, JobQuery { name: None, state: None, error: None, due_before: None, cursor: None });
+    if counts.counts.is_empty() && lines.is_empty() && !is_filtered {
         return Ok(("No queued job is scheduled, waiting, failing or dead.\n".to_owned(), exit::DONE));
     }
     let rows = counts.counts.iter().map(|it| {
         let [scheduled, waiting, failing, dead] =
             [it.scheduled, it.waiting, it.failing, it.dead].map(|it| it.to_string());
-        [it.job.clone(), scheduled, waiting, failing, dead, none(it.oldest())]
+        [it.job_name.clone(), scheduled, waiting, failing, dead, none(it.oldest())]
     });
-    let mut text = table(["JOB", "SCHEDULED", "WAITING", "FAILING", "DEAD", "OLDEST"], rows);
+    let mut text = String::new();
+    if !counts.counts.is_empty() {
+        text += &table(["JOB", "SCHEDULED", "WAITING", "FAILING", "DEAD", "OLDEST"], rows);
+    }
     if counts.counts_are_partial {
         text.push_str("There are more messages than were counted, so these are lower bounds.\n");
     }
     if !counts.dead_groups.is_empty() {
         write!(text, "\n{}", outbox::table_of(&counts.dead_groups))?;
     }
-    write!(text, "\n{}", table_of_jobs(&lines))?;
+    if !text.is_empty() {
+        text.push('\n');
+    }
+    text += &table_of_jobs(&lines);
+    if is_filtered && !lines.is_empty() {
+        text.push_str("Only the jobs that match these filters are listed.\n");
+    }
+    text += &one_per_line(&warnings, ".");
     if let Some(cursor) = next {
         writeln!(text, "For further ones, add --cursor {cursor}")?;
     }
@@ -74,7 +94,7 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
 pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Error> {
     let mut text = String::new();
     for it in lines {
-        writeln!(text, "{} is a queued job that is {}.", it.label(), it.state)?;
+        writeln!(text, "{} is a queued job that is {}.", it.label(), it.words)?;
         let facts = [
             ("Job", Some(it.job.clone())),
             ("Message", Some(it.id.clone())),
@@ -104,10 +124,12 @@ pub(crate) fn describe(lines: &[JobLine], idem: &str) -> Result<String, fmt::Err
 
 async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs, json: bool) -> Output {
     let ask = &arguments.ask;
-    let words = format!("{}: {}.", desk.place().await?, plan.words());
+    let mut text = format!("{}: {}.\n", desk.place().await?, plan.words());
+    text += &one_per_line(&plan.preview, "");
+    text += &one_per_line(&plan.warnings, ".");
     let changed = if ask.dry_run || plan.jobs.is_empty() {
         plan.jobs.iter().map(|it| it.id.clone()).collect()
-    } else if confirm(&format!("{words}\n{}", line(&plan.question())), ask.yes)? {
+    } else if confirm(&format!("{text}{}", line(&plan.question())), ask.yes)? {
         plan.apply(desk).await
     } else {
         return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
@@ -118,10 +140,12 @@ async fn act(desk: &Desk, action: JobAction, mut plan: JobPlan, arguments: &Jobs
         None => exit::DONE,
     };
     if json {
-        let report = json!({ "dry_run": ask.dry_run, "words": plan.words(), "changed": changed, "problems": plan.problems });
+        let report = json!({
+            "dry_run": ask.dry_run, "words": plan.words(), "changed": changed, "problems": plan.problems,
+            "preview": plan.preview, "warnings": plan.warnings,
+        });
         return Ok((json_lines(&report)?.0, code));
     }
-    let mut text = format!("{words}\n");
     for problem in &plan.problems {
         writeln!(text, "{}.", line(problem))?;
     }

@@ -3,20 +3,31 @@
 use std::time::Duration;
 
 use idem_console::{
-    __command::{JobLine, Query},
+    __command::{Found, JobCounts, JobLine, Query},
     Backlog, Case, Condition, Desk, Listed, Waiting, utc,
 };
 use idem_core::{Scope, admin::Notes};
 use serde::Serialize;
 use serde_json::json;
+use tracing::warn;
 
 use crate::{
     Output, exit, input,
-    table::{line, table},
+    table::{line, one_per_line, table},
 };
 
 const WHOLE_REFERENCE: &str =
     "An operation that has ended is found only by its whole reference, and not by a part.\n";
+
+const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
+    300,000 newest records, and in those that wait.\n";
+
+/// Writes warnings to the standard error, for an output that has no place for them, such as a JSON array.
+pub(crate) fn log_warnings(warnings: &[String]) {
+    for warning in warnings {
+        warn!("{warning}");
+    }
+}
 
 /// Prints JSON.
 pub(crate) fn json_lines(value: &impl Serialize) -> Output {
@@ -61,6 +72,7 @@ pub(crate) async fn overview(
     let (stopped, failing): (Vec<_>, Vec<_>) = blocked.iter().cloned().partition(|it| it.stopped);
     // The count does not change the exit code, and its search is most of the work.
     let retries = if check && !json { None } else { count_retries(desk).await };
+    let scheduled = if check && !json { None } else { JobCounts::scheduled(desk).await };
     if json {
         let (text, _) = json_lines(&json!({
             "database": place, "in_doubt": in_doubt.len(), "abandoned": abandoned.len() + blocked.len(),
@@ -68,6 +80,8 @@ pub(crate) async fn overview(
             "oldest_message_seconds": outbox.oldest.as_secs(), "stopped": stopped.len(),
             "needs_retry": retries.as_ref().map(|(count, _)| count),
             "needs_retry_is_partial": retries.as_ref().is_none_or(|(_, since)| since.is_some()),
+            "scheduled_jobs": scheduled.map(|(count, _)| count),
+            "scheduled_jobs_is_partial": scheduled.is_none_or(|(_, is_partial)| is_partial),
         }))?;
         return Ok((text, code));
     }
@@ -124,10 +138,18 @@ pub(crate) async fn overview(
             rows.insert(3, [words, format!("{idem} doubts --all")]);
         }
     }
+    rows.extend(scheduled.and_then(|(count, is_partial)| scheduled_row(count, is_partial, idem)));
     if !stopped.is_empty() {
         rows.insert(2, urgent(&stopped, "stopped"));
     }
     Ok((table([&place, ""], rows), code))
+}
+
+fn scheduled_row(count: usize, is_partial: bool, idem: &str) -> Option<[String; 2]> {
+    let least = if is_partial { "at least " } else { "" };
+    let jobs = counted(count as u64, "job is", "jobs are");
+    (count > 0 || is_partial)
+        .then(|| [format!("  {least}{jobs} scheduled"), format!("{idem} jobs --state scheduled")])
 }
 
 /// They have ended, so only a search finds them. Returns their number, and the time that the search has reached if it
@@ -194,21 +216,24 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
 
 pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
     let lines = if text == "-" { input::log()? } else { text.to_owned() };
-    let cases = desk.find_all(&lines).await?;
-    let jobs = if json { Vec::new() } else { JobLine::beside(desk, &lines, &cases).await };
-    let queued =
-        if jobs.is_empty() { String::new() } else { format!("\nQueued jobs:\n{}", table_of_jobs(&jobs)) };
+    let Found { items: cases, warnings, .. } = Found::operations(desk, &lines, true).await?;
+    let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
+    if json {
+        log_warnings(&warnings);
+        return Ok((json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>())?.0, code));
+    }
+    let jobs = JobLine::beside(desk, &lines, &cases).await;
+    let warnings = one_per_line(&warnings, ".") + &one_per_line(&jobs.warnings, ".");
+    let queued = if jobs.items.is_empty() {
+        String::new()
+    } else {
+        format!("Queued jobs:\n{}\n", table_of_jobs(&jobs.items))
+    };
     if cases.is_empty() {
         let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\
                     Their references, provider keys, results and responses are searched only in the 300,000 newest records.\n\
                     Encrypted ones are searched only with their keyring.\n";
-        return Ok((
-            if json { "[]\n".to_owned() } else { format!("{text}{WHOLE_REFERENCE}{queued}") },
-            exit::NOT_FOUND,
-        ));
-    }
-    if json {
-        return json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>());
+        return Ok((format!("{queued}{text}{WHOLE_REFERENCE}{warnings}"), code));
     }
     let rows = cases.iter().map(|case| {
         let summary = case.summary();
@@ -219,19 +244,20 @@ pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
             summary.name,
             none(summary.route),
             summary.created_at,
-            case.words().to_owned(),
+            jobs.state_of(case).to_owned(),
             none(status),
             none(twin),
         ]
     });
     let note =
         if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
-    Ok((table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows) + note + &queued, exit::DONE))
+    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows);
+    Ok((format!("{records}\n{queued}{NEWEST_ONLY}{note}{warnings}"), code))
 }
 
 pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
     if lines.is_empty() {
-        return "No job matches.\n".to_owned();
+        return "No job matches these filters.\n".to_owned();
     }
     let rows = lines.iter().map(|it| {
         let cause = [it.note(), it.cause.clone()]
@@ -242,7 +268,7 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
         [
             it.label().to_owned(),
             it.job.clone(),
-            it.state.to_string(),
+            it.words.to_owned(),
             tries,
             none(it.next_try.clone()),
             none(cause),

@@ -1,38 +1,60 @@
 //! The dead letters of the outbox.
 
 use idem_console::{
-    __command::{JobCounts, LetterGroup},
+    __command::{Found, JobCounts, LetterGroup},
     Desk,
 };
+use serde_json::json;
 
 use crate::{
     Output,
     arguments::{Action, Which},
     confirm, exit,
-    look::{counted, json_lines},
-    table::table,
+    look::{counted, json_lines, log_warnings},
+    table::{line, one_per_line, table},
 };
 
 const FAILING_JOBS: &str = "Some queued jobs are failing. An open job is no dead letter, even after its last try.\n\
     List them with `idem jobs --state failing`, and try them again with `idem jobs retry --name JOB`.\n";
 
 pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json: bool) -> Output {
-    let groups = LetterGroup::all(desk, which.topic.as_deref(), &which.error).await?;
-    let Some(action) = action else {
-        if json {
-            return json_lines(&groups);
-        }
-        if groups.is_empty() {
-            return Ok(("No dead letters.\n".to_owned(), exit::DONE));
-        }
-        return Ok((table_of(&groups), exit::DONE));
+    let Found { items: groups, warnings, .. } =
+        LetterGroup::all(desk, which.topic.as_deref(), &which.error).await?;
+    let Some(action) = action else { return list(&groups, &warnings, which, json) };
+    let all = groups.iter().flat_map(|group| &group.letters.ids);
+    let ids: Vec<_> = all.take(which.limit.unwrap_or(usize::MAX)).cloned().collect();
+    let asks = !which.ask.yes && !which.ask.dry_run && !ids.is_empty();
+    let preview = if asks || which.ask.dry_run || json {
+        LetterGroup::preview(desk, &groups, &ids).await
+    } else {
+        Vec::new()
     };
-    let is_retry = matches!(action, Action::Retry);
-    let (mut text, code) = act(desk, action, groups, which).await?;
-    if is_retry && !json && has_failing_jobs(desk).await {
+    let head = one_per_line(&preview, "") + &one_per_line(&warnings, ".");
+    let (result, code) = act(desk, action, &groups, &ids, &head, which).await?;
+    if json {
+        let report = json!({ "text": result.trim_end(), "preview": preview, "warnings": warnings });
+        return Ok((format!("{report}\n"), code));
+    }
+    let mut text = if asks { result } else { head + &result };
+    if matches!(action, Action::Retry) && has_failing_jobs(desk).await {
         text.push_str(FAILING_JOBS);
     }
     Ok((text, code))
+}
+
+fn list(groups: &[LetterGroup], warnings: &[String], which: &Which, json: bool) -> Output {
+    if json {
+        log_warnings(warnings);
+        return json_lines(&groups);
+    }
+    let is_filtered = which.topic.is_some() || !which.error.is_empty();
+    let text = match (groups, is_filtered) {
+        ([], false) => "No dead letters.\n".to_owned(),
+        ([], true) => "No dead letters match these filters.\n".to_owned(),
+        (_, false) => table_of(groups),
+        (_, true) => table_of(groups) + "Only the dead letters that match these filters are listed.\n",
+    };
+    Ok((text + &one_per_line(warnings, "."), exit::DONE))
 }
 
 /// An error only costs the advice, since the retry may be written already.
@@ -40,19 +62,27 @@ async fn has_failing_jobs(desk: &Desk) -> bool {
     JobCounts::of(desk, None).await.is_ok_and(|jobs| jobs.counts.iter().any(|count| count.failing > 0))
 }
 
-async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Which) -> Output {
+/// Changes the messages with these ids. The `preview` precedes the question.
+async fn act(
+    desk: &Desk,
+    action: Action,
+    groups: &[LetterGroup],
+    ids: &[String],
+    preview: &str,
+    which: &Which,
+) -> Output {
     let warning =
-        if matches!(action, Action::Retry) { LetterGroup::retry_warning(&groups) } else { String::new() };
+        if matches!(action, Action::Retry) { LetterGroup::retry_warning(groups) } else { String::new() };
     let warning = warning.strip_prefix(". ").map(|it| format!("{it}.\n")).unwrap_or_default();
-    let ids = groups.into_iter().flat_map(|group| group.letters.ids).take(which.limit.unwrap_or(usize::MAX));
-    let ids: Vec<_> = ids.collect();
     let (verb, done) = match action {
         Action::Retry => ("Send again", "will be sent again"),
         Action::Discard => ("Delete for good", "deleted"),
     };
     let place = desk.place().await?;
-    let question =
-        format!("{warning}{place}: {verb} {}?", counted(ids.len() as u64, "dead letter", "dead letters"));
+    let question = format!(
+        "{preview}{warning}{place}: {verb} {}?",
+        counted(ids.len() as u64, "dead letter", "dead letters")
+    );
     if ids.is_empty() || which.ask.dry_run {
         let matching = counted(ids.len() as u64, "dead letter matches", "dead letters match");
         return Ok((format!("{warning}{place}: {matching}. Nothing was written.\n"), exit::DONE));
@@ -61,8 +91,8 @@ async fn act(desk: &Desk, action: Action, groups: Vec<LetterGroup>, which: &Whic
         return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
     let changed = match action {
-        Action::Retry => desk.retry(&ids).await?,
-        Action::Discard => desk.discard(&ids).await?,
+        Action::Retry => desk.retry(ids).await?,
+        Action::Discard => desk.discard(ids).await?,
     };
     Ok((
         format!(
@@ -80,10 +110,15 @@ pub(crate) fn table_of(groups: &[LetterGroup]) -> String {
     let rows = groups.iter().map(|LetterGroup { letters, .. }| {
         [letters.ids.len().to_string(), letters.topic.clone(), letters.error.clone(), letters.oldest()]
     });
-    let names = groups.iter().map(|group| match group.names.split_at_checked(NAMES) {
-        _ if group.names.is_empty() => String::new(),
-        Some((first, rest @ [_, ..])) => format!("    {} and {} more\n", first.join(" "), rest.len()),
-        _ => format!("    {}\n", group.names.join(" ")),
+    let names = groups.iter().map(|group| {
+        let job = line(group.job_name.as_deref().unwrap_or_default());
+        match group.names.split_at_checked(NAMES) {
+            _ if group.names.is_empty() => String::new(),
+            Some((first, rest @ [_, ..])) => {
+                format!("    {job}: {} and {} more\n", first.join(" "), rest.len())
+            }
+            _ => format!("    {job}: {}\n", group.names.join(" ")),
+        }
     });
     let table = table(["COUNT", "TOPIC", "ERROR", "OLDEST"], rows);
     table

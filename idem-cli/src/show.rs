@@ -1,20 +1,33 @@
 //! The command that shows one operation, and what a person can do about it.
 
-use std::fmt::{self, Write as _};
+use std::{
+    fmt::{self, Write as _},
+    slice,
+};
 
 use idem_console::{__command::JobLine, Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc};
+use serde::Serialize;
 
 use crate::{
     Output,
     arguments::Show,
     exit, jobs, keyring,
-    look::{json_lines, none},
+    look::{json_lines, log_warnings, none},
     shell::{blank, quote},
-    table::{line, table},
+    table::{line, one_per_line, table},
 };
 
 /// Until the response is stored, a retry can resume the operation and pay a second time.
 const BY_HAND: &str = "look up its calls, and give the response first. Only after that has succeeded, pay, book or undo by hand";
+
+/// The fields of `idem show --json` for an operation.
+#[derive(Serialize)]
+struct Shown<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    queued: &'a [JobLine],
+    warnings: &'a [String],
+}
 
 /// `idem` is the start of each suggested command.
 pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) -> Output {
@@ -23,8 +36,9 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
         found => found?,
     };
     let report = desk.report(&case, arguments.reveal).await?;
+    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(&case)).await;
     if json {
-        return json_lines(&report);
+        return json_lines(&Shown { report: &report, queued: &queued.items, warnings: &queued.warnings });
     }
     let summary = &report.details.summary;
     let seen = format!("{}@{}", summary.name, summary.version);
@@ -32,8 +46,11 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
     let has_worker =
         summary.state == Condition::Abandoned && !report.blocked && case.record.request.is_some();
     let who = if has_worker { "The worker or the next" } else { "The next" };
-    let mut text =
-        format!("{seen} is {}. {who} {next} with this key {}.\n", case.words(), summary.next_request);
+    let state = queued.state_of(&case);
+    let mut text = match queued.items.iter().find_map(|job| job.next_try.as_ref()) {
+        Some(time) => format!("{seen} is {state}. A relay will run it from {time} on.\n"),
+        None => format!("{seen} is {state}. {who} {next} with this key {}.\n", summary.next_request),
+    };
     let route = summary.route.as_ref().map_or_else(String::new, |route| format!("{}, ", line(route)));
     writeln!(text, "{route}operation {}\n", summary.operation)?;
     if let Some(failure) = &report.failure {
@@ -52,16 +69,24 @@ pub(crate) async fn show(desk: &Desk, idem: &str, arguments: &Show, json: bool) 
     if summary.state == Condition::InDoubt || report.blocked {
         next_step(&mut steps, &case, &report, idem, &seen)?;
     }
-    history(&mut text, report.details, case.is_job())?;
+    history(&mut text, report, case.is_job())?;
+    if !queued.items.is_empty() {
+        write!(text, "\n{}", jobs::describe(&queued.items, idem)?)?;
+    }
+    text += &one_per_line(&queued.warnings, ".");
     Ok((text + &steps, exit::DONE))
 }
 
 /// A queued job has a record only while it runs, and once it has done something.
 async fn queued(desk: &Desk, idem: &str, text: String, reveal: bool, json: bool) -> Output {
-    match &*JobLine::find(desk, &text, reveal).await? {
-        [] => Err(Refused::NotFound(text).into()),
-        lines if json => json_lines(&serde_json::json!({ "jobs": lines })),
-        lines => Ok((jobs::describe(lines, idem)?, exit::DONE)),
+    let found = JobLine::find(desk, &text, reveal).await?;
+    match &*found.items {
+        [] => {
+            log_warnings(&found.warnings);
+            Err(Refused::NotFound(text).into())
+        }
+        lines if json => json_lines(&serde_json::json!({ "jobs": lines, "warnings": found.warnings })),
+        lines => Ok((jobs::describe(lines, idem)? + &one_per_line(&found.warnings, "."), exit::DONE)),
     }
 }
 
@@ -150,9 +175,9 @@ fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
     writeln!(text, "  A decision may have replaced that key, so a missing key proves nothing.")
 }
 
-fn history(text: &mut String, details: Details, is_job: bool) -> fmt::Result {
-    let Details { events, same_request, revealed, .. } = details;
-    for (at, event) in events {
+fn history(text: &mut String, report: Report, is_job: bool) -> fmt::Result {
+    let Details { same_request, revealed, .. } = report.details;
+    for (at, event) in report.timeline {
         writeln!(text, "{at}  {event}")?;
     }
     for twin in same_request {

@@ -23,3 +23,8 @@ pub(crate) fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Ite
 pub(crate) fn line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
+
+/// Prints each text in a line of its own, followed by `end`.
+pub(crate) fn one_per_line(texts: &[String], end: &str) -> String {
+    texts.iter().map(|text| line(text) + end + "\n").collect()
+}

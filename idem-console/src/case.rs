@@ -140,9 +140,18 @@ impl Case {
         self.record.id.scope().as_str().starts_with(Scope::JOB_PREFIX)
     }
 
+    /// Whether it is a job whose last try has failed and left nothing open.
+    pub(crate) fn is_failed_job(&self) -> bool {
+        self.is_job() && self.condition() == Condition::Free
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        status(Some(&self.record), self.now) == KeyStatus::Cancelled
+    }
+
     /// A relay tries a job again that has failed and left nothing open. Returns nothing, or a sentence after a full stop.
     pub(crate) fn hint_of_queue(&self) -> String {
-        if !self.is_job() || self.condition() != Condition::Free || self.needs_retry() {
+        if !self.is_failed_job() || self.needs_retry() {
             return String::new();
         }
         format!(". If the job is queued, its relay tries it again: see `idem jobs cancel {}`", self.name())
@@ -174,12 +183,15 @@ impl Case {
     }
 
     /// The state for people: the words of the [`condition`](Self::condition), or more exactly `stopped`, `blocked`, `unfinished` for a job
-    /// or a stored request, `free`, `not done` or `in need of a retry`.
+    /// or a stored request, `cancelled`, `free`, `not done` or `in need of a retry`.
     pub fn words(&self) -> &'static str {
         match self.condition() {
             Condition::Abandoned if self.is_stopped() => "stopped",
             Condition::Abandoned if self.is_blocked() => "blocked",
             Condition::Abandoned if self.is_job() || self.record.request.is_some() => "unfinished",
+            Condition::Completed if self.is_cancelled() => "cancelled",
+            // Nothing was done under this key, and its tombstone has expired.
+            Condition::Completed if status(Some(&self.record), self.now) == KeyStatus::Unknown => "free",
             Condition::Free if self.record.is_expired(self.now) => "free",
             Condition::Free if self.needs_retry() => "in need of a retry",
             Condition::Free => "not done",

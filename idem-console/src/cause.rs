@@ -1,9 +1,13 @@
 //! Reads the error that a relay has stored with a message. No other module knows the core's sentences.
 
+use crate::words::counted;
+
 /// How `JobError::Retry` begins. That advice is for a program.
 pub(crate) const RETRY: &str = "the job is not done; run it again with the same key: ";
 /// How the error of a message begins that a relay could not open.
 const SEALED: &str = "the message is sealed with the key ";
+/// How the text begins that a relay with encryption stores in place of a cause.
+const LEFT_OUT: &str = "the job is not done, and its cause is left out because of encryption";
 
 /// Why the last try of a message has failed.
 pub(crate) struct Cause<'a> {
@@ -31,12 +35,41 @@ impl<'a> Cause<'a> {
 
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
     /// chance, and the advice would match every job, so neither counts.
-    pub(crate) fn matches(&self, text: &str) -> bool {
+    fn matches(&self, text: &str) -> bool {
         // A timeline prints the stored error with its name.
         let has_whole_name = self.name.is_some_and(|name| text.starts_with(name));
         self.text.contains(text)
             || self.grouped().contains(text)
             || (has_whole_name && self.stored.starts_with(text))
+    }
+}
+
+/// The filter `--error`, which counts the messages that it cannot judge.
+pub(crate) struct ErrorFilter<'a> {
+    text: Option<&'a str>,
+    uncompared: usize,
+}
+
+impl<'a> ErrorFilter<'a> {
+    pub(crate) const fn new(text: Option<&'a str>) -> Self {
+        Self { text, uncompared: 0 }
+    }
+
+    pub(crate) fn keeps(&mut self, topic: &str, stored: &str) -> bool {
+        let cause = Cause::read(topic, stored);
+        let is_kept = self.text.is_none_or(|text| cause.matches(text));
+        self.uncompared += usize::from(!is_kept && cause.text.starts_with(LEFT_OUT));
+        is_kept
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        (self.uncompared > 0).then(|| {
+            format!(
+                "{} could not be compared, because a message keeps no cause under encryption. Read the \
+                 service's log, and choose those jobs without --error",
+                counted(self.uncompared, "cause", "causes")
+            )
+        })
     }
 }
 
@@ -50,7 +83,7 @@ pub(crate) fn is_operation_name(word: &str) -> bool {
 }
 
 /// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
-fn without_digits(error: &str) -> String {
+pub(crate) fn without_digits(error: &str) -> String {
     // The id of a key of encryption is what a person needs.
     if error.starts_with(SEALED) {
         return error.replace(char::is_control, " ");

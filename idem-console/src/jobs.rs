@@ -1,9 +1,13 @@
 //! The queued jobs: their counts and their list.
 
 mod actions;
+mod due;
 mod find;
 mod line;
+mod names;
+mod preview;
 mod scan;
+mod search;
 mod state;
 
 use std::{
@@ -19,13 +23,18 @@ use idem_core::{
 use serde::Serialize;
 
 pub use actions::{JobAction, JobPlan};
+pub use due::DueBefore;
+pub(crate) use find::Uncovered;
 pub use line::JobLine;
-use scan::{Scan, cursor_text, filter_of};
+pub(crate) use names::JobNames;
+pub(crate) use preview::preview;
+use scan::{PAGE, Scan, cursor_text, filter_of};
 pub use state::JobState;
 
 use crate::{
     Desk, Refused,
-    cause::{Cause, job_of_topic},
+    cause::{ErrorFilter, job_of_topic},
+    found::Found,
     letters::{LetterGroup, groups},
     rough,
     store::optional,
@@ -44,6 +53,7 @@ pub struct JobQuery {
     pub name: Option<String>,
     pub state: Option<JobState>,
     pub error: Option<String>,
+    pub due_before: Option<DueBefore>,
     pub cursor: Option<String>,
 }
 
@@ -61,7 +71,10 @@ pub struct JobCounts {
 #[derive(Debug, Default, Serialize)]
 #[expect(missing_docs, reason = "the fields of `idem jobs --json`")]
 pub struct JobCount {
+    /// The name as its topic has it, with `_` for each space.
     pub job: String,
+    /// The name as the code spells it, if a message can be read.
+    pub job_name: String,
     pub scheduled: u64,
     pub waiting: u64,
     pub failing: u64,
@@ -85,9 +98,15 @@ impl JobCounts {
     pub async fn of(desk: &Desk, name: Option<&str>) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
         let (messages, counts_are_partial) = desk.first_jobs(name, COUNTED, now).await?;
+        let names = JobNames::read(desk, messages.iter().map(|it| (&*it.topic, it.id)).collect()).await;
         let mut counts = BTreeMap::<&str, JobCount>::new();
         for message in &messages {
-            let count = counts.entry(job_of_topic(&message.topic).unwrap_or(&message.topic)).or_default();
+            let job = job_of_topic(&message.topic).unwrap_or(&message.topic);
+            let count = counts.entry(job).or_insert_with(|| JobCount {
+                job: job.to_owned(),
+                job_name: names.of(&message.topic).unwrap_or(job).to_owned(),
+                ..JobCount::default()
+            });
             *match JobState::of(message, now) {
                 JobState::Scheduled => &mut count.scheduled,
                 JobState::Waiting | JobState::Done => &mut count.waiting,
@@ -97,10 +116,33 @@ impl JobCounts {
             let age = now.duration_since(message.created_at).ok();
             count.oldest_seconds = count.oldest_seconds.max(age.map(|age| age.as_secs()));
         }
-        let counts =
-            counts.into_iter().map(|(job, count)| JobCount { job: job.to_owned(), ..count }).collect();
-        let dead_groups = groups(messages.into_iter().filter_map(|message| dead_letter(message, now)));
+        let counts = counts.into_values().collect();
+        let dead_groups =
+            groups(messages.into_iter().filter_map(|message| dead_letter(message, now)), &names);
         Ok(Self { counts, counts_are_partial, dead_groups })
+    }
+
+    /// Counts the scheduled jobs with one small read, and also returns whether there may be more. Returns
+    /// `None` if the store cannot tell, which must not hide the rest of an overview.
+    pub async fn scheduled(desk: &Desk) -> Option<(usize, bool)> {
+        let (_, now) = desk.store.place().await.ok()?;
+        let mut filter = filter_of(None, false);
+        filter.after.0 = now;
+        let scan = Scan { filter, most: PAGE, reads: 1, until: None };
+        let (jobs, next) = scan.run(desk, |it| JobState::of(it, now) == JobState::Scheduled).await.ok()?;
+        Some((jobs.len(), next.is_some()))
+    }
+
+    /// Returns a sentence with the names that exist, if this one is not among them.
+    async fn other_names(desk: &Desk, name: Option<&str>) -> Option<String> {
+        let topic = StoredMessage::topic_of_job(name?);
+        let all = Self::of(desk, None).await.ok()?;
+        if all.counts.is_empty() || all.counts.iter().any(|count| job_of_topic(&topic) == Some(&count.job)) {
+            return None;
+        }
+        let names: Vec<_> = all.counts.into_iter().map(|count| count.job_name).collect();
+        let which = if all.counts_are_partial { "The first queued jobs" } else { "The queued jobs" };
+        Some(format!("{which} have other names: {}", names.join(", ")))
     }
 }
 
@@ -130,23 +172,40 @@ impl JobQuery {
         limit: usize,
         reads: usize,
         reveal: bool,
-    ) -> Result<(Vec<JobLine>, Option<String>), Refused> {
+    ) -> Result<(Found<JobLine>, Option<String>), Refused> {
         let (_, now) = desk.store.place().await?;
-        let (messages, next) = self.messages(desk, limit, reads, now).await?;
-        Ok((desk.job_lines(&messages, now, reveal).await?, next))
+        let mut errors = ErrorFilter::new(self.error.as_deref());
+        let (messages, next) = self.messages(desk, &mut errors, limit, reads, now).await?;
+        let Found { items, warnings } = self.with_warnings(desk, messages, &errors).await;
+        Ok((Found { items: desk.job_lines(&items, now, reveal).await?, warnings }, next))
+    }
+
+    async fn with_warnings(
+        &self,
+        desk: &Desk,
+        messages: Vec<StoredMessage>,
+        errors: &ErrorFilter<'_>,
+    ) -> Found<StoredMessage> {
+        let mut warnings = Vec::from_iter(errors.warning());
+        if messages.is_empty() {
+            warnings.extend(JobCounts::other_names(desk, self.name.as_deref()).await);
+        }
+        Found { items: messages, warnings }
     }
 
     async fn messages(
         &self,
         desk: &Desk,
+        errors: &mut ErrorFilter<'_>,
         limit: usize,
         reads: usize,
         now: SystemTime,
     ) -> Result<(Vec<StoredMessage>, Option<String>), Refused> {
-        let is_wanted = |message: &StoredMessage| {
-            let cause = Cause::read(&message.topic, message.error.as_deref().unwrap_or_default());
+        // The filter of errors comes last, so that it counts only the jobs that the others have kept.
+        let mut is_wanted = |message: &StoredMessage| {
             self.state.is_none_or(|state| state == JobState::of(message, now))
-                && self.error.as_ref().is_none_or(|text| cause.matches(text))
+                && self.due_before.is_none_or(|limit| limit.includes(message.created_at, now))
+                && errors.keeps(&message.topic, message.error.as_deref().unwrap_or_default())
         };
         let until =
             matches!(self.state, Some(JobState::Waiting | JobState::Failing)).then(|| now + LONGEST_PAUSE);
@@ -155,7 +214,7 @@ impl JobQuery {
         loop {
             let is_dead = filter.is_dead;
             let scan = Scan { filter, most: limit - found.len(), reads, until };
-            let (messages, next) = scan.run(desk, is_wanted).await?;
+            let (messages, next) = scan.run(desk, &mut is_wanted).await?;
             found.extend(messages);
             if next.is_some() || !is_dead || self.state == Some(JobState::Dead) {
                 return Ok((found, next.map(|next| cursor_text(is_dead, next))));

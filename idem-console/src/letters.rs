@@ -1,18 +1,23 @@
 //! The dead letters of the outbox.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    time::Duration,
+};
 
 use idem_core::{
     Policy,
     outbox::{DeadLetter, MessageId},
 };
 use serde::Serialize;
-use tracing::warn;
 use uuid::Uuid;
 
 use crate::{
     Desk, Refused,
-    cause::{Cause, job_of_topic},
+    cause::{Cause, ErrorFilter},
+    found::Found,
+    jobs::{JobNames, preview},
     rough,
 };
 
@@ -48,6 +53,8 @@ pub struct LetterGroup {
     #[serde(flatten)]
     pub letters: Letters,
     pub names: Vec<String>,
+    /// The name of their job, if they are jobs.
+    pub job_name: Option<String>,
 }
 
 impl LetterGroup {
@@ -55,32 +62,54 @@ impl LetterGroup {
     ///
     /// # Errors
     /// `Store`.
-    pub async fn all(desk: &Desk, topic: Option<&str>, error: &str) -> Result<Vec<Self>, Refused> {
+    pub async fn all(desk: &Desk, topic: Option<&str>, error: &str) -> Result<Found<Self>, Refused> {
         let mut letters = desk.store.dead_letters(LETTERS).await?;
+        let mut warnings = Vec::new();
         if letters.len() >= LETTERS as usize {
-            warn!("there may be more dead letters: these are the oldest {LETTERS}");
+            warnings.push(format!("There may be more dead letters: only the oldest {LETTERS} were read"));
         }
-        letters.retain(|it| {
-            topic.is_none_or(|topic| topic == it.topic) && Cause::read(&it.topic, &it.error).matches(error)
-        });
-        Ok(groups(letters))
+        let mut errors = ErrorFilter::new(Some(error));
+        letters
+            .retain(|it| topic.is_none_or(|topic| topic == it.topic) && errors.keeps(&it.topic, &it.error));
+        warnings.extend(errors.warning());
+        let names = JobNames::read(desk, letters.iter().map(|it| (&*it.topic, it.id.uuid())).collect()).await;
+        Ok(Found { items: groups(letters, &names), warnings })
     }
 
-    /// Returns the name of their job, if they are jobs.
-    pub fn job(&self) -> Option<&str> {
-        job_of_topic(&self.letters.topic)
+    /// Counts the jobs among the `chosen` messages of these groups by name and cause, with their times. If
+    /// they cannot be read, it says so, since the action does not need their content.
+    pub async fn preview(desk: &Desk, groups: &[Self], chosen: &[String]) -> Vec<String> {
+        let chosen: HashSet<_> = chosen.iter().collect();
+        let ids: Vec<_> = groups
+            .iter()
+            .filter(|group| group.job_name.is_some())
+            .flat_map(|group| &group.letters.ids)
+            .filter(|id| chosen.contains(id))
+            .filter_map(|id| Uuid::try_parse(id).ok())
+            .collect();
+        let lines = async {
+            let (_, now) = desk.store.place().await?;
+            desk.message_lines(&ids, now, false).await
+        };
+        match lines.await {
+            Ok(lines) => preview(&lines),
+            Err(error) => vec![format!("The jobs could not be read: {error}")],
+        }
     }
 
     /// Returns the sentences that precede a retry of these groups, each after a full stop.
     pub fn retry_warning(groups: &[Self]) -> String {
         let ages =
-            groups.iter().filter(|group| group.job().is_some()).map(|group| group.letters.oldest_seconds);
+            groups.iter().filter(|group| group.job_name.is_some()).map(|group| group.letters.oldest_seconds);
         expiry_warning(Duration::from_secs(ages.max().unwrap_or(0)))
     }
 }
 
 /// Groups dead letters by topic and cause, the largest group first.
-pub(crate) fn groups(letters: impl IntoIterator<Item = DeadLetter>) -> Vec<LetterGroup> {
+pub(crate) fn groups(
+    letters: impl IntoIterator<Item = DeadLetter>,
+    job_names: &JobNames,
+) -> Vec<LetterGroup> {
     let mut groups: BTreeMap<(String, String), LetterGroup> = BTreeMap::new();
     for letter in letters {
         let cause = Cause::read(&letter.topic, &letter.error);
@@ -93,6 +122,7 @@ pub(crate) fn groups(letters: impl IntoIterator<Item = DeadLetter>) -> Vec<Lette
                     ids: Vec::new(),
                 },
                 names: Vec::new(),
+                job_name: job_names.of(topic).map(ToOwned::to_owned),
             });
         group.letters.oldest_seconds = group.letters.oldest_seconds.max(letter.dead_for.as_secs());
         group.letters.ids.push(letter.id.to_string());
@@ -124,7 +154,12 @@ impl Desk {
     /// # Errors
     /// `Store`.
     pub async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
-        Ok(LetterGroup::all(self, topic, error).await?.into_iter().map(|group| group.letters).collect())
+        Ok(LetterGroup::all(self, topic, error)
+            .await?
+            .logged()
+            .into_iter()
+            .map(|group| group.letters)
+            .collect())
     }
 
     /// Publishes dead letters again, and returns how many. Another person may have sent some of them meanwhile.

@@ -26,6 +26,7 @@ mod decide;
 mod demo;
 mod desk;
 mod details;
+mod found;
 #[cfg(test)]
 mod fuzz;
 mod ids;
@@ -46,6 +47,7 @@ mod store;
 mod timeline;
 mod twins;
 mod web;
+mod words;
 
 pub use backlog::{Backlog, Listed, Overview, Waiting};
 pub use case::{Case, Choice, Condition, Summary, rough, shape_of, utc};
@@ -64,7 +66,8 @@ pub use web::{Console, Person};
 pub mod __command {
     pub use crate::{
         batch::Proposal,
-        jobs::{JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
+        found::Found,
+        jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
         label::escape_directions,
         letters::LetterGroup,
         list::{Line, Query},

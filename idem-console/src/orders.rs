@@ -8,7 +8,7 @@ use idem_core::{
 use serde::Serialize;
 use tracing::warn;
 
-use crate::{Case, Condition, Desk, Refused};
+use crate::{Case, Condition, Desk, Refused, jobs::Uncovered};
 
 /// Orders that have passed their checks, and are not written yet.
 #[derive(Debug, Default)]
@@ -21,8 +21,8 @@ pub struct Orders {
     unseen: usize,
     /// The keys of all open operations of the scope.
     open: Vec<KeyId>,
-    /// The queued jobs that have no open operation, and whether there may be more.
-    waiting_jobs: (usize, bool),
+    /// The queued jobs that have no open operation.
+    waiting_jobs: Uncovered,
 }
 
 /// What has become of the orders. Operations are given by their names.
@@ -77,7 +77,7 @@ impl Orders {
             let counted = desk.count_other_jobs(name, &orders.open).await;
             orders.waiting_jobs = counted.unwrap_or_else(|error| {
                 warn!(%error, "the queued jobs, which a stop does not cover, could not be counted");
-                (0, true)
+                Uncovered { is_partial: true, ..Uncovered::default() }
             });
         }
         Ok(orders)
@@ -126,7 +126,7 @@ impl Orders {
 
     /// Says what the orders mean.
     pub fn words(&self) -> &'static str {
-        if self.stop && (self.waiting_jobs.0 > 0 || self.cases.iter().any(Case::is_job)) {
+        if self.stop && (self.waiting_jobs.count > 0 || self.cases.iter().any(Case::is_job)) {
             "A stop only holds back the worker and the relay. The next scheduled run of the job, or a message \
              that a broker delivers again, still does the work and pays. End a job before you pay it by hand. \
              `idem show` has the line that ends a stopped job"
@@ -147,7 +147,7 @@ impl Orders {
             dry_run,
             skipped,
             without_request,
-            waiting_jobs: self.waiting_jobs.0,
+            waiting_jobs: self.waiting_jobs.count,
             ..Given::default()
         };
         for case in &self.cases {
@@ -200,10 +200,15 @@ impl Orders {
             lines.push("No operation of exactly this account or job is open.".to_owned());
         }
         if *waiting_jobs > 0 {
-            let least = if self.waiting_jobs.1 { "at least " } else { "" };
+            let least = if self.waiting_jobs.is_partial { "at least " } else { "" };
             lines.push(format!(
                 "Not covered ({least}{waiting_jobs}): queued jobs without an open operation, which still run. \
                  See `idem jobs`. To pause them, deploy a relay without the job."
+            ));
+        }
+        if let Some(name) = &self.waiting_jobs.other_name {
+            lines.push(format!(
+                "Some queued jobs are called {name:?}, and only that exact name stops their open operations."
             ));
         }
         if given.is_partial() {

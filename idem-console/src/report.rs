@@ -10,6 +10,8 @@ use crate::{
     case::{both_forms, failure},
     label::label,
     shape::{Known, describe},
+    timeline::Event,
+    utc,
 };
 
 /// For how many open effects earlier results are looked up. Each search may read a large table.
@@ -36,6 +38,12 @@ pub struct Report {
     pub notes: Vec<Note>,
     /// A sentence for each value that is encrypted and could not be opened, with the id of its key.
     pub sealed: Vec<String>,
+    /// Whether the key is cancelled, so that nothing was done. The state is then `completed`.
+    pub cancelled: bool,
+    /// The events as people read them. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub timeline: Vec<(String, String)>,
 }
 
 /// What is known of an effect beside its result.
@@ -69,10 +77,19 @@ impl Desk {
     /// # Errors
     /// `Store`.
     pub async fn report(&self, case: &Case, reveal: bool) -> Result<Report, Refused> {
-        Ok(self.with_notes(case, self.details(case, reveal).await?).await)
+        let events = self.timeline(case).await?;
+        let twins = self.twins(case).await.unwrap_or_default();
+        Ok(self.report_of(case, reveal, &events, &twins).await)
     }
 
-    pub(crate) async fn with_notes(&self, case: &Case, details: Details) -> Report {
+    pub(crate) async fn report_of(
+        &self,
+        case: &Case,
+        reveal: bool,
+        events: &[Event],
+        twins: &[Case],
+    ) -> Report {
+        let details = Details::of(case, reveal, events, twins);
         let recorded = Notes::of(&case.record);
         let (mut notes, mut searches) = (Vec::new(), SEARCHED);
         for Effect { name, provider_key, .. } in &details.effects {
@@ -102,6 +119,11 @@ impl Desk {
             failure: failure(&recorded).filter(|_| !case.is_sealed("journal")),
             notes,
             sealed: case.sealed(),
+            cancelled: case.is_cancelled(),
+            timeline: events
+                .iter()
+                .filter_map(|event| Some((utc(&event.at), event.words.clone()?)))
+                .collect(),
         }
     }
 }

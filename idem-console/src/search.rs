@@ -16,6 +16,7 @@ use uuid::Uuid;
 use crate::{
     Case, Desk, Refused,
     desk::{PATIENCE, STUCK},
+    found::Found,
     label::escape_directions,
     pasted::{bare, visible},
     sought::{Sought, whole},
@@ -32,6 +33,27 @@ const THOROUGH: Duration = Duration::from_secs(30);
 const TEXT: usize = 100_000;
 /// The longest text that is looked for as a whole.
 const LINE: usize = 1024;
+
+const CONTENT_FAILED: &str = "References, results and responses could not be searched in time, so payments \
+    with this text may be missing";
+const SEALED: &str = "Some records are encrypted with a key that is not in the keyring, so payments with \
+    this text may be missing";
+
+impl Found<Case> {
+    /// Finds operations as [`Desk::find_all`] does. A search that is not thorough waits less, for a page.
+    ///
+    /// # Errors
+    /// As for [`Desk::find`].
+    pub async fn operations(desk: &Desk, text: &str, is_thorough: bool) -> Result<Self, Refused> {
+        let mut found = desk.find_with_twins(text, is_thorough).await?;
+        let is_named = found.items.iter().any(|case| case.is_named_in(text));
+        let has_sealed = found.items.iter().any(|case| !case.sealed().is_empty());
+        if !is_named && (has_sealed || desk.has_sealed_records().await) {
+            found.warnings.push(SEALED.to_owned());
+        }
+        Ok(found)
+    }
+}
 
 impl Desk {
     /// Finds operations in any text: a name, an operation, a key, or lines of a log.
@@ -98,18 +120,13 @@ impl Desk {
     /// # Errors
     /// As for `find`.
     pub async fn find_all(&self, text: &str) -> Result<Vec<Case>, Refused> {
-        Ok(self.find_with_twins(text, true).await?.0)
+        Ok(self.find_with_twins(text, true).await?.logged())
     }
 
-    /// Unless it is thorough, it adds only [near twins](Self::near_twins). Also returns whether references were
-    /// searched where they might match.
-    pub(crate) async fn find_with_twins(
-        &self,
-        text: &str,
-        is_thorough: bool,
-    ) -> Result<(Vec<Case>, bool), Refused> {
+    /// Unless it is thorough, it adds only [near twins](Self::near_twins).
+    async fn find_with_twins(&self, text: &str, is_thorough: bool) -> Result<Found<Case>, Refused> {
         let mut found = self.find(text).await?;
-        let mut is_complete = true;
+        let mut warnings = Vec::new();
         if found.is_empty() {
             found = self.find_content(text).await?;
         } else if !found.iter().any(|case| case.is_named_in(text)) {
@@ -119,21 +136,39 @@ impl Desk {
                 others.retain(|other| found.iter().all(|case| case.record.id != other.record.id));
                 found.extend(others);
             } else {
-                warn!("references, results and responses could not be searched, so payments may be missing");
-                is_complete = false;
+                let advice = if is_thorough { "" } else { ". `idem find` waits longer" };
+                warnings.push(format!("{CONTENT_FAILED}{advice}"));
             }
+        }
+        if found.len() >= FOUND {
+            warnings.push(format!("More records may match: a search returns the newest {FOUND}"));
         }
         for case in found.clone().iter().take(TWINS) {
             let twins =
                 if is_thorough { self.twins(case).await } else { Some(self.near_twins(case).await?.0) };
-            let Some(twins) = twins else { break };
+            let Some(twins) = twins else {
+                warnings.push("Other records of the same requests could not be looked up".to_owned());
+                break;
+            };
             for twin in twins {
                 if !found.iter().any(|case| case.record.id == twin.record.id) {
                     found.push(twin);
                 }
             }
         }
-        Ok((found, is_complete))
+        Ok(Found { items: found, warnings })
+    }
+
+    /// Returns whether the store has records that it cannot open. A search by content passes over them without
+    /// a word, so this looks at the newest records, and then briefly for older sealed journals.
+    async fn has_sealed_records(&self) -> bool {
+        let has_sealed = |records: &[Record]| records.iter().any(|record| !record.sealed().is_empty());
+        if self.store.list_records(&Filter::default()).await.is_ok_and(|page| has_sealed(&page.records)) {
+            return true;
+        }
+        // The plain first line of every sealed journal has this word.
+        let older = timeout(PATIENCE, self.store.search(&Wanted::Content("sealed"))).await;
+        matches!(older, Ok(Ok(records)) if has_sealed(&records))
     }
 
     /// Finds the only operation that this text names.

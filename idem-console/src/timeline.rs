@@ -4,11 +4,19 @@ use std::{slice, time::SystemTime};
 
 use idem_core::admin::{Notes, copy::StoredMessage};
 
-use crate::{Case, Desk, Refused, cause::job_of_topic, jobs::JobState, store::optional};
+use crate::{
+    Case, Desk, Refused,
+    cause::job_of_topic,
+    jobs::{JobNames, JobState},
+    store::optional,
+};
 
 pub(crate) struct Event {
     pub(crate) at: SystemTime,
+    /// The text in JSON, which scripts may compare.
     pub(crate) text: String,
+    /// The text for people, or `None` if the event would mislead them.
+    pub(crate) words: Option<String>,
     /// The id of the dead letter that it is about.
     pub(crate) letter: Option<String>,
     /// The id of the job's message that it is about.
@@ -19,7 +27,12 @@ pub(crate) struct Event {
 impl Event {
     fn new(at: SystemTime, text: &str) -> Self {
         // A line break would look like another event.
-        Self { at, text: text.replace(char::is_control, " "), letter: None, job: None, is_bad: false }
+        let text = text.replace(char::is_control, " ");
+        Self { at, words: Some(text.clone()), text, letter: None, job: None, is_bad: false }
+    }
+
+    fn worded(self, words: &str) -> Self {
+        Self { words: Some(words.replace(char::is_control, " ")), ..self }
     }
 }
 
@@ -34,7 +47,9 @@ impl Desk {
         let has_order =
             Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
         let by = if has_order { "a retry, the worker or an operator" } else { "a retry or the worker" };
-        let mut events = vec![event(case.began_at(), "began")];
+        let began = event(case.began_at(), "began");
+        // A cancellation writes a record for work that has never begun.
+        let mut events = vec![if case.is_cancelled() { Event { words: None, ..began } } else { began }];
         if record.claimed_at > case.began_at() {
             // The token grows with each owner and each decision.
             let decided = decisions.iter().filter(|it| it.operation == record.operation).count();
@@ -45,6 +60,12 @@ impl Desk {
             events.push(event(record.claimed_at, &text));
         }
         match record.state.ended_at() {
+            Some(ended_at) if case.is_cancelled() => {
+                events.push(event(ended_at, "ended").worded("cancelled, and nothing was done"));
+            }
+            Some(ended_at) if case.is_failed_job() => {
+                events.push(event(ended_at, "ended").worded("this try failed"));
+            }
             Some(ended_at) => events.push(event(ended_at, "ended")),
             None if record.lease_until <= case.now => {
                 let has_failed = Notes::of(record).failure().is_some();
@@ -54,9 +75,10 @@ impl Desk {
             }
             None => {}
         }
+        let names = JobNames::read(self, messages.iter().map(|it| (&*it.topic, it.id)).collect()).await;
         for message in &messages {
             if let Some(job) = job_of_topic(&message.topic) {
-                events.push(self.event_of_job(job, message, case.now).await);
+                events.push(self.event_of_job(job, &names, message, case.now).await);
                 continue;
             }
             let StoredMessage { topic, tries, .. } = message;
@@ -85,10 +107,16 @@ impl Desk {
         Ok(events)
     }
 
-    async fn event_of_job(&self, job: &str, message: &StoredMessage, now: SystemTime) -> Event {
+    async fn event_of_job(
+        &self,
+        job: &str,
+        names: &JobNames,
+        message: &StoredMessage,
+        now: SystemTime,
+    ) -> Event {
         let error = message.error.as_deref().unwrap_or_default();
         let state = JobState::of(message, now);
-        let has_ended = matches!(state, JobState::Failing | JobState::Dead)
+        let has_ended = state.has_failed()
             && self
                 .job_lines(slice::from_ref(message), now, false)
                 .await
@@ -102,11 +130,12 @@ impl Desk {
             JobState::Done => "has ended".to_owned(),
         };
         let at = message.published_at.or(message.dead_at).unwrap_or(message.created_at);
+        let name = names.of(&message.topic).unwrap_or(job);
         let is_bad = state == JobState::Dead && !has_ended;
         Event {
             job: Some(message.id.to_string()),
             is_bad,
-            ..Event::new(at, &format!("the job {job} {text}"))
+            ..Event::new(at, &format!("the job {job} {text}")).worded(&format!("the job {name} {text}"))
         }
     }
 }

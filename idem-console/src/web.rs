@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::{Desk, desk::PATIENCE, sheet::Sheet};
 
+mod done;
 mod doubts;
 mod file;
 mod jobs;

@@ -6,6 +6,8 @@
 mod failed;
 #[path = "pages/jobs.rs"]
 mod jobs;
+#[path = "pages/large.rs"]
+mod large;
 #[path = "pages/lists.rs"]
 mod lists;
 #[path = "pages/many.rs"]

@@ -7,8 +7,8 @@ use std::{
 
 use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
 
-use super::{JobLine, JobQuery, JobState, scan::MOST};
-use crate::{Desk, Refused, letters::expiry_warning, refused::refused};
+use super::{JobCounts, JobLine, JobQuery, JobState, preview, scan::MOST};
+use crate::{Desk, Refused, cause::ErrorFilter, found::Found, letters::expiry_warning, refused::refused};
 
 /// How long a cancelled key is kept after the job's time: the default retention of a job.
 const CANCELLED_FOR: Duration = Duration::from_hours(30 * 24);
@@ -33,10 +33,15 @@ pub struct JobPlan {
     pub jobs: Vec<JobLine>,
     /// A sentence for each job that the action leaves as it is.
     pub problems: Vec<String>,
+    /// The numbers of the jobs by name and cause, with their times.
+    pub preview: Vec<String>,
+    /// What the search for the jobs has not seen. Unlike a problem, it changes no exit code.
+    pub warnings: Vec<String>,
 }
 
 impl JobPlan {
     /// Checks the action for the job that a text names, among all jobs with this `name` if one is given.
+    /// `progress` is told how many jobs a long search has read.
     ///
     /// # Errors
     /// `NotFound`. `Decision` if it names several jobs, or the action is not possible. `Store`.
@@ -45,9 +50,16 @@ impl JobPlan {
         action: JobAction,
         text: &str,
         name: Option<&str>,
+        mut progress: impl FnMut(usize) + Send,
     ) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
-        let plan = Self::of(desk, action, &desk.jobs_named(text, name, now).await?, now, true).await?;
+        let mut found = desk.jobs_to_change(text, name, now, &mut progress).await?;
+        if found.items.is_empty() {
+            found.warnings.extend(JobCounts::other_names(desk, name).await);
+            found.logged();
+            return Err(Refused::NotFound(text.to_owned()));
+        }
+        let plan = Self::of(desk, action, found, now, true).await?;
         match (plan.jobs.is_empty(), plan.problems.first()) {
             (true, Some(problem)) => refused(problem),
             (true, None) => Err(Refused::NotFound(text.to_owned())),
@@ -71,37 +83,47 @@ impl JobPlan {
         };
         let mut messages = Vec::new();
         let mut has_more = false;
+        let mut errors = ErrorFilter::new(query.error.as_deref());
         for state in states {
             let query = JobQuery { state: Some(state), ..query.clone() };
-            let (found, next) = query.messages(desk, MOST, usize::MAX, now).await?;
+            let (found, next) = query.messages(desk, &mut errors, MOST, usize::MAX, now).await?;
             messages.extend(found);
             has_more |= next.is_some();
         }
-        let mut plan = Self::of(desk, action, &messages, now, false).await?;
-        plan.problems
-            .extend(has_more.then(|| format!("More jobs may match: these are the first {}", messages.len())));
+        let more = has_more.then(|| format!("More jobs may match: these are the first {}", messages.len()));
+        let found = query.with_warnings(desk, messages, &errors).await;
+        let mut plan = Self::of(desk, action, found, now, false).await?;
+        plan.problems.extend(more);
         Ok(plan)
     }
 
     async fn of(
         desk: &Desk,
         action: JobAction,
-        messages: &[StoredMessage],
+        found: Found<StoredMessage>,
         now: SystemTime,
         is_one: bool,
     ) -> Result<Self, Refused> {
-        let lines = desk.job_lines(messages, now, false).await?;
+        let lines = desk.job_lines(&found.items, now, false).await?;
         if is_one && lines.windows(2).any(|pair| matches!(pair, [a, b] if a.record != b.record)) {
             let ids: Vec<_> = lines.iter().map(|line| format!("{} ({})", line.id, line.job)).collect();
             return refused(format!("several jobs match; name one by its message: {}", ids.join(", ")));
         }
-        let mut plan = Self { action, now, jobs: Vec::new(), problems: Vec::new() };
+        let mut plan = Self {
+            action,
+            now,
+            jobs: Vec::new(),
+            problems: Vec::new(),
+            preview: Vec::new(),
+            warnings: found.warnings,
+        };
         for line in lines {
             match obstacle(desk, action, &line).await? {
                 Some(why) => plan.problems.push(format!("{} {why}", line.label())),
                 None => plan.jobs.push(line),
             }
         }
+        plan.preview = preview(&plan.jobs);
         Ok(plan)
     }
 

@@ -3,141 +3,156 @@
 use std::time::SystemTime;
 
 use idem_core::{KeyId, admin::copy::StoredMessage};
-use tracing::warn;
 use uuid::Uuid;
 
 use super::{
     JobLine,
-    line::WITH_CONTENT,
-    scan::{MOST, Scan, filter_of},
+    names::job_of_record,
+    scan::MOST,
+    search::{BYTES, JobSearch, Progress},
 };
 use crate::{
-    Case, Desk, Refused,
-    cause::{Cause, job_of_topic},
-    pasted::bare,
-    sought::whole,
-    store::optional,
+    Case, Desk, Refused, cause::job_of_topic, found::Found, pasted::bare, sought::whole, store::optional,
 };
-
-/// A search stops once it has read so many bytes of content.
-const BYTES: usize = 64 << 20;
 
 /// The most messages that a text finds.
 const FOUND: usize = 100;
 
+/// The queued jobs of one name that a stop does not cover.
+#[derive(Debug, Default)]
+pub(crate) struct Uncovered {
+    pub(crate) count: usize,
+    pub(crate) is_partial: bool,
+    /// The name of a job that has the same topic, but is spelled differently.
+    pub(crate) other_name: Option<String>,
+}
+
 impl JobLine {
-    /// Finds the jobs that a text names: the id of a message, the name of an operation, or a key. For the last two,
-    /// it reads the first messages of each state. A store that cannot list jobs has none.
+    /// Finds the jobs that a text names: the id of a message, the name of an operation, or a whole key. For
+    /// the last two, it reads only the first jobs. A store that cannot list jobs has none.
     ///
     /// # Errors
     /// `Store`.
-    pub async fn find(desk: &Desk, text: &str, reveal: bool) -> Result<Vec<Self>, Refused> {
-        let (_, now) = desk.store.place().await?;
-        let mut found = desk.jobs_named(text, None, now).await?;
-        found.truncate(FOUND);
-        desk.job_lines(&found, now, reveal).await
+    pub async fn find(desk: &Desk, text: &str, reveal: bool) -> Result<Found<Self>, Refused> {
+        desk.find_jobs(text, JobSearch::exact(text), reveal).await
     }
 
-    /// Finds the queued jobs that a search for operations has not found. A search for the name or the id of an
-    /// operation stays quick, and a failure hides no operation.
-    pub async fn beside(desk: &Desk, text: &str, found: &[Case]) -> Vec<Self> {
-        if text.trim().contains('\n') || found.iter().any(|case| case.is_named_in(text)) {
-            return Vec::new();
+    /// Finds the queued jobs that belong beside the operations of a search, also by one part of their key. If
+    /// the text names an operation, only the message of a failed job is looked for. A failure hides no
+    /// operation, and becomes a warning.
+    pub async fn beside(desk: &Desk, text: &str, cases: &[Case]) -> Found<Self> {
+        if text.trim().contains('\n') {
+            return Found::default();
         }
-        let lines = Self::find(desk, text, false).await;
-        let mut lines =
-            lines.inspect_err(|error| warn!(%error, "queued jobs could not be searched")).unwrap_or_default();
-        lines.retain(|line| !line.has_ended);
-        lines
+        let found = match cases.iter().find(|case| case.is_named_in(text)) {
+            Some(case) if case.is_failed_job() => desk.queued_job_of(case).await,
+            Some(_) => return Found::default(),
+            None => desk.find_jobs(text, JobSearch::with_parts(text), false).await,
+        };
+        let mut found = found.unwrap_or_else(|error| Found {
+            items: Vec::new(),
+            warnings: vec![format!("The queued jobs could not be searched: {error}")],
+        });
+        found.items.retain(|line| !line.has_ended);
+        found
+    }
+}
+
+impl Found<JobLine> {
+    /// Returns the state of an operation for people. The key of a job is free between two tries, so only its
+    /// message tells that the job goes on.
+    pub fn state_of(&self, case: &Case) -> &'static str {
+        let queued = self.items.iter().find(|line| line.name == Some(case.name()));
+        queued.filter(|_| case.is_failed_job()).map_or(case.words(), |line| line.words)
     }
 }
 
 impl Desk {
-    /// With the `name` of a job, it reads all messages of that name.
-    pub(super) async fn jobs_named(
+    async fn find_jobs(
         &self,
         text: &str,
-        name: Option<&str>,
-        now: SystemTime,
-    ) -> Result<Vec<StoredMessage>, Refused> {
-        let whole = whole(text);
-        let word = bare(&whole);
-        if let Ok(id) = Uuid::try_parse(word) {
-            let mut found = optional(self.store.find_messages(&[id]).await)?.unwrap_or_default();
-            found.retain(|message| job_of_topic(&message.topic).is_some());
-            if !found.is_empty() {
-                return Ok(found);
-            }
+        mut search: JobSearch,
+        reveal: bool,
+    ) -> Result<Found<JobLine>, Refused> {
+        let (_, now) = self.store.place().await?;
+        let mut found = self.job_by_id(text).await?;
+        if found.items.is_empty() {
+            search.read_first(self, None, now).await?;
+            found = search.finish();
         }
-        let (messages, has_more) = if name.is_none() {
-            optional(self.first_jobs(None, MOST, now).await)?.unwrap_or_default()
-        } else {
-            let all = |is_dead| Scan {
-                filter: filter_of(name, is_dead),
-                most: usize::MAX,
-                reads: usize::MAX,
-                until: None,
-            };
-            (
-                [all(true).run(self, |_| true).await?.0, all(false).run(self, |_| true).await?.0].concat(),
-                false,
-            )
-        };
-        // The error names a job even if its content cannot be read.
-        let is_named = |it: &StoredMessage| {
-            it.error.as_deref().and_then(|error| Cause::read(&it.topic, error).name) == Some(word)
-        };
-        let (mut found, others): (Vec<_>, Vec<_>) = messages.into_iter().partition(is_named);
-        let is_meant = |id: &KeyId| id.name() == word || [text.trim(), &whole].contains(&id.key().as_str());
-        let most = if name.is_none() { BYTES } else { usize::MAX };
-        let (others, is_partial) = self.jobs_with(&others, most, |id| id.is_some_and(is_meant)).await?;
-        found.extend(others);
-        if found.is_empty() && (has_more || is_partial) {
-            warn!(
-                "only the first queued jobs were searched, so the job may exist; `idem jobs --name` lists all of one name, \
-                 and an action with --name searches them all"
-            );
+        self.first_lines(found, now, reveal).await
+    }
+
+    async fn queued_job_of(&self, case: &Case) -> Result<Found<JobLine>, Refused> {
+        let id = &case.record.id;
+        let mut search = JobSearch::exact(&id.name());
+        search.read_first(self, job_of_record(id), case.now).await?;
+        let mut found = self.first_lines(search.finish(), case.now, false).await?;
+        found.items.retain(|line| line.record.as_ref().is_none_or(|record| record == id));
+        Ok(found)
+    }
+
+    async fn first_lines(
+        &self,
+        found: Found<StoredMessage>,
+        now: SystemTime,
+        reveal: bool,
+    ) -> Result<Found<JobLine>, Refused> {
+        let Found { mut items, mut warnings } = found;
+        if items.len() > FOUND {
+            items.truncate(FOUND);
+            warnings.push(format!("More queued jobs match than the first {FOUND}"));
+        }
+        Ok(Found { items: self.job_lines(&items, now, reveal).await?, warnings })
+    }
+
+    async fn job_by_id(&self, text: &str) -> Result<Found<StoredMessage>, Refused> {
+        let mut found = Found::default();
+        if let Ok(id) = Uuid::try_parse(bare(&whole(text))) {
+            found.items = optional(self.store.find_messages(&[id]).await)?.unwrap_or_default();
+            found.items.retain(|message| job_of_topic(&message.topic).is_some());
         }
         Ok(found)
     }
 
-    /// Counts the jobs of this name that wait or fail, except for those with these keys. Also returns whether there
-    /// may be more.
-    pub(crate) async fn count_other_jobs(
+    /// Finds the messages for an action. With the name of a `job`, it reads all messages of that name.
+    /// Otherwise it reads the first jobs, and all of them once it has found a key, since jobs of different
+    /// names often share one.
+    pub(super) async fn jobs_to_change(
         &self,
-        name: &str,
-        except: &[KeyId],
-    ) -> Result<(usize, bool), Refused> {
+        text: &str,
+        job: Option<&str>,
+        now: SystemTime,
+        progress: Progress<'_>,
+    ) -> Result<Found<StoredMessage>, Refused> {
+        let by_id = self.job_by_id(text).await?;
+        if !by_id.items.is_empty() {
+            return Ok(by_id);
+        }
+        let mut search = JobSearch::exact(text);
+        if job.is_none() {
+            search.read_first(self, None, now).await?;
+        }
+        if job.is_some() || search.may_be_ambiguous() {
+            search.read_all(self, job, progress).await?;
+        }
+        Ok(search.finish())
+    }
+
+    /// Counts the jobs of this name that are not dead, except for those with these keys.
+    pub(crate) async fn count_other_jobs(&self, name: &str, except: &[KeyId]) -> Result<Uncovered, Refused> {
         let (_, now) = self.store.place().await?;
         let (mut messages, has_more) =
             optional(self.first_jobs(Some(name), MOST, now).await)?.unwrap_or_default();
         messages.retain(|message| message.dead_at.is_none());
-        let (others, is_partial) =
-            self.jobs_with(&messages, BYTES, |id| id.is_none_or(|id| !except.contains(id))).await?;
-        Ok((others.len(), has_more || is_partial))
-    }
-
-    /// Returns those whose key is wanted, without their content, and whether it has stopped early. A job that cannot
-    /// be read has no key.
-    async fn jobs_with(
-        &self,
-        messages: &[StoredMessage],
-        most_bytes: usize,
-        is_wanted: impl Fn(Option<&KeyId>) -> bool + Send,
-    ) -> Result<(Vec<StoredMessage>, bool), Refused> {
-        let mut found = Vec::new();
-        let mut bytes = 0;
-        for chunk in messages.chunks(WITH_CONTENT) {
-            if bytes > most_bytes {
-                return Ok((found, true));
+        let mut uncovered = Uncovered::default();
+        let visit = |_: &StoredMessage, id: Option<KeyId>| {
+            if let Some(other) = id.as_ref().and_then(job_of_record).filter(|job| *job != name) {
+                uncovered.other_name = Some(other.to_owned());
             }
-            for message in self.with_content(chunk).await? {
-                bytes += message.payload.len();
-                if is_wanted(message.job().ok().map(|(id, _)| id).as_ref()) {
-                    found.extend(chunk.iter().find(|it| it.id == message.id).cloned());
-                }
-            }
-        }
-        Ok((found, false))
+            uncovered.count += usize::from(id.is_none_or(|id| !except.contains(&id)));
+        };
+        let is_complete = self.visit_keys(&messages, BYTES, visit).await?;
+        Ok(Uncovered { is_partial: has_more || !is_complete, ..uncovered })
     }
 }

@@ -2,10 +2,11 @@
 
 use std::time::SystemTime;
 
-use idem_core::{KeyId, Scope, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
+use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
 use serde::Serialize;
+use uuid::Uuid;
 
-use super::JobState;
+use super::{JobState, names::job_of_record};
 use crate::{
     Condition, Desk, Refused,
     cause::{Cause, job_of_topic},
@@ -37,6 +38,10 @@ pub struct JobLine {
     pub operation: Option<String>,
     /// Whether its key has a result or is cancelled, so that a further try does nothing.
     pub has_ended: bool,
+    pub is_cancelled: bool,
+    /// The state for people, which is `cancelled` if the key is.
+    #[serde(skip)]
+    pub words: &'static str,
     /// Why its content cannot be read.
     pub unreadable: Option<String>,
     pub key: Option<String>,
@@ -58,7 +63,7 @@ impl JobLine {
         let cause = error.map(|error| Cause::read(&message.topic, error));
         let content = message.job();
         let record = content.as_ref().ok().map(|(id, _)| id.clone());
-        let job = record.as_ref().and_then(|id| id.scope().as_str().strip_prefix(Scope::JOB_PREFIX));
+        let job = record.as_ref().and_then(job_of_record);
         let revealed = content.as_ref().ok().filter(|_| reveal);
         let next_try = message.due_at.max(message.created_at);
         Self {
@@ -73,6 +78,8 @@ impl JobLine {
             queued_by: message.operation.map(|it| it.to_string()),
             operation: None,
             has_ended: false,
+            is_cancelled: false,
+            words: state.name(),
             key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
             input: revealed.map(|(_, input)| input.clone()),
             unreadable: content.err(),
@@ -108,11 +115,8 @@ impl Desk {
         now: SystemTime,
         reveal: bool,
     ) -> Result<Vec<JobLine>, Refused> {
-        let mut lines = Vec::new();
-        for chunk in messages.chunks(WITH_CONTENT) {
-            let whole = self.with_content(chunk).await?;
-            lines.extend(whole.iter().map(|message| JobLine::of(message, now, reveal)));
-        }
+        let ids: Vec<_> = messages.iter().map(|message| message.id).collect();
+        let mut lines = self.message_lines(&ids, now, reveal).await?;
         for line in &mut lines {
             let Some(id) = &line.record else { continue };
             let record = match self.store.records().find(id).await {
@@ -123,18 +127,27 @@ impl Desk {
             let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
             line.operation = Some(case.record.operation.to_string());
             line.has_ended = case.condition() == Condition::Completed && !case.record.is_expired(now);
+            if case.is_cancelled() {
+                line.is_cancelled = true;
+                line.words = case.words();
+            }
         }
         Ok(lines)
     }
 
-    /// Reads these messages again with their content, in the same order.
-    pub(super) async fn with_content(
+    /// Reads these messages in their order, without the records of their keys.
+    pub(crate) async fn message_lines(
         &self,
-        messages: &[StoredMessage],
-    ) -> Result<Vec<StoredMessage>, Refused> {
-        let ids: Vec<_> = messages.iter().map(|it| it.id).collect();
-        let mut whole = self.store.find_messages(&ids).await?;
-        whole.sort_by_key(|it| ids.iter().position(|id| *id == it.id));
-        Ok(whole)
+        ids: &[Uuid],
+        now: SystemTime,
+        reveal: bool,
+    ) -> Result<Vec<JobLine>, Refused> {
+        let mut lines = Vec::new();
+        for ids in ids.chunks(WITH_CONTENT) {
+            let mut messages = self.store.find_messages(ids).await?;
+            messages.sort_by_cached_key(|message| ids.iter().position(|id| *id == message.id));
+            lines.extend(messages.iter().map(|message| JobLine::of(message, now, reveal)));
+        }
+        Ok(lines)
     }
 }

@@ -14,7 +14,7 @@ use crate::Desk;
 pub(super) const MOST: usize = 10_000;
 
 /// The least number of messages in a read, since many of them may not be wanted.
-const PAGE: usize = 1000;
+pub(super) const PAGE: usize = 1000;
 
 type Cursor = (SystemTime, i64, Uuid);
 
@@ -33,7 +33,7 @@ impl Scan {
     pub(super) async fn run(
         mut self,
         desk: &Desk,
-        is_wanted: impl Fn(&StoredMessage) -> bool + Send,
+        mut is_wanted: impl FnMut(&StoredMessage) -> bool + Send,
     ) -> Result<(Vec<StoredMessage>, Option<Cursor>), StoreError> {
         self.filter.limit = u32::try_from(self.most.clamp(PAGE, MOST)).unwrap_or(u32::MAX);
         let is_in_time = |cursor: &Cursor| self.until.is_none_or(|until| cursor.0 <= until);

@@ -5,14 +5,15 @@ use axum::{
     Extension, Form,
     extract::{Path, Query},
     http::StatusCode,
-    response::{IntoResponse as _, Redirect},
+    response::IntoResponse as _,
 };
 
 use super::{
-    Frame,
+    Frame, done,
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page, query},
 };
 use crate::{
+    found::Found,
     jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     refused::refused,
 };
@@ -29,6 +30,8 @@ struct JobsPage {
     counts: JobCounts,
     lines: Vec<JobLine>,
     next: Option<String>,
+    warnings: Vec<String>,
+    done: Option<String>,
 }
 
 impl JobsPage {
@@ -51,9 +54,10 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Quer
         ..JobQuery::default()
     };
     let counts = JobCounts::of(&frame.desk, filters.name.as_deref());
-    let (counts, (lines, next)) =
+    let (counts, (found, next)) =
         tokio::try_join!(counts, filters.list(&frame.desk, LINES, READS, false)).or_page(&frame)?;
-    Ok(page(&JobsPage { frame, filters, counts, lines, next }))
+    let done = done::sentence(&fields, "job");
+    Ok(page(&JobsPage { frame, filters, counts, lines: found.items, next, warnings: found.warnings, done }))
 }
 
 #[derive(Template)]
@@ -62,6 +66,7 @@ struct JobPage {
     frame: Frame,
     /// One key may be queued several times.
     lines: Vec<JobLine>,
+    warnings: Vec<String>,
 }
 
 pub(super) async fn job(Extension(frame): Extension<Frame>, Path(id): Path<String>) -> Page {
@@ -69,11 +74,12 @@ pub(super) async fn job(Extension(frame): Extension<Frame>, Path(id): Path<Strin
 }
 
 async fn show(frame: Frame, id: &str, reveal: bool) -> Page {
-    let lines = JobLine::find(&frame.desk, id, reveal).await.or_page(&frame)?;
+    let Found { items: lines, warnings } = JobLine::find(&frame.desk, id, reveal).await.or_page(&frame)?;
     if lines.is_empty() {
         let text = "No such job is among the first that wait, fail or are dead. It may be done, cancelled or discarded, \
                     or it was run without a queue.";
-        let notice = Notice { frame, title: "Not found", text: text.to_owned() };
+        let text = warnings.iter().fold(text.to_owned(), |text, warning| format!("{text} {warning}."));
+        let notice = Notice { frame, title: "Not found", text };
         return Ok((StatusCode::NOT_FOUND, page(&notice)).into_response());
     }
     for line in lines.iter().filter(|_| reveal) {
@@ -83,7 +89,7 @@ async fn show(frame: Frame, id: &str, reveal: bool) -> Page {
             "a person looked at the contents of a job"
         );
     }
-    Ok(page(&JobPage { frame, lines }))
+    Ok(page(&JobPage { frame, lines, warnings }))
 }
 
 pub(super) async fn act(
@@ -100,9 +106,11 @@ pub(super) async fn act(
         _ => return refused("The form names no action.").or_page(&frame),
     };
     frame.may_decide()?;
-    let mut plan = JobPlan::for_one(&frame.desk, action, &id, None).await.or_page(&frame)?;
+    let mut plan = JobPlan::for_one(&frame.desk, action, &id, None, |_| {}).await.or_page(&frame)?;
     if field(&fields, "confirmed").is_none() {
-        let facts = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
+        let mut facts: Vec<_> = plan.jobs.iter().map(|line| ("Message", line.id.clone())).collect();
+        facts.extend(plan.preview.iter().map(|line| ("Selected", line.clone())));
+        facts.extend(plan.warnings.iter().map(|warning| ("Warning", format!("{warning}."))));
         let button = if action == JobAction::Cancel { "Cancel the job" } else { plan.verb() };
         return Ok(page(&Confirm {
             frame,
@@ -126,5 +134,5 @@ pub(super) async fn act(
         let notice = Notice { frame, title: "Not all of it is done", text: problem.clone() };
         return Ok((StatusCode::CONFLICT, page(&notice)).into_response());
     }
-    Ok(Redirect::to(&format!("{}/jobs", frame.base)).into_response())
+    Ok(done::redirect(&frame, "jobs", action, changed.len() as u64))
 }

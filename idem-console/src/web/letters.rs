@@ -5,19 +5,19 @@ use std::collections::HashSet;
 use askama::Template;
 use axum::{
     Extension, Form,
-    extract::Path,
+    extract::{Path, Query},
     http::StatusCode,
     response::{IntoResponse as _, Redirect},
 };
 use idem_core::outbox::DeadLetter;
 
 use super::{
-    Frame,
+    Frame, done,
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
 };
 use crate::{
     cause::{Cause, job_of_topic},
-    jobs::JobLine,
+    jobs::{JobAction, JobLine, JobNames},
     letters::{LETTERS, LetterGroup, groups},
     refused::refused,
 };
@@ -27,11 +27,14 @@ use crate::{
 struct LettersPage {
     frame: Frame,
     groups: Vec<LetterGroup>,
+    warnings: Vec<String>,
+    done: Option<String>,
 }
 
-pub(super) async fn letters(Extension(frame): Extension<Frame>) -> Page {
-    let groups = LetterGroup::all(&frame.desk, None, "").await.or_page(&frame)?;
-    Ok(page(&LettersPage { frame, groups }))
+pub(super) async fn letters(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
+    let done = done::sentence(&fields, "dead letter");
+    let found = LetterGroup::all(&frame.desk, None, "").await.or_page(&frame)?;
+    Ok(page(&LettersPage { frame, groups: found.items, warnings: found.warnings, done }))
 }
 
 #[derive(Template)]
@@ -53,7 +56,7 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
         return Ok((StatusCode::NOT_FOUND, page(&notice)).into_response());
     };
     let is_job = job_of_topic(&letter.topic).is_some();
-    if is_job && !JobLine::find(&frame.desk, &id, false).await.or_page(&frame)?.is_empty() {
+    if is_job && !JobLine::find(&frame.desk, &id, false).await.or_page(&frame)?.items.is_empty() {
         return Ok(Redirect::to(&format!("{}/job/{id}", frame.base)).into_response());
     }
     let error = Cause::read(&letter.topic, &letter.error).grouped();
@@ -84,10 +87,13 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         let mut letters = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
         let chosen: HashSet<_> = ids.iter().collect();
         letters.retain(|letter| chosen.contains(&letter.id.to_string()));
-        let (question, words, button) = confirmation(&groups(letters), ids.len(), is_discarded);
+        let groups = groups(letters, &JobNames::default());
+        let preview = LetterGroup::preview(&frame.desk, &groups, &ids).await;
+        let facts = preview.into_iter().map(|line| ("Selected", line)).collect();
+        let (question, words, button) = confirmation(&groups, ids.len(), is_discarded);
         fields.retain(|(name, _)| name != "ids");
         fields.push(("ids".to_owned(), ids.join(" ")));
-        return Ok(page(&Confirm { frame, question, words, facts: Vec::new(), fields, button }));
+        return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
     }
     let done = if is_discarded { frame.desk.discard(&ids).await } else { frame.desk.retry(&ids).await };
     tracing::info!(
@@ -96,16 +102,17 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         messages = done.as_ref().unwrap_or(&0),
         "a person acted on dead letters"
     );
-    done.or_page(&frame)?;
+    let count = done.or_page(&frame)?;
     for id in &ids {
         tracing::info!(by = frame.person.name, action, message_id = id, "a person acted on a dead letter");
     }
-    Ok(Redirect::to(&format!("{}/letters", frame.base)).into_response())
+    let action = if is_discarded { JobAction::Discard } else { JobAction::Retry };
+    Ok(done::redirect(&frame, "letters", action, count))
 }
 
 /// Returns the question, its explanation and its button.
 fn confirmation(groups: &[LetterGroup], count: usize, is_discarded: bool) -> (String, String, &'static str) {
-    let are_jobs = groups.iter().any(|group| group.job().is_some());
+    let are_jobs = groups.iter().any(|group| group.job_name.is_some());
     let what =
         format!("{count} {}{}", if are_jobs { "job" } else { "message" }, if count == 1 { "" } else { "s" });
     match (is_discarded, are_jobs) {

@@ -11,7 +11,7 @@ use super::{
     Frame,
     page::{Fields, OrPage as _, Page, field, page},
 };
-use crate::{jobs::JobLine, list::Line};
+use crate::{Case, found::Found, jobs::JobLine, list::Line};
 
 #[derive(Template)]
 #[template(path = "found.html")]
@@ -20,20 +20,27 @@ struct FoundPage {
     /// Each with the name of another record of the same request.
     found: Vec<(Line, Option<String>)>,
     jobs: Vec<JobLine>,
-    is_complete: bool,
+    /// The number of matches. A job with both a record and a message counts once.
+    count: usize,
+    warnings: Vec<String>,
 }
 
 pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {
     let text = field(&fields, "text").unwrap_or_default();
     let is_thorough = field(&fields, "thorough").is_some();
-    let (cases, is_complete) = frame.desk.find_with_twins(text, is_thorough).await.or_page(&frame)?;
-    let jobs = JobLine::beside(&frame.desk, text, &cases).await;
-    if let ([only], false) = (&cases[..], is_thorough || !is_complete || !jobs.is_empty()) {
+    let Found { items: cases, mut warnings } =
+        Found::operations(&frame.desk, text, is_thorough).await.or_page(&frame)?;
+    let mut jobs = JobLine::beside(&frame.desk, text, &cases).await;
+    warnings.append(&mut jobs.warnings);
+    if let ([only], false) = (&cases[..], is_thorough || !warnings.is_empty() || !jobs.items.is_empty()) {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
-    let found = cases.iter().map(|case| (Line::of(case), case.twin_among(&cases))).collect();
-    Ok(page(&FoundPage { frame, found, jobs, is_complete }))
+    let is_listed = |job: &JobLine| cases.iter().any(|case| case.name() == job.label());
+    let count = cases.len() + jobs.items.iter().filter(|job| !is_listed(job)).count();
+    let line = |case: &Case| Line { words: jobs.state_of(case), ..Line::of(case) };
+    let found = cases.iter().map(|case| (line(case), case.twin_among(&cases))).collect();
+    Ok(page(&FoundPage { frame, found, jobs: jobs.items, count, warnings }))
 }
 
 #[derive(Template)]

@@ -1,5 +1,7 @@
 //! The page of one operation, and the decision about it.
 
+use std::slice;
+
 use askama::Template;
 use axum::{
     Extension, Form,
@@ -12,8 +14,8 @@ use super::{
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
 use crate::{
-    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling, label::label, refused::refused,
-    timeline::Event,
+    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling, found::Found, jobs::JobLine,
+    label::label, refused::refused, timeline::Event,
 };
 
 #[derive(Template)]
@@ -33,6 +35,8 @@ struct OperationPage<'a> {
     takes_orders: bool,
     /// Whether it is a job without a result, which may still have its message.
     may_be_queued: bool,
+    /// The messages of a job whose last try has failed.
+    queued: Found<JobLine>,
 }
 
 impl OperationPage<'_> {
@@ -50,7 +54,8 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
     let desk = &frame.desk;
     let (events, (twins, has_all_twins)) =
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
-    let report = desk.with_notes(case, Details::of(case, reveal, &events, &twins)).await;
+    let report = desk.report_of(case, reveal, &events, &twins).await;
+    let queued = JobLine::beside(desk, &case.name(), slice::from_ref(case)).await;
     let failed = report.details.effects.iter().find_map(|effect| {
         let rest = report.failure.as_ref()?.strip_prefix('`')?.strip_prefix(&effect.name)?;
         Some((&*effect.name, rest.strip_prefix("`: ")?))
@@ -64,7 +69,8 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         may_be_queued: case.is_job() && case.condition() != Condition::Completed,
         it: &report.details,
         report: &report,
-        state: case.words(),
+        state: queued.state_of(case),
+        queued,
         choice: case.choice(),
     }))
 }

@@ -10,7 +10,9 @@ use super::{
     Frame,
     page::{Fields, OrPage as _, Page, field, number, page, query, when},
 };
-use crate::{Backlog, Listed, Refused, activity::Quarter, store::optional, utc};
+use crate::{
+    Backlog, Listed, Refused, activity::Quarter, desk::STUCK, jobs::JobCounts, store::optional, utc,
+};
 
 /// Among how many of the newest records the ended ones are counted. More would read too much for each refresh.
 const NEWEST: u32 = 10_000;
@@ -25,6 +27,10 @@ struct OverviewPage {
     blocked: Vec<Listed>,
     counts: Option<Counts>,
     chart: Option<Chart>,
+    /// The number of scheduled jobs, and whether there may be more.
+    scheduled: Option<(usize, bool)>,
+    /// Whether more operations may wait than the backlog has.
+    is_partial: bool,
     now: String,
     is_live: bool,
 }
@@ -56,6 +62,9 @@ pub(super) async fn overview(Extension(frame): Extension<Frame>, Query(fields): 
     let (backlog, (now, counts, quarters)) =
         tokio::try_join!(frame.desk.backlog(), figures).or_page(&frame)?;
     let chart = quarters.map(|quarters| Chart::of(&quarters, &backlog, now));
+    let scheduled = JobCounts::scheduled(&frame.desk).await;
+    let is_partial =
+        backlog.in_doubt.len() + backlog.blocked.len() + backlog.abandoned.len() >= STUCK as usize;
     let is_live = field(&fields, "paused").is_none();
     let (stopped, blocked) = backlog.blocked.iter().cloned().partition(|it| it.stopped);
     Ok(page(&OverviewPage {
@@ -65,6 +74,8 @@ pub(super) async fn overview(Extension(frame): Extension<Frame>, Query(fields): 
         blocked,
         counts,
         chart,
+        scheduled,
+        is_partial,
         now: when(&utc(&now)),
         is_live,
     }))

@@ -108,7 +108,7 @@ pub(super) fn tone(words: &str) -> &'static str {
         "in doubt" | "blocked" | "stopped" | "dead" => "bad",
         "completed" | "done" => "good",
         "running" | "waiting" => "busy",
-        "free" | "not done" | "scheduled" => "plain",
+        "free" | "not done" | "scheduled" | "cancelled" => "plain",
         _ => "warn",
     }
 }

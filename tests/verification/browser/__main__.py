@@ -86,19 +86,22 @@ def tell_the_demo(it: Browser) -> None:
     it.click("Show key and input")
     it.see("renewal for order-", picture="job")
     it.click("Cancel the job")
-    it.see("This cannot be taken back", picture="job-cancel")
+    it.see("This cannot be taken back", "1 job of renewal", picture="job-cancel")
     it.click("Cancel the job")
-    it.see("Dead jobs by cause")
+    it.see("1 job was cancelled", "Dead jobs by cause", picture="job-cancelled")
 
 
 def retry_dead_jobs(it: Browser) -> None:
     rows = "return document.querySelectorAll('section.bad tbody tr').length"
     it.click("Jobs")
-    it.see("Dead jobs by cause", "<b>shipping_label", "<script>x()</script> \\u202eRUE #", picture="jobs")
+    it.see("Dead jobs by cause", "<b>shipping label", "<script>x()</script> \\u202eRUE #", picture="jobs")
     assert "order-" not in it.text(), "the keys are hidden"
     it.press('//tr[contains(., "<script>")]//a[code]')
     it.click("Show key and input")
     it.see("<i>order-", "none is recorded", picture="job")
+    it.write("Find", "<i>order-3")
+    it.click("Find")
+    it.see("2 found", "is dead", "no template", picture="jobs-found")
     it.click("Dead letters")
     it.see("and 65 more", picture="job-letters")
     for left, count in (3, 70), (2, 40), (1, 20):
@@ -106,8 +109,9 @@ def retry_dead_jobs(it: Browser) -> None:
         it.see("Dead jobs by cause")
         assert it.script(rows) == left
         it.click("Retry all")
-        it.see(f"Retry {count} jobs?", picture="jobs-retry")
+        it.see(f"Retry {count} jobs?", f"{count} jobs of", picture="jobs-retry")
         it.click("Retry")
+        it.see(f"{count} dead letters will be tried again", picture="jobs-retried")
         it.see("These events and jobs" if left > 1 else "There are no dead letters")
 
 

@@ -2,12 +2,27 @@
 
 #![expect(clippy::disallowed_methods, reason = "a delayed job needs a time of day")]
 
+#[path = "queued/model.rs"]
+mod model;
+#[path = "queued/searches.rs"]
+mod searches;
+#[path = "queued/selection.rs"]
+mod selection;
+#[path = "queued/states.rs"]
+mod states;
+
 use std::{
     sync::atomic::{AtomicBool, Ordering},
     time::SystemTime,
 };
 
+use axum::{
+    body::{Body, to_bytes},
+    http::Request,
+};
 use idem::{Job, encryption::Keyring, outbox::OutboxStore};
+use idem_console::{Console, Desk, Person, utc};
+use tower::ServiceExt as _;
 
 use super::*;
 
@@ -47,6 +62,7 @@ macro_rules! on_either {
         }
     };
 }
+use on_either;
 
 /// Its jobs fail with their input as the error, until it is mended. The input `call` first makes a call that times out.
 struct Shop {
@@ -134,6 +150,43 @@ impl Shop {
         }
         self.pass(&["receipt", LABEL], 1).await;
         self.elapse(Duration::from_hours(2)).await;
+    }
+
+    /// Returns a shop that encrypts, and the flag that gives the command its keyring.
+    async fn encrypted(incident: &Incident) -> (Self, String) {
+        let mut shop = Self::of(incident).await;
+        let keyring = Keyring::new(&[0x77; 32]).expect("a key");
+        shop.store = match shop.store {
+            Store::Sqlite(store) => Store::Sqlite(store.encrypted(keyring)),
+            Store::Postgres(store) => Store::Postgres(store.encrypted(keyring)),
+        };
+        let file = incident.folder.path().join("keyring");
+        fs::write(&file, "77".repeat(32)).expect("written");
+        (shop, format!("--keyring={}", file.display()))
+    }
+
+    async fn schedule(&self, name: &str, key: impl serde::Serialize, time: SystemTime) {
+        self.emit([self.job(name).message_at(key, String::new(), time).expect("a message")]).await;
+    }
+
+    /// Asserts that a page of the console has these texts, after its redirect if it has one.
+    async fn shows(&self, path: &str, form: Option<&str>, texts: &[&str]) -> String {
+        let desk = on_either!(self, store => Desk::new(store.clone()));
+        let console = Console::new(desk, |_| Some(Person::new("anna").decides(true))).router();
+        let request = if form.is_some() { Request::post(path) } else { Request::get(path) };
+        let request = request
+            .header("sec-fetch-site", "same-origin")
+            .header("content-type", "application/x-www-form-urlencoded")
+            .body(Body::from(form.unwrap_or_default().to_owned()));
+        let mut response = console.clone().oneshot(request.expect("a request")).await.expect("a response");
+        if let Some(location) = response.headers().get("location") {
+            let request = Request::get(location.as_bytes()).body(Body::empty());
+            response = console.oneshot(request.expect("a request")).await.expect("a response");
+        }
+        let body = to_bytes(response.into_body(), usize::MAX).await.expect("a body");
+        let (_, main) = str::from_utf8(&body).expect("text").rsplit_once("<main").expect("a page");
+        assert!(texts.iter().all(|text| main.contains(text)), "{path} lacks one of {texts:?}: {main}");
+        main.to_owned()
     }
 
     fn name(&self, job: &str, key: &str) -> String {
@@ -400,6 +453,22 @@ async fn a_stop_counts_the_jobs_that_it_does_not_cover(incident: Incident) {
     incident.tells(&command, 0, &["Stopped (1)", "Not covered (2)"]).await;
     assert_eq!(incident.json(&command).await["waiting_jobs"], 2);
     incident.tells(&["list", "--scope", "payout"], 0, &[&shop.name("payout", "begun")]).await;
+}
+
+#[tokio::test]
+async fn the_advice_for_work_by_hand_puts_the_response_first() {
+    let incident = Incident::on_sqlite().await;
+    let shop = Shop::of(&incident).await;
+    shop.queue("payout", "begun", "call").await;
+    shop.pass(&["payout"], 20).await;
+    incident
+        .tells(&["stop", "begun", "--why=fraud", "--yes"], 0, &["only after you have ended the job"])
+        .await;
+    let order = ["give the response first", "Only after that has succeeded, pay, book or undo by hand"];
+    incident.tells(&["show", "begun"], 0, &order).await;
+    shop.elapse(Duration::from_mins(5)).await;
+    let page = shop.shows("/operation/begun", None, &order).await;
+    assert_eq!(page.matches(order[1]).count(), 2, "the advice and the form both say it: {page}");
 }
 
 async fn an_order_is_found_with_its_payment_and_its_jobs(incident: Incident) {

@@ -1,0 +1,49 @@
+//! Sums up the jobs that an action will change, so that a stranger among them stands out.
+
+use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
+
+use super::JobLine;
+use crate::{cause::without_digits, utc, words::counted};
+
+/// The most causes that a preview spells out.
+const CAUSES: usize = 20;
+
+struct Group<'a> {
+    job: &'a str,
+    cause: Option<String>,
+    lines: Vec<&'a JobLine>,
+}
+
+/// Returns a line for each name and cause, the largest group first. Causes keep their numbers, unless that
+/// makes too many groups.
+pub(crate) fn preview(lines: &[JobLine]) -> Vec<String> {
+    let mut all = groups(lines, ToOwned::to_owned);
+    if all.len() > CAUSES {
+        all = groups(lines, without_digits);
+    }
+    let rare = all.split_off(all.len().min(CAUSES));
+    all.extend(groups(rare.into_iter().flat_map(|group| group.lines), |_| "other causes".to_owned()));
+    all.iter().map(Group::sentence).collect()
+}
+
+fn groups<'a>(lines: impl IntoIterator<Item = &'a JobLine>, shown: fn(&str) -> String) -> Vec<Group<'a>> {
+    let mut by_cause = BTreeMap::<_, Vec<_>>::new();
+    for line in lines {
+        by_cause.entry((line.job.as_str(), line.cause.as_deref().map(shown))).or_default().push(line);
+    }
+    let mut groups: Vec<_> =
+        by_cause.into_iter().map(|((job, cause), lines)| Group { job, cause, lines }).collect();
+    groups.sort_by_key(|group| Reverse(group.lines.len()));
+    groups
+}
+
+impl Group<'_> {
+    fn sentence(&self) -> String {
+        let times = || self.lines.iter().map(|line| line.starts_at);
+        let first = utc(&times().min().unwrap_or(SystemTime::UNIX_EPOCH));
+        let last = utc(&times().max().unwrap_or(SystemTime::UNIX_EPOCH));
+        let span = if first == last { first } else { format!("{first} to {last}") };
+        let cause = self.cause.as_ref().map(|cause| format!(": {cause}")).unwrap_or_default();
+        format!("{} of {}, queued for {span}{cause}", counted(self.lines.len(), "job", "jobs"), self.job)
+    }
+}
