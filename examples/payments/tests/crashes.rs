@@ -25,6 +25,7 @@ async fn serve(trial: &Trial<SqliteHarness>, bank: testing::Provider) -> Result<
         }
     };
     let cancel = async move |Path(id): Path<String>| match cancellations.call(&id, "cancel").await {
+        Ok(_) if id == "ch_paid" => Ok(Json(json!({ "id": id, "status": "succeeded" }))),
         Ok(_) => Ok(Json(json!({ "id": id, "status": "canceled" }))),
         Err(_) => Err(StatusCode::INTERNAL_SERVER_ERROR),
     };
@@ -121,6 +122,27 @@ async fn an_abandoned_payment_is_cancelled_and_frees_its_order() {
             (&*state, orders, trial.provider("cancellations").ledger().is_empty()),
             ("failed", 0, false)
         );
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_payment_whose_webhook_is_lost_is_booked_at_its_deadline() {
+    crash_test(SqliteHarness::start().await, async |trial| {
+        let store = trial.harness().sqlite();
+        let payment = "INSERT INTO payments VALUES ('ch_paid', 'a', 500, 0, 'pending', 'o0')";
+        for sql in [TABLES, payment, "INSERT INTO orders VALUES ('a', 'o0', 'ch_paid')"] {
+            sqlx::raw_sql(sql).execute(store.pool()).await?;
+        }
+        let app = App { store: store.clone(), provider: serve(trial, trial.provider("bank")).await? };
+        let (_router, service) = wire(trial.engine(), app);
+        let running = trial.start(service);
+        trial.run(|| running.job(CANCEL).run("ch_paid", "ch_paid".to_owned())).await?;
+
+        let booked = sqlx::query_as("SELECT state, topic FROM payments, idempotency_key_outbox");
+        let booked: Vec<(String, String)> = booked.fetch_all(store.pool()).await?;
+        assert_eq!(booked, [("paid".into(), "payment.paid".into())]);
         Ok(())
     })
     .await;
