@@ -5,6 +5,8 @@
 mod snippets {
     #[doc = include_str!("../README.md")]
     struct Readme;
+    #[doc = include_str!("../docs/guides/backends.md")]
+    struct Backends;
     #[doc = include_str!("../docs/guides/batches.md")]
     struct Batches;
     #[doc = include_str!("../docs/guides/charge.md")]

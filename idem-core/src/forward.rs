@@ -24,9 +24,7 @@ macro_rules! __forward {
                 type Target = $store;
                 fn deref(&self) -> &$store { &self.0 }
             }
-            trait Calls: Search + OutboxStore {}
-            impl<T: Search + OutboxStore> Calls for T {}
-            fn calls(store: &$store) -> Box<dyn Calls> {
+            fn calls(store: &$store) -> Box<dyn $crate::service::Backend> {
                 match (Unencrypted(store.clone()), &store.keyring) {
                     (store, Some(keyring)) => Box::new(Encrypted::new(store, keyring.clone())),
                     (store, None) => Box::new(store),
@@ -36,11 +34,8 @@ macro_rules! __forward {
             const _: () = {
                 impl KeyStore for $store { $crate::__forward!(self, calls(self) => KeyStore); }
                 impl Admin for $store { $crate::__forward!(self, calls(self) => Admin); }
-                impl Search for $store { $crate::__forward!(self, calls(self) => search latest_decisions place
-                    list_records count_begun count_states messages_of list_jobs find_messages); }
-                impl OutboxStore for $store { $crate::__forward!(self, calls(self) => claim_messages mark_published
-                    mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth
-                    dead_letters emit_again retry_dead_letters discard_dead_letters discard_messages); }
+                impl Search for $store { $crate::__forward!(self, calls(self) => Search); }
+                impl OutboxStore for $store { $crate::__forward!(self, calls(self) => OutboxStore); }
             };
         };
     };
@@ -48,6 +43,11 @@ macro_rules! __forward {
         release ended key_status cancel_key max_recovery_data identity takes_marks); };
     (@Admin ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => sweep stuck find resolve decisions
         drop_answers sweep_decisions erase_scope export_rows import_rows); };
+    (@Search ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => search latest_decisions place
+        list_records count_begun count_states messages_of list_jobs find_messages); };
+    (@OutboxStore ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => claim_messages mark_published
+        mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth dead_letters
+        emit_again retry_dead_letters discard_dead_letters discard_messages); };
 
     (@claim $to:tt) => { $crate::__forward!($to claim<'a>(request: &'a ClaimRequest) -> ClaimOutcome); };
     (@look $to:tt) => { $crate::__forward!($to

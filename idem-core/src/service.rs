@@ -1,5 +1,6 @@
 //! Takes each route and each job once, and gives it to the router, the worker and the relay.
 
+mod backend;
 mod route;
 mod running;
 #[cfg(feature = "__probe")]
@@ -22,6 +23,7 @@ use crate::{
     outbox::{OutboxStore, Publisher, Relay},
     worker::{self, Finding, OpenEffect, Worker},
 };
+pub use backend::Backend;
 pub use route::Mount;
 use running::Jobs;
 pub use running::Running;
