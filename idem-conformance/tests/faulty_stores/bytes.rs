@@ -17,6 +17,7 @@ pub(crate) fn response(wrong: Option<Defect>, response: &StoredResponse) -> Stor
     match wrong {
         Some(Defect::StatusForgotten) => status = 200,
         Some(Defect::BodyAsText) => body = as_text(&body).into(),
+        Some(Defect::BodyCut) => body.truncate(65_535),
         Some(Defect::BodyNullIfEmpty) if body.is_empty() => body = "null".into(),
         Some(Defect::HeadersInMap) => {
             headers = headers.into_iter().collect::<BTreeMap<_, _>>().into_iter().collect();

@@ -62,6 +62,13 @@ fn the_store_without_a_defect_goes_in_step_with_the_state_functions() {
 }
 
 #[test]
+fn each_case_has_a_wrong_store() {
+    let has_one = |name: &&str| Defect::ALL.iter().any(|defect| defect.killers().contains(name));
+    let others: Vec<_> = cases().iter().map(|case| case.name).filter(|name| !has_one(name)).collect();
+    assert_eq!(others, [reports::REAL_TIME]);
+}
+
+#[test]
 fn every_wrong_store_is_rejected() {
     let mut accepted = Vec::new();
     for &defect in Defect::ALL {

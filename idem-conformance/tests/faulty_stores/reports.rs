@@ -23,6 +23,9 @@ use idem_test_helpers::{Hook, Hooked, panics::message};
 
 use crate::{Defect, Verdict, trial, wrong};
 
+/// The case whose faulty stores are here, because they need a real clock.
+pub(crate) const REAL_TIME: &str = "lease_runs_in_real_time";
+
 #[derive(Clone, Copy, Debug)]
 enum Trap {
     /// Turns the real time since the start into the store's.
@@ -110,7 +113,7 @@ async fn report(trap: Trap, case: &'static str) -> String {
 
 #[tokio::test]
 async fn a_wrong_unit_or_zone_is_named_and_whole_seconds_pass() {
-    let of = |shows: fn(Duration) -> Duration| report(Trap::Clock(shows), "lease_runs_in_real_time");
+    let of = |shows: fn(Duration) -> Duration| report(Trap::Clock(shows), REAL_TIME);
     let (slow, fast, east, coarse) = tokio::join!(
         of(|real| real / 1000),
         of(|real| real * 1000),

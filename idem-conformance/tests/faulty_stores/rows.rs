@@ -112,6 +112,7 @@ impl Shared {
             Some(Defect::ScopeNotInKey) => key.to_owned(),
             Some(Defect::KeyFoldsCase) => format!("{scope}\0{}", key.to_ascii_lowercase()),
             Some(Defect::KeyTrimmed) => format!("{scope}\0{}", key.trim()),
+            Some(Defect::KeyAsPattern) => format!("{scope}\0{}", key.replace('%', "_")),
             Some(Defect::KeyCut) => format!("{scope}\0{}", key.get(..64).unwrap_or(key)),
             Some(Defect::ScopeCut) => format!("{scope:.700}\0{key}"),
             Some(Defect::ScopeFoldsCase) => format!("{}\0{key}", scope.to_ascii_lowercase()),

@@ -163,8 +163,14 @@ impl Admin for FaultyStore {
         let mut rows = self.shared.rows();
         let looked_at = if self.wrong(Defect::SweepStopsAtTheLiving) { limit } else { usize::MAX };
         let most = if self.wrong(Defect::SweepIgnoresLimit) { usize::MAX } else { limit };
-        let expired = rows.iter().take(looked_at).filter(|(_, row)| due(&row.record, now));
+        let expired = rows.iter().take(looked_at).filter(|(_, row)| {
+            let copy = row.before.as_ref().filter(|_| self.wrong(Defect::SweepReadsCopy));
+            due(copy.unwrap_or(&row.record), now)
+        });
         let names: Vec<_> = expired.map(|(name, _)| name.clone()).take(most).collect();
+        if names.is_empty() && self.wrong(Defect::SweepOfNothingFails) {
+            return Err(StoreError::new(StoreErrorKind::Corrupt, "sweep"));
+        }
         for name in &names {
             rows.remove(name);
         }
@@ -174,7 +180,10 @@ impl Admin for FaultyStore {
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
         self.catch_up();
         let now = self.shared.now().store;
-        let rows = self.shared.rows();
+        let mut rows = self.shared.rows();
+        for row in rows.values_mut().filter(|row| row.record.is_stuck(now)) {
+            row.record.version += u64::from(self.wrong(Defect::StuckWrites));
+        }
         let listed = |record: &Record| {
             record.is_stuck(now) || (self.wrong(Defect::StuckListsLive) && record.state.ended_at().is_none())
         };
@@ -207,6 +216,9 @@ impl Admin for FaultyStore {
             return Ok(Some(before.clone()));
         }
         let found = self.read(id);
+        if found.is_none() && self.wrong(Defect::FindOfNothingFails) {
+            return Err(StoreError::new(StoreErrorKind::Corrupt, "find"));
+        }
         if self.wrong(Defect::FindForgets)
             && let Some(record) = &found
             && record.is_expired(self.shared.now().store)

@@ -219,6 +219,9 @@ impl Rules {
         if !is_kept {
             record.expires_at = now.store + retention;
         }
+        if self.wrong(Defect::ReleaseEndsLease) {
+            record.lease_until = now.store;
+        }
         if self.wrong(Defect::ReleaseForgetsPoint) {
             record.point = None;
         }
@@ -249,13 +252,15 @@ impl Rules {
         fresh: AttemptId,
         now: Now,
     ) -> Written {
+        let retention = self.span(retention, Defect::ResolveClampsSpans, |_| Ok(()))?;
+        let is_unchecked = self.wrong(Defect::ResolveUnchecked);
         let forgets = self.wrong(Defect::ResolveForgetsEffects) && *decision == Decision::NotDone;
         if forgets || self.wrong(Defect::ResolveResumesAnywhere) {
             state::check_span("resolve", "retention", retention)?;
         } else {
             state::check_resolve(seen, decision, retention)?;
         }
-        let row = row.filter(|row| row.operation == seen.operation).ok_or_else(lost)?;
+        let row = row.filter(|row| row.operation == seen.operation || is_unchecked).ok_or_else(lost)?;
         let next = row.version == seen.version + 1
             && (row.token == seen.token + 1 || self.wrong(Defect::ResolveTakesEndsForItself));
         let again = next
@@ -267,7 +272,7 @@ impl Rules {
         let moved = row.version != seen.version && !self.wrong(Defect::ResolveWithoutVersion);
         let settled = !row.is_stuck(now.store) && !self.wrong(Defect::ResolveAnything);
         let runnable = !row.is_in_doubt(now.store) && self.wrong(Defect::ResolveOnlyDoubt);
-        if moved || settled || runnable {
+        if (moved || settled || runnable) && !is_unchecked {
             return Err(lost());
         }
         let mut record = match decision {
