@@ -10,14 +10,18 @@ pub(crate) mod redis;
 #[cfg(feature = "sqlite")]
 pub(crate) mod sqlite;
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::Pin, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use futures_util::future::BoxFuture;
 use idem_core::admin::{Admin, Search};
 
-/// Returns the name of each table of the application, with a text that changes with its committed rows.
-pub(crate) type Tables = Arc<dyn Fn() -> BoxFuture<'static, Option<Vec<(String, String)>>> + Send + Sync>;
+/// A function that returns the name of each table of the application, with a text that changes whenever its
+/// committed rows do. It leaves out the tables of the store.
+///
+/// It is called between the statements of a handler, so it needs a connection of its own. It returns `None`
+/// if it cannot read now, and must not wait long for a lock.
+pub type Tables =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Option<Vec<(String, String)>>> + Send>> + Send + Sync>;
 
 /// One fresh store and its time.
 ///
@@ -55,8 +59,8 @@ pub trait Harness: Send + Sync + Sized + 'static {
         false
     }
 
-    /// The same store, if it has an outbox and implements `list_jobs` and `find_messages`. Only a crash test
-    /// with a `Service` needs it, to read the queued jobs. `None` by default.
+    /// The same store, if it has an outbox and implements `list_jobs` and `find_messages`. A crash test with
+    /// a `Service` reads the queued jobs through it, and so does [`jobs!`](crate::jobs!). `None` by default.
     fn job_store(&self) -> Option<Arc<dyn Search>> {
         None
     }
@@ -68,15 +72,21 @@ pub trait Harness: Send + Sync + Sized + 'static {
         usize::MAX
     }
 
-    /// Lets the crash tests see the application's own commits. Not a stable interface.
-    #[doc(hidden)]
+    /// Whether an application can have tables beside the store; `true` by default. If it can, a crash test
+    /// says on standard error which faults it leaves out for lack of the next two hooks.
+    fn has_tables(&self) -> bool {
+        true
+    }
+
+    /// Lets a crash test see which tables a handler writes, and when it commits by itself. `None` by default.
     fn tables(&self) -> Option<Tables> {
         None
     }
 
-    /// Makes each write to this table of the application fail, or succeed again. Returns whether it could. Not a
-    /// stable interface.
-    #[doc(hidden)]
+    /// Makes each insert, update and delete in one of the [`tables`](Self::tables) fail, or succeed again,
+    /// for example through a trigger. Returns whether it could; by default it cannot.
+    ///
+    /// A crash test calls it before and after a request, outside the handler's transactions.
     async fn fail_writes(&self, _table: &str, _fails: bool) -> bool {
         false
     }

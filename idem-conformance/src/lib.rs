@@ -60,9 +60,9 @@
 //! that explains all outcomes.
 //!
 //! [`cases`] lists the cases. `docs/reference/contract.md` has the rules that they check. [`transactions!`] has more
-//! cases, for stores whose transactions can carry an operation, and so have [`outbox!`], [`inbox!`],
-//! [`search!`], [`listing!`], [`lifecycle!`] and [`lifecycle_messages!`]. [`Faulty`] loses, delays and fails the calls of any store. Use it
-//! to test code that uses a store.
+//! cases, for stores whose transactions can carry an operation, and so have [`outbox!`], [`jobs!`],
+//! [`inbox!`], [`search!`], [`listing!`], [`lifecycle!`] and [`lifecycle_messages!`]. [`Faulty`] loses,
+//! delays and fails the calls of any store. Use it to test code that uses a store.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(
@@ -94,6 +94,8 @@ mod fault;
 mod harness;
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod inbox;
+#[expect(clippy::expect_used, reason = "a case fails by panicking")]
+pub mod jobs;
 mod judge;
 #[expect(clippy::expect_used, reason = "a case fails by panicking")]
 pub mod lifecycle;
@@ -134,7 +136,6 @@ pub mod transactions;
 pub use async_trait::async_trait;
 pub use cases::Case;
 pub use fault::{Call, Delayed, Faulty, Held};
-pub use harness::Harness;
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
 pub use harness::container::postgres::PostgresContainer;
 #[cfg(all(feature = "testcontainers", feature = "redis-cache"))]
@@ -149,6 +150,7 @@ pub use harness::postgres::elapse as __elapse;
 pub use harness::redis::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use harness::sqlite::SqliteHarness;
+pub use harness::{Harness, Tables};
 #[doc(hidden)]
 pub use suite::run_alone as __run_alone;
 pub use suite::{cases, run_case};

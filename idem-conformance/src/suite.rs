@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
@@ -51,12 +51,12 @@ impl Case {
             let bench = Bench::on(start.await).await;
             (self.run)(&bench).await;
         };
-        judge(self.name, self.promise, trial).await;
+        judge(self.name, self.promise, Box::pin(trial)).await;
     }
 }
 
 /// Runs a case and adds its name and promise to its panic message.
-pub(crate) async fn judge(name: &str, promise: &str, trial: impl Future<Output = ()> + Send) {
+pub(crate) async fn judge(name: &str, promise: &str, trial: BoxFuture<'_, ()>) {
     let trail = Trail::of(name);
     let (watched, (_running, ended)) = (Arc::clone(&trail), mpsc::channel::<()>());
     // A thread, because a store that never yields also stops the timeout.
@@ -65,7 +65,7 @@ pub(crate) async fn judge(name: &str, promise: &str, trial: impl Future<Output =
             watched.say(&format!("still running after {SLOW:?}{}", watched.lines()));
         }
     });
-    if let Err(failure) = guarded(&trail, Box::pin(trial)).await {
+    if let Err(failure) = guarded(&trail, trial).await {
         panic!("{name}: {promise}\n  {failure}{}", trail.lines());
     }
 }
@@ -112,11 +112,14 @@ macro_rules! group {
         /// no case has this name.
         pub async fn run_case<H: $bound>(name: &str) {
             match name {
-                $(stringify!($name) => $crate::suite::judge(name, $promise, async { $name(&$start().await).await }).await,)+
+                $(stringify!($name) => $crate::suite::judge(name, $promise, Box::pin(async { $name(&$start().await).await })).await,)+
                 _ => panic!("there is no case {name}; `CASES` lists them all"),
             }
         }
 
+        $crate::suite::group! { ($d) tests of $group; $($name)+ }
+    };
+    (($d:tt) tests of $group:ident; $($name:ident)+) => {
         /// Makes one `#[test]` of every case in the module of this name, against this harness.
         #[macro_export]
         macro_rules! $group {

@@ -42,7 +42,6 @@ use std::{panic::AssertUnwindSafe, sync::OnceLock};
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
 
-pub use crate::Harness;
 #[cfg(feature = "memory")]
 pub use crate::MemoryHarness;
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
@@ -55,10 +54,17 @@ pub use crate::RedisContainer;
 pub use crate::RedisHarness;
 #[cfg(feature = "sqlite")]
 pub use crate::SqliteHarness;
-use plan::Plan;
+use crate::trail::Trail;
+pub use crate::{Harness, Tables};
+use plan::{Plan, Point};
 pub use provider::{Provider, ProviderError, Quirk};
 use stage::{Seen, Stage};
 pub use trial::Trial;
+
+const WITHOUT_TABLES: &str = "skipped the kills after the handler's own commits and the failures of its \
+    statements, since the harness lacks `Harness::tables`";
+const WITHOUT_FAILED_WRITES: &str =
+    "skipped failures of the handler's statements, since `Harness::fail_writes` is false";
 
 /// Runs `test` without a fault, and then once for each fault. Returns the number of faults that it survived.
 ///
@@ -85,6 +91,7 @@ pub async fn crash_test<H: Harness>(
         usual.unstored_routes
     );
     let (mut faults, mut settled) = (0, 0);
+    let mut skipped = (harness.has_tables() && harness.tables().is_none()).then_some(WITHOUT_TABLES);
     // Without a retry, the worker comes first in every trial.
     let has_two_orders = usual.has_worker && !usual.has_client_left;
     for plan in Plan::all(&usual.points, usual.booked().count(), has_two_orders) {
@@ -92,6 +99,12 @@ pub async fn crash_test<H: Harness>(
         (harness, seen) = play(harness, Stage::new(Some(plan), usual.clone()), &mut test).await;
         faults += usize::from(seen.fault.is_some());
         settled += seen.settled;
+        if plan.point == Point::Statement && seen.fault.is_none() {
+            skipped = Some(WITHOUT_FAILED_WRITES);
+        }
+    }
+    if let Some(skipped) = skipped {
+        Trail::of("crash_test").say(skipped);
     }
     if let Some(route) = usual.stored_route.as_ref().filter(|_| usual.has_worker) {
         assert!(

@@ -40,11 +40,12 @@ pub use stop_retry::{retry, stop};
 /// `idem-conformance` checks them. A wrapper forwards them.
 #[async_trait]
 pub trait Admin: KeyStore {
-    /// Deletes at most `limit` records that have ended and whose retention is over. Returns their number.
+    /// Deletes at most `limit` rows whose retention is over, and returns their number. Ended records,
+    /// published messages and inbox markers all count, since a worker calls again only after a full batch.
     ///
-    /// The step that deletes a record has to check these conditions again. A store with an outbox or an inbox
-    /// also deletes published messages and markers whose time is over, and never an unpublished message.
-    /// It may keep the tombstone of a dead letter, so that a repeated erase finds that message.
+    /// The step that deletes a row has to check its conditions again. A store never deletes an unpublished
+    /// message, and may keep the tombstone of a dead letter, so that a repeated erase finds that message.
+    /// After a batch that is not full, a store with an outbox calls [`measure`](crate::outbox::measure).
     ///
     /// # Errors
     /// `Unavailable`, `Unknown`, `Corrupt`, `Invalid`.
@@ -53,7 +54,8 @@ pub trait Admin: KeyStore {
     /// Lists operations in progress whose lease is over, the longest overdue first, without their records.
     ///
     /// At most `limit` operations of each kind are listed, so that many of one kind do not hide the others:
-    /// see [`Stuck::longest`].
+    /// see [`Stuck::longest`]. A record that cannot be read is logged and left out, here and in a sweep,
+    /// because an error would stop the worker for all others.
     ///
     /// # Errors
     /// `Unavailable` or `Unknown`, which mean the same for a read; `Corrupt`, `Invalid`.

@@ -20,7 +20,7 @@
 //! | `idem_panics_total` | counter | | runs whose work panicked |
 //! | `idem_worker_total` | counter | `job`: `look_up` `finish`; `outcome`: `settled` `unsettled` `changed` | stuck operations that a worker took up |
 //! | `idem_worker_passes_total` | counter | | passes of a worker, each of which updates the gauges |
-//! | `idem_swept_total` | counter | | expired records that were deleted |
+//! | `idem_swept_total` | counter | | expired records, messages and inbox markers that were deleted |
 //! | `idem_answers_dropped_total` | counter | | records whose content a worker dropped after `keep_answers` |
 //! | `idem_cancels_total` | counter | `status`: `cancelled` `running` `in_doubt` `done` `expired` | cancels by the status of their key afterwards |
 //! | `idem_run_seconds` | histogram | | time from a claim to its end |

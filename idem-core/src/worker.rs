@@ -125,7 +125,7 @@ pub struct Worker {
 /// The result of one [pass](Worker::pass) of a worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Expired records that were deleted.
+    /// Expired records, messages and inbox markers that were deleted.
     pub swept: u64,
     /// Operations that a reconciliation settled or a handler ended.
     pub settled: usize,

@@ -30,6 +30,10 @@ impl Harness for MemoryHarness {
         Arc::new(self.store.clone())
     }
 
+    fn has_tables(&self) -> bool {
+        false
+    }
+
     async fn elapse(&self, by: Duration) {
         self.clock.advance(by);
     }

@@ -174,8 +174,7 @@ impl Harness for PostgresHarness {
     }
 
     async fn elapse(&self, by: Duration) {
-        let sql = clock::moved_back("idem_store.idempotency_key", &[clock::KEYS, clock::OTHERS].concat(), by);
-        sqlx::raw_sql(AssertSqlSafe(sql)).execute(self.store.pool()).await.expect("cannot move the times");
+        elapse(self.store.pool(), "idem_store.idempotency_key", by).await.expect("cannot move the times");
     }
 }
 
@@ -186,12 +185,14 @@ impl fmt::Debug for PostgresHarness {
     }
 }
 
-/// Moves the times of all records in `table`, which is SQL, into the past. Not a stable interface.
+/// Moves the times of `table`, which is SQL, and of the tables beside it into the past. Not a stable
+/// interface.
 ///
 /// # Errors
 /// The error of the server.
 pub async fn elapse(pool: &PgPool, table: &str, by: Duration) -> Result<(), sqlx::Error> {
-    sqlx::raw_sql(AssertSqlSafe(clock::moved_back(table, clock::KEYS, by))).execute(pool).await.map(drop)
+    let sql = clock::moved_back(table, &[clock::KEYS, clock::OTHERS].concat(), by);
+    sqlx::raw_sql(AssertSqlSafe(sql)).execute(pool).await.map(drop)
 }
 
 struct Scratch {

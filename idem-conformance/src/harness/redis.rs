@@ -100,6 +100,10 @@ impl<H: Harness> Harness for RedisHarness<H> {
         self.inner.job_store()
     }
 
+    fn has_tables(&self) -> bool {
+        self.inner.has_tables()
+    }
+
     fn tables(&self) -> Option<crate::harness::Tables> {
         self.inner.tables()
     }

@@ -9,7 +9,8 @@ use crate::trail::Trail;
 
 /// What happens in one transaction or step, after the row of its [`Play`] and before its message.
 ///
-/// Most twists take one statement in the transaction, such as one that creates a trigger.
+/// Most twists take one statement in the transaction, such as one that creates a trigger. Where that would
+/// commit, as on MySQL, create the trigger beforehand, and let the statement set a variable that it reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Twist {

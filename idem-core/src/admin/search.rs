@@ -20,7 +20,7 @@ use crate::{
 /// A store that operators can search. `search!` of `idem-conformance` checks its contract.
 ///
 /// The methods with a default are optional, and their default returns `Invalid`. The console needs them for
-/// its lists and its chart, and `listing!` checks those about records.
+/// its lists and its chart. `listing!` checks those about records, and `jobs!` those about jobs.
 ///
 /// # Errors
 /// Each method has the errors of [`Admin::find`].

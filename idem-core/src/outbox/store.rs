@@ -17,7 +17,8 @@ use crate::{
     values::keyring::{Keyring, SealedValue, Unopened},
 };
 
-/// The outbox of a store. `outbox!` of `idem-conformance` checks its contract.
+/// The outbox of a store. `docs/reference/contract.md` has its whole contract, which `outbox!` and `jobs!` of
+/// `idem-conformance` check.
 ///
 /// Adding messages is not part of the trait, since it needs the transaction of the store's driver.
 ///
@@ -33,7 +34,7 @@ use crate::{
 #[async_trait]
 pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Claims due messages under the request's token, and counts one try for each. They are due again at the
-    /// end of the lease, by the store's clock.
+    /// end of the lease, by the store's clock. The messages that have been due longest are chosen first.
     ///
     /// A message with an order key is claimed only after, or together with, all earlier unpublished ones of
     /// its key, and is listed after them. Returns `None` if nothing is due. An empty list asks for another
@@ -214,6 +215,13 @@ pub struct FailedMessage {
     pub retry_after: Duration,
     /// Whether it becomes a dead letter.
     pub is_dead: bool,
+}
+
+impl FailedMessage {
+    /// Creates a failure that makes no dead letter, for the tests of a store.
+    pub fn new(id: MessageId, error: impl Into<String>, tries: u32, retry_after: Duration) -> Self {
+        Self { id, error: error.into(), tries, retry_after, is_dead: false }
+    }
 }
 
 /// The number of messages in an outbox and their age, by the database's clock.

@@ -41,6 +41,10 @@ const ROLLED_BACK: &str = "the transaction was rolled back; retry with the same 
 /// A database may roll back by itself, as after a deadlock, and then commit each later statement alone. The
 /// work may ignore that error, so the store has to notice it, and write no message, response or checkpoint.
 ///
+/// A statement of the work may also commit, as `COMMIT` does, or `TRUNCATE` on MySQL. Each retry would then
+/// add the earlier rows again. A store refuses such statements if it can, and otherwise warns of them in the
+/// documentation of its transaction.
+///
 /// A store on a server has the server end a transaction that is idle for the rest of its lease. Otherwise a
 /// frozen owner holds the key for as long as its connection lasts.
 ///

@@ -33,7 +33,7 @@ impl Worker {
         self
     }
 
-    /// Returns the number of deleted records. If one kind of deletion fails, the others still run.
+    /// Returns the number of deleted rows. If one kind of deletion fails, the others still run.
     pub(super) async fn sweep(&self) -> Result<u64, StoreError> {
         let store = &self.store;
         let swept = in_batches(|| store.sweep(AT_ONCE), event::swept).await;

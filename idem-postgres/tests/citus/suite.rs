@@ -12,10 +12,10 @@ use std::{
 };
 
 use idem_conformance::{
-    Harness, async_trait, cases, inbox, lifecycle, lifecycle_messages, linear, listing, lockstep, outbox,
-    run_case, search, transactions,
+    Harness, async_trait, cases, inbox, jobs, lifecycle, lifecycle_messages, linear, listing, lockstep,
+    outbox, run_case, search, transactions,
 };
-use idem_core::admin::Admin;
+use idem_core::admin::{Admin, Search};
 use idem_postgres::PostgresStore;
 use idem_test_support::rounds;
 use sqlx::PgPool;
@@ -34,6 +34,7 @@ fn every_promise_holds() {
     let failed = [
         failures(transactions::CASES, transactions::run_case::<Rig>),
         failures(outbox::CASES, outbox::run_case::<Rig>),
+        failures(jobs::CASES, jobs::run_case::<Rig>),
         failures(inbox::CASES, inbox::run_case::<Rig>),
         failures(search::CASES, search::run_case::<Rig>),
         failures(listing::CASES, listing::run_case::<Rig>),
@@ -81,6 +82,10 @@ impl Harness for Rig {
 
     fn most_rounds() -> usize {
         idem_test_support::race_rounds()
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(Arc::new(self.store.clone()))
     }
 
     fn has_real_clock(&self) -> bool {

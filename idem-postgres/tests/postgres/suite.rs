@@ -5,7 +5,7 @@ mod messages;
 use std::{sync::Arc, time::Duration};
 
 use idem_conformance::{Harness, linear, lockstep};
-use idem_core::admin::Admin;
+use idem_core::admin::{Admin, Search};
 use idem_postgres::PostgresStore;
 
 use crate::rig::Rig;
@@ -55,6 +55,10 @@ impl<const GROUPS: bool, const FORGETS: bool> Harness for Postgres<GROUPS, FORGE
         idem_test_support::race_rounds()
     }
 
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(Arc::new(self.rig.store.clone()))
+    }
+
     fn has_real_clock(&self) -> bool {
         true
     }
@@ -74,6 +78,7 @@ impl Host {
 
 idem_conformance::suite!(Postgres);
 idem_conformance::outbox!(Postgres);
+idem_conformance::jobs!(Postgres);
 idem_conformance::inbox!(Postgres);
 idem_conformance::search!(Postgres);
 idem_conformance::listing!(Postgres);

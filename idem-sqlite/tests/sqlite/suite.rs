@@ -1,5 +1,7 @@
 //! The whole suite. The second store of each case is in another process.
 
+mod backend;
+mod crash_hooks;
 mod faulty;
 
 use std::{
@@ -89,6 +91,7 @@ fn every_history_is_explained_by_an_order_of_its_calls() {
 idem_conformance::suite!(Sqlite);
 idem_conformance::transactions!(Sqlite);
 idem_conformance::outbox!(Sqlite);
+idem_conformance::jobs!(SqliteHarness);
 idem_conformance::inbox!(Sqlite);
 idem_conformance::search!(Sqlite);
 idem_conformance::listing!(Sqlite);
@@ -104,12 +107,7 @@ impl OutboxHarness for Sqlite {
     }
 
     async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
-        let mut tx = self.rig.store.pool().begin().await.unwrap();
-        let ids = self.rig.store.outbox().add_all(&mut tx, messages).await.unwrap();
-        if commits {
-            self.rig.store.commit(tx).await.unwrap();
-        }
-        ids
+        self.rig.harness.add(messages, commits).await
     }
 }
 

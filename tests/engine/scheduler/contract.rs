@@ -3,27 +3,17 @@
 use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use idem::{
-    admin::Admin,
-    conformance::{Harness, outbox::OutboxHarness},
-    error::StoreError,
-    outbox::{BatchRequest, Cursor, Message, MessageId, OutboxStore as _},
+    Operation,
+    admin::{Admin, Search},
+    conformance::{Harness, jobs::JobHarness, outbox::OutboxHarness, search::SearchHarness},
+    outbox::{Message, MessageId, OutboxStore as _},
 };
-use idem_test_helpers::{Hook, Hooked, outbox::MemoryOutbox};
+use idem_test_helpers::outbox::MemoryOutbox;
 use tokio::time::sleep;
 
 use crate::fixture::{Fixture, HOUR, MILLISECOND, SECOND};
-
-#[async_trait]
-impl Hook for Fixture {
-    fn store(&self) -> &dyn Admin {
-        &self.keys
-    }
-
-    async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        Ok(self.keys.sweep(limit).await? + self.outbox.sweep(limit))
-    }
-}
 
 #[async_trait]
 impl Harness for Fixture {
@@ -32,11 +22,15 @@ impl Harness for Fixture {
     }
 
     fn store(&self) -> Arc<dyn Admin> {
-        Arc::new(Hooked(self.clone()))
+        self.search_store()
     }
 
     async fn second(&self) -> Arc<dyn Admin> {
-        Harness::store(self)
+        self.store()
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(self.search_store())
     }
 
     async fn elapse(&self, by: Duration) {
@@ -58,7 +52,35 @@ impl OutboxHarness for Fixture {
     }
 }
 
+impl SearchHarness for Fixture {
+    fn search_store(&self) -> Arc<dyn Search> {
+        Arc::new(self.outbox.clone())
+    }
+}
+
+#[async_trait]
+impl JobHarness for Fixture {
+    /// It has no inbox, no statements, no encoded records, and nothing to copy.
+    fn may_lack(&self, ability: &str) -> bool {
+        matches!(ability, "add_marker" | "commit_in_work" | "damage_record" | "export_rows")
+    }
+
+    async fn add_slowly(&self, message: Message, meanwhile: BoxFuture<'_, ()>) -> bool {
+        let began = self.outbox.time();
+        meanwhile.await;
+        self.outbox.add_late(message, self.outbox.time().duration_since(began).unwrap()).unwrap();
+        true
+    }
+
+    async fn finish_job(&self, operation: Operation, messages: Vec<Message>, result: u32) -> bool {
+        self.outbox.finish(operation, messages, result).await.unwrap();
+        true
+    }
+}
+
 idem::conformance::outbox!(Fixture);
+idem::conformance::jobs!(Fixture);
+idem::conformance::search!(Fixture);
 
 #[tokio::test(start_paused = true)]
 async fn a_delayed_job_neither_counts_nor_runs_before_its_time() {
@@ -87,18 +109,4 @@ async fn a_committed_job_starts_without_a_poll_and_is_in_progress_until_it_ends(
         sleep(wait).await;
         assert_eq!(fixture.outbox.is_in_progress(&job.id(0).unwrap()).await.unwrap(), is_in_progress);
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_claim_takes_only_its_topics_and_a_discard_spares_only_published_messages() {
-    let outbox = Fixture::new().outbox;
-    let ids =
-        ["other", "wanted", "wanted"].map(|topic| outbox.add(Message::json(topic, "").unwrap()).unwrap());
-    let mut request = BatchRequest::new(9, HOUR);
-    request.only_topics = Some(vec!["wanted".to_owned()]);
-    let claimed = outbox.claim_messages(&request, &mut Cursor::default()).await.unwrap().unwrap();
-    assert_eq!(claimed.iter().map(|it| it.message().id()).collect::<Vec<_>>(), ids[1..]);
-    outbox.mark_published(request.token, &ids[2..], HOUR).await.unwrap();
-    assert_eq!(outbox.discard_messages(&ids).await.unwrap(), 2);
-    assert_eq!(ids.map(|id| outbox.tries(id)), [None, None, Some(1)]);
 }

@@ -1,6 +1,7 @@
 //! An outbox in memory. It follows tokio's clock, so a test in paused time does not depend on the machine's
 //! speed.
 
+mod admin;
 mod store;
 mod table;
 
@@ -10,9 +11,11 @@ use std::{
 };
 
 use idem_core::{
+    Error, KeyStore as _, Operation, StoredResponse,
     admin::Admin,
     error::{Invalid, StoreError, StoreErrorKind},
-    outbox::{JobCommits, Message, MessageId},
+    outbox::{JobCommits, Message, MessageCounter, MessageId},
+    store::OperationId,
 };
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
@@ -115,12 +118,44 @@ impl MemoryOutbox {
     /// The errors of [`add`](Self::add).
     pub fn add_late(&self, message: Message, age: Duration) -> Result<MessageId, Invalid> {
         let (id, message) = message.for_outbox(None)?;
-        let added = self.time() - age;
+        self.insert(id, None, message, self.time() - age);
+        Ok(id)
+    }
+
+    /// Ends an operation with the result of its job, and adds the messages if that has succeeded. A database
+    /// does both in one transaction.
+    ///
+    /// # Errors
+    /// The operation has lost its key.
+    pub async fn finish(
+        &self,
+        operation: Operation,
+        messages: Vec<Message>,
+        result: u32,
+    ) -> Result<(), Error> {
+        let transaction = operation.join_transaction().await?;
+        let claim = Arc::clone(transaction.claim());
+        let retention = transaction.retention();
+        let mut counter = MessageCounter::new(&claim, "");
+        let messages: Vec<_> = messages.into_iter().map(|message| counter.for_outbox(message)).collect();
+        let outbox = self.clone();
+        let commit = |response| async move {
+            outbox.keys.complete(&claim, &response, retention).await?;
+            for (id, message) in messages {
+                outbox.insert(id, Some(counter.operation()), message, outbox.time());
+            }
+            Ok(())
+        };
+        transaction.complete(StoredResponse::json(200, &result)?, commit).await.map(drop)
+    }
+
+    fn insert(&self, id: MessageId, operation: Option<OperationId>, message: Message, added: SystemTime) {
         let due_at = timestamp(message.not_before().map_or(added, |time| time.max(added)));
         let is_job = message.is_job();
         let stage = Stage::Waiting;
         self.state().table.add(Row {
             id,
+            operation,
             message,
             created_at: due_at,
             due_at,
@@ -132,7 +167,6 @@ impl MemoryOutbox {
         if is_job {
             self.job_commits.wake();
         }
-        Ok(id)
     }
 
     /// Returns the time by the outbox's clock.
@@ -143,17 +177,6 @@ impl MemoryOutbox {
     /// Moves the outbox's clock forward, and leaves tokio's clock alone.
     pub fn elapse(&self, by: Duration) {
         self.state().origin += by;
-    }
-
-    /// Deletes at most `limit` published messages that have expired, and returns their number.
-    pub fn sweep(&self, limit: u32) -> u64 {
-        let now = self.now();
-        let table = &mut self.state().table;
-        let is_expired =
-            |row: &Row| matches!(row.stage, Stage::Published { expires_at } if expires_at <= now);
-        let ids: Vec<_> =
-            table.rows().filter(|row| is_expired(row)).take(limit as usize).map(|row| row.id).collect();
-        table.delete(&ids, is_expired)
     }
 
     /// Returns the tries of a stored message.

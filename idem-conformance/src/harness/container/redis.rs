@@ -89,6 +89,10 @@ impl<H: Harness> Harness for RedisContainer<H> {
         self.harness.job_store()
     }
 
+    fn has_tables(&self) -> bool {
+        self.harness.has_tables()
+    }
+
     fn tables(&self) -> Option<crate::harness::Tables> {
         self.harness.tables()
     }

@@ -1,9 +1,12 @@
-//! The harnesses of the outbox, the inbox and the search. The tests of Citus include this file too.
+//! The harnesses of the outbox, jobs, the inbox and the search. The tests of Citus include this file too.
 
 use std::sync::Arc;
 
-use idem_conformance::{async_trait, inbox::InboxHarness, outbox::OutboxHarness, search::SearchHarness};
-use idem_core::{Error, admin::Search};
+use futures_util::future::BoxFuture;
+use idem_conformance::{
+    async_trait, inbox::InboxHarness, jobs::JobHarness, outbox::OutboxHarness, search::SearchHarness,
+};
+use idem_core::{Error, KeyId, Operation, admin::Search};
 use idem_postgres::{Message, MessageId, PostgresStore};
 
 use super::Host;
@@ -41,5 +44,42 @@ impl InboxHarness for Host {
 impl SearchHarness for Host {
     fn search_store(&self) -> Arc<dyn Search> {
         Arc::new(self.postgres().clone())
+    }
+}
+
+#[async_trait]
+impl JobHarness for Host {
+    /// Postgres cannot refuse a `COMMIT` of the work.
+    fn may_lack(&self, ability: &str) -> bool {
+        ability == "commit_in_work"
+    }
+
+    async fn add_slowly(&self, message: Message, meanwhile: BoxFuture<'_, ()>) -> bool {
+        let mut tx = self.postgres().pool().begin().await.unwrap();
+        self.postgres().outbox().add(&mut tx, message).await.unwrap();
+        meanwhile.await;
+        self.postgres().commit(tx).await.unwrap();
+        true
+    }
+
+    async fn finish_job(&self, operation: Operation, messages: Vec<Message>, result: u32) -> bool {
+        let mut tx = self.postgres().begin(operation).await.unwrap();
+        tx.emit_all(messages).await.unwrap();
+        tx.finish(result).await.unwrap();
+        true
+    }
+
+    async fn add_marker(&self, event: &str) -> bool {
+        self.deliver("ledger", &[event], true).await.unwrap();
+        true
+    }
+
+    async fn damage_record(&self, id: &KeyId) -> bool {
+        let pool = self.postgres().pool();
+        let allow = "ALTER TABLE idempotency_key DROP CONSTRAINT IF EXISTS idempotency_key_version_check";
+        sqlx::query(allow).execute(pool).await.unwrap();
+        let damage = sqlx::query("UPDATE idempotency_key SET version = -1 WHERE scope = $1 AND key = $2");
+        damage.bind(id.scope().as_str()).bind(id.key().as_str()).execute(pool).await.unwrap();
+        true
     }
 }

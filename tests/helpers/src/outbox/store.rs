@@ -63,9 +63,9 @@ impl OutboxStore for MemoryOutbox {
         if keep.is_zero() {
             return Ok(self.state().table.delete(ids, held_by(token)));
         }
-        let expires_at = self.now() + micros(keep);
+        let now = self.now();
         Ok(self.state().table.update(ids, held_by(token), |row| {
-            row.stage = Stage::Published { expires_at };
+            row.stage = Stage::Published { since: now, expires_at: now + micros(keep) };
             row.token = None;
             row.error = None;
         }))
@@ -128,7 +128,7 @@ impl OutboxStore for MemoryOutbox {
         let letter = |(since, row): (i64, &Row)| DeadLetter {
             id: row.id,
             topic: row.message.topic().to_owned(),
-            operation: None,
+            operation: row.operation,
             tries: row.tries,
             error: row.error.clone().unwrap_or_default(),
             dead_for: span(now - since),

@@ -2,12 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use idem_core::outbox::{BatchRequest, Message, MessageId};
+use idem_core::{
+    outbox::{BatchRequest, Message, MessageId},
+    store::OperationId,
+};
 use uuid::Uuid;
 
 #[derive(Debug)]
 pub(super) struct Row {
     pub(super) id: MessageId,
+    pub(super) operation: Option<OperationId>,
     pub(super) message: Message,
     /// For a delayed job, this is the job's time.
     pub(super) created_at: i64,
@@ -21,7 +25,7 @@ pub(super) struct Row {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
     Waiting,
-    Published { expires_at: i64 },
+    Published { since: i64, expires_at: i64 },
     Dead { since: i64 },
 }
 
@@ -56,7 +60,7 @@ impl Row {
 }
 
 /// The place of a message in the order in which messages were added.
-type Position = u64;
+pub(super) type Position = u64;
 
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -68,13 +72,21 @@ pub(super) struct Table {
 }
 
 impl Table {
+    /// Adds a message, unless its id exists.
     pub(super) fn add(&mut self, row: Row) {
+        if self.by_id.contains_key(&row.id) {
+            return;
+        }
         let position = self.rows.last_key_value().map_or(0, |(last, _)| last + 1);
         self.insert(position, row);
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = &Row> {
         self.rows.values()
+    }
+
+    pub(super) fn numbered_rows(&self) -> impl Iterator<Item = (Position, &Row)> {
+        self.rows.iter().map(|(position, row)| (*position, row))
     }
 
     pub(super) fn find(&self, id: MessageId) -> Option<&Row> {

@@ -1,0 +1,75 @@
+//! The hooks of SQLite for `outbox!` and `jobs!`.
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use idem_core::{KeyId, Operation};
+use idem_sqlite::{Message, MessageId, SqliteStore};
+
+use super::JobHarness;
+use crate::{SqliteHarness, outbox::OutboxHarness};
+
+#[async_trait]
+impl OutboxHarness for SqliteHarness {
+    type Store = SqliteStore;
+
+    fn outbox_store(&self) -> SqliteStore {
+        self.sqlite()
+    }
+
+    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
+        let mut tx = self.sqlite().pool().begin().await.expect("a transaction");
+        let ids = self.sqlite().outbox().add_all(&mut tx, messages).await.expect("a write");
+        if commits {
+            self.sqlite().commit(tx).await.expect("a commit");
+        }
+        ids
+    }
+}
+
+#[async_trait]
+impl JobHarness for SqliteHarness {
+    fn may_lack(&self, ability: &str) -> bool {
+        matches!(ability, "has_concurrent_writers" | "feature encryption")
+    }
+
+    async fn add_slowly(&self, message: Message, meanwhile: BoxFuture<'_, ()>) -> bool {
+        let mut tx = self.sqlite().pool().begin().await.expect("a transaction");
+        self.sqlite().outbox().add(&mut tx, message).await.expect("a write");
+        meanwhile.await;
+        self.sqlite().commit(tx).await.expect("a commit");
+        true
+    }
+
+    fn has_concurrent_writers(&self) -> bool {
+        false
+    }
+
+    async fn finish_job(&self, operation: Operation, messages: Vec<Message>, result: u32) -> bool {
+        let mut tx = self.sqlite().begin(operation).await.expect("a transaction");
+        tx.emit_all(messages).await.expect("a write");
+        tx.finish(result).await.expect("a commit");
+        true
+    }
+
+    async fn commit_in_work(&self, operation: Operation, message: Message) -> bool {
+        let mut tx = self.sqlite().begin(operation).await.expect("a transaction");
+        tx.emit(message).await.expect("a write");
+        drop(sqlx::query("COMMIT").execute(&mut *tx).await);
+        true
+    }
+
+    async fn add_marker(&self, event: &str) -> bool {
+        let mut tx = self.sqlite().pool().begin().await.expect("a transaction");
+        self.sqlite().inbox().once(&mut tx, "ledger", event).await.expect("a write");
+        self.sqlite().commit(tx).await.expect("a commit");
+        true
+    }
+
+    async fn damage_record(&self, id: &KeyId) -> bool {
+        let damage =
+            sqlx::query("UPDATE idempotency_key SET operation = x'00' WHERE scope = $1 AND key = $2");
+        let damage = damage.bind(id.scope().as_str()).bind(id.key().as_str());
+        damage.execute(self.sqlite().pool()).await.expect("a write");
+        true
+    }
+}
