@@ -173,6 +173,9 @@ pub(crate) enum Command {
     },
     /// Check every promise of the store on this database, in a schema or folder that is removed afterwards
     Conformance {
+        /// Check the promises about queued jobs, in place of those about keys
+        #[arg(long)]
+        jobs: bool,
         /// Use tables that Citus distributes by this column
         #[arg(long, value_name = "COLUMN", value_parser = column())]
         distribute: Option<Distribution>,

@@ -198,7 +198,9 @@ async fn run(arguments: Arguments) -> Output {
         }
         Some(Command::Erase { scope, ask }) => erase::run(&database, &scope, &ask, json).await,
         Some(Command::Copy { from, to }) => copy::run(&database, &from, &to, json).await,
-        Some(Command::Conformance { distribute }) => trial::conformance(&database, distribute).await,
+        Some(Command::Conformance { jobs, distribute }) => {
+            trial::conformance(&database, distribute, jobs).await
+        }
         Some(Command::Bench(bench)) => trial::bench(&database, bench, json).await,
         Some(Command::Alerts { dashboard: true }) => {
             Ok((include_str!("dashboard.json").to_owned(), exit::DONE))

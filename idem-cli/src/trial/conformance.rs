@@ -6,7 +6,10 @@ use std::{
 };
 
 use futures_util::FutureExt as _;
-use idem_conformance::{Case, Harness, MemoryHarness, SqliteHarness, cases};
+use idem_conformance::{
+    Case, Harness, MemoryHarness, SqliteHarness, cases,
+    jobs::{self, JobHarness},
+};
 use idem_core::BoxError;
 use idem_postgres::Distribution;
 
@@ -16,11 +19,14 @@ use super::{
 };
 use crate::{Output, arguments::Database};
 
-/// Runs the published suite.
-pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -> Output {
+/// Runs the published suite for keys, or the one for jobs.
+pub(crate) async fn conformance(database: &Database, by: Option<Distribution>, of_jobs: bool) -> Output {
     in_scratch(std::slice::from_ref(database), by, async |scratches| {
         let scratch = scratches.first().ok_or("the trial has no place")?;
         let caveat = scratch.caveat().await?;
+        if of_jobs {
+            return check_jobs(scratch, caveat).await;
+        }
         let mut failed = 0;
         for case in cases() {
             let passes = scratch.passes(case).await?;
@@ -32,6 +38,32 @@ pub(crate) async fn conformance(database: &Database, by: Option<Distribution>) -
         Ok((format!("{} of {all} promises hold.\n{caveat}", all - failed), u8::from(failed > 0)))
     })
     .await
+}
+
+async fn check_jobs(scratch: &Scratch, caveat: &str) -> Output {
+    let mut failed = 0;
+    let mut skipped = 0;
+    for (name, promise) in jobs::CASES {
+        let verdict = scratch.verdict(name).await?;
+        failed += usize::from(verdict == Verdict::Failed);
+        skipped += usize::from(verdict == Verdict::Skipped);
+        match verdict {
+            Verdict::Holds => writeln!(io::stderr(), "ok     {name}: {promise}")?,
+            Verdict::Failed => writeln!(io::stderr(), "FAILED {name}: {promise}")?,
+            // The case has said what the store lacks.
+            Verdict::Skipped => {}
+        }
+    }
+    let checked = jobs::CASES.len() - skipped;
+    let summary = format!("{} of {checked} promises hold; {skipped} skipped.\n{caveat}", checked - failed);
+    Ok((summary, u8::from(failed > 0)))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Holds,
+    Skipped,
+    Failed,
 }
 
 impl Scratch {
@@ -54,13 +86,37 @@ impl Scratch {
         match self {
             Self::Memory => Ok(passes(case, MemoryHarness::start().map(Ok)).await),
             Self::Sqlite(folder) => Ok(passes(case, SqliteHarness::in_folder(folder)).await),
-            Self::Postgres(Schema { pool, name: schema, .. }) => {
+            Self::Postgres(schema) => {
                 let passes = passes(case, Trial::start().map(Ok)).await;
-                // One transaction cannot drop the tables of all cases, because it needs a lock for each.
-                execute(pool, format!("DROP SCHEMA {schema} CASCADE; CREATE SCHEMA {schema}")).await?;
+                drop_tables(schema).await?;
                 Ok(passes)
             }
         }
+    }
+
+    async fn verdict(&self, case: &str) -> Result<Verdict, BoxError> {
+        match self {
+            Self::Memory => Err("the store in memory cannot queue jobs; leave out --jobs".into()),
+            Self::Sqlite(folder) => Ok(verdict(case, SqliteHarness::in_folder(folder).await?).await),
+            Self::Postgres(schema) => {
+                let verdict = verdict(case, Trial::create(schema).await?).await;
+                drop_tables(schema).await?;
+                Ok(verdict)
+            }
+        }
+    }
+}
+
+/// Runs after each case. One transaction cannot drop the tables of all, because it needs a lock for each.
+async fn drop_tables(Schema { pool, name, .. }: &Schema) -> Result<(), sqlx::Error> {
+    execute(pool, format!("DROP SCHEMA {name} CASCADE; CREATE SCHEMA {name}")).await
+}
+
+async fn verdict(case: &str, harness: impl JobHarness) -> Verdict {
+    match AssertUnwindSafe(jobs::__run_on(case, async { harness })).catch_unwind().await {
+        Ok(skipped) if skipped.is_empty() => Verdict::Holds,
+        Ok(_) => Verdict::Skipped,
+        Err(_) => Verdict::Failed,
     }
 }
 

@@ -1,12 +1,18 @@
 //! The harness of a scratch schema.
 
+#[expect(clippy::expect_used, reason = "a harness fails by panicking")]
+mod jobs;
+
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use idem_conformance::Harness;
-use idem_core::{BoxError, admin::Admin};
+use idem_core::{
+    BoxError,
+    admin::{Admin, Search},
+};
 use idem_postgres::{Distribution, PostgresStore, Settings};
 use sqlx::PgPool;
 use uuid::Uuid;
@@ -70,6 +76,10 @@ impl Harness for Trial {
 
     fn store(&self) -> Arc<dyn Admin> {
         Arc::new(self.store.clone())
+    }
+
+    fn job_store(&self) -> Option<Arc<dyn Search>> {
+        Some(Arc::new(self.store.clone()))
     }
 
     fn has_real_clock(&self) -> bool {

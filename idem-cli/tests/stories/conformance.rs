@@ -31,3 +31,33 @@ async fn every_promise_holds_on_postgres() {
     all_promises_hold(&world.idem(&["conformance"]).await);
     assert_eq!(super::bench::trial_schemas(&world).await, 0);
 }
+
+fn all_promises_about_jobs_hold(said: &Said, lacking: &str) {
+    let checked = idem_conformance::jobs::CASES.len() - 1;
+    let summary = format!("{checked} of {checked} promises hold; 1 skipped.");
+    assert_eq!((said.code, said.text.trim()), (0, &*summary), "{}", said.error);
+    assert!(said.error.contains(&format!("skipped, since the store or its harness lacks `{lacking}`")));
+}
+
+#[tokio::test]
+#[ignore = "repeats the suite: `tests/verification/run conformance`"]
+async fn every_promise_about_jobs_holds_on_sqlite() {
+    let folder = tempfile::tempdir().unwrap();
+    let url = format!("sqlite://{}/shop.db", folder.path().display());
+    all_promises_about_jobs_hold(&idem(&url, &["conformance", "--jobs"]).await, "has_concurrent_writers");
+    assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+}
+
+#[tokio::test]
+#[ignore = "repeats the suite: `tests/verification/run conformance`"]
+async fn every_promise_about_jobs_holds_on_postgres() {
+    let world = World::new().await;
+    all_promises_about_jobs_hold(&world.idem(&["conformance", "--jobs"]).await, "commit_in_work");
+    assert_eq!(super::bench::trial_schemas(&world).await, 0);
+}
+
+#[tokio::test]
+async fn the_store_in_memory_has_no_jobs_to_check() {
+    let said = idem("memory", &["conformance", "--jobs"]).await;
+    assert!(said.code != 0 && said.error.contains("cannot queue jobs"), "{}", said.error);
+}
