@@ -117,8 +117,15 @@ impl KvStore {
     }
 
     /// All rows at one moment. A later write must compare the row's revision.
-    fn scan(&self) -> Result<Vec<(u64, Record)>, StoreError> {
-        self.call(|database| database.rows.values().map(decode).collect())
+    ///
+    /// A damaged row is left out, because an error would stop the worker for all others.
+    fn scan(&self) -> Vec<(u64, Record)> {
+        let readable = |(id, row): (&KeyId, &_)| {
+            let log =
+                |error: &StoreError| tracing::error!(name = id.name(), %error, "a record cannot be read");
+            decode(row).inspect_err(log).ok()
+        };
+        self.call(|database| database.rows.iter().filter_map(readable).collect())
     }
 }
 
@@ -170,7 +177,7 @@ impl KeyStore for KvStore {
 #[async_trait]
 impl Admin for KvStore {
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
-        let (rows, now) = (self.scan()?, self.now());
+        let (rows, now) = (self.scan(), self.now());
         let expired = rows.into_iter().filter(|(_, record)| record.is_expired(now)).take(limit as usize);
         // If the row was claimed since the scan, it has another revision and stays.
         let swept = expired.filter(|(seen, record)| {
@@ -180,7 +187,7 @@ impl Admin for KvStore {
     }
 
     async fn stuck(&self, limit: u32) -> Result<Vec<Stuck>, StoreError> {
-        let (rows, now) = (self.scan()?, self.now());
+        let (rows, now) = (self.scan(), self.now());
         let stuck = rows.iter().map(|(_, record)| record).filter(|record| record.is_stuck(now));
         Ok(Stuck::longest(stuck.map(|record| Stuck::of(record, now)).collect(), limit))
     }
@@ -249,6 +256,26 @@ mod judged {
     }
 
     idem::conformance::suite!(Kv);
+
+    #[tokio::test]
+    async fn a_damaged_record_stops_no_worker_and_is_no_free_key() {
+        let store = KvStore::default();
+        let hour = Duration::from_hours(1);
+        let [damaged, healthy] = ["a", "b"].map(|key| {
+            let id = KeyId::new(Scope::new(7).unwrap(), key.parse().unwrap());
+            ClaimRequest::new(id, Fingerprint::of("charge").finish(), hour, hour).unwrap()
+        });
+        for request in [&damaged, &healthy] {
+            drop(store.claim(request).await.unwrap());
+        }
+        store.call(|database| database.rows.get_mut(&damaged.id).unwrap().1.truncate(3));
+        *store.ahead.lock().unwrap() += hour;
+
+        idem::worker::Worker::new(&store).pass().await.unwrap();
+        let stuck: Vec<_> = store.stuck(9).await.unwrap().into_iter().map(|it| it.id).collect();
+        assert_eq!(stuck, [healthy.id]);
+        assert_eq!(store.claim(&damaged).await.unwrap_err().kind(), idem::error::StoreErrorKind::Corrupt);
+    }
 
     #[test]
     #[ignore = "a measurement"]
