@@ -58,7 +58,7 @@ async fn one_that_fails_or_has_lost_its_key_commits_nothing_and_its_neighbours_d
         let writes = store.write_set(op).execute(sqlx::query(ORDER).bind(key)).execute_one(sql);
         let writes = writes.emit(Message::json(key, "").unwrap());
         members.push(async move {
-            assert_eq!(running.end(writes.complete(response()).await).await, end, "{key}")
+            assert_eq!(running.end(writes.complete(response()).await).await, end, "{key}");
         });
     }
     let takeover = sqlx::query("UPDATE idempotency_key SET token = 2 WHERE key = 'overtaken'");

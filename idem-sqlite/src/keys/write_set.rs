@@ -191,11 +191,11 @@ impl Completion {
         let SqliteStore { database, queue, .. } = &self.store;
         loop {
             let before = database.commits();
-            match patience.during(queue.join(self.call(), Some(Arc::clone(&self.writes)))).await {
-                Outcome::Done(Err(error))
-                    if error.kind() == StoreErrorKind::Unavailable
-                        && patience.tries_again(&error, database.commits() != before).await => {}
-                outcome => return outcome,
+            let outcome = patience.during(queue.join(self.call(), Some(Arc::clone(&self.writes)))).await;
+            let Outcome::Done(Err(error)) = &outcome else { return outcome };
+            let has_moved = database.commits() != before;
+            if error.kind() != StoreErrorKind::Unavailable || !patience.tries_again(error, has_moved).await {
+                return outcome;
             }
         }
     }

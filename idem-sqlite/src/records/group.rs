@@ -67,6 +67,7 @@ struct Queued {
 }
 
 /// What has become of a member of a group.
+#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub(crate) enum Outcome {
     Done(CallResult),
     /// Nothing of this write set was committed, and it needs a transaction of its own.
