@@ -89,6 +89,7 @@ features! {
     SpawnedRelays 0,
     LackingRelays 0,
     DelayedJobs 0,
+    WriteSets 0,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -93,19 +93,35 @@ impl App {
         let (row, _transaction) = (order.row(run.end), self.host.transaction(order.key).await);
         let drops = matches!(purchase.entry, Entry::Route | Entry::Job)
             && self.is_odd(F::DroppedTransactions, row.key, 200);
+        // A transaction and a write set end with the same methods, but have no common trait.
+        macro_rules! end {
+            ($writes:expr) => {
+                if drops && !row.what.starts_with("declined") {
+                    let mut facts = self.host.outside.facts();
+                    facts.meet(row.key, F::DroppedTransactions);
+                    facts.note(format!(
+                        "{}: the handler drops its transaction, and says \"{}\"",
+                        row.key, row.what
+                    ));
+                    return Ok((row.what, None));
+                } else if purchase.entry == Entry::Job {
+                    $writes.finish(row.what.clone()).await.map(|_| None)?
+                } else {
+                    Some($writes.complete(response(&row.what)).await?)
+                }
+            };
+        }
         let completed = on_either!(&self.store, store => {
-            let mut tx = store.begin(run.op).await?;
-            sqlx::query(INSERT).bind(row.to_string()).execute(&mut *tx).await.unwrap();
-            tx.emit(message(&row)).await?;
-            if drops && !row.what.starts_with("declined") {
-                let mut facts = self.host.outside.facts();
-                facts.meet(row.key, F::DroppedTransactions);
-                facts.note(format!("{}: the handler drops its transaction, and says \"{}\"", row.key, row.what));
-                return Ok((row.what, None));
-            } else if purchase.entry == Entry::Job {
-                tx.finish(row.what.clone()).await.map(|_| None)?
+            let insert = sqlx::query(INSERT).bind(row.to_string());
+            if self.story.on.has(F::WriteSets) {
+                self.host.outside.facts().meet(row.key, F::WriteSets);
+                let writes = store.write_set(run.op).execute_one(insert).emit(message(&row));
+                end!(writes)
             } else {
-                Some(tx.complete(response(&row.what)).await?)
+                let mut tx = store.begin(run.op).await?;
+                insert.execute(&mut *tx).await.unwrap();
+                tx.emit(message(&row)).await?;
+                end!(tx)
             }
         });
         self.host.outside.facts().note(format!("{}: the order is booked as \"{}\"", row.key, row.what));

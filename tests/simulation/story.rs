@@ -164,7 +164,11 @@ impl Story {
             }
         }
         let story = if on.has(F::Stops) && random.bool() { story.with_orders(random) } else { story };
-        if story.on.has(F::QueuedJobs) { story.with_other_relays(random) } else { story }
+        let mut story = if story.on.has(F::QueuedJobs) { story.with_other_relays(random) } else { story };
+        if random.u8(0..3) == 0 {
+            story.on = story.on | F::WriteSets;
+        }
+        story
     }
 
     /// Gives the relays of the jobs fewer places and slow calls, or a task of their own, or takes the job from one.

@@ -5,7 +5,7 @@ use std::{sync::OnceLock, time::Duration};
 use axum::Json;
 use idem::{BoxError, Effect, JobName, Operation, engine::EffectName, outbox::Message};
 
-use super::shop::{Shop, policy};
+use super::shop::{Shop, has_write_set, policy};
 
 pub(super) const FEE: EffectName<String> = EffectName::new("fee");
 
@@ -25,12 +25,12 @@ pub(super) async fn charge(mut op: Operation, shop: Shop, item: String) -> Resul
     if HELD.get().is_some_and(|held| item.starts_with(held)) {
         return Err("the driver holds this fee".into());
     }
+    let insert = sqlx::query("INSERT INTO fees (item, charge) VALUES ($1, $2)").bind(&item).bind(&charge);
+    if has_write_set(&item) {
+        return Ok(store.write_set(op).execute(insert).finish(charge).await?);
+    }
     let mut tx = store.begin(op).await?;
-    sqlx::query("INSERT INTO fees (item, charge) VALUES ($1, $2)")
-        .bind(&item)
-        .bind(&charge)
-        .execute(&mut *tx)
-        .await?;
+    insert.execute(&mut *tx).await?;
     Ok(tx.finish(charge).await?)
 }
 

@@ -75,23 +75,43 @@ async fn charge(
         tx.emit(fee::message(&item)?).await?;
         op = tx.rollback().await;
     }
-    let mut tx = store.begin(op).await?;
-    sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)")
-        .bind(&item)
-        .bind(&charge)
-        .execute(&mut *tx)
-        .await?;
+    let mut statements =
+        vec![sqlx::query("INSERT INTO orders (item, charge) VALUES ($1, $2)").bind(&item).bind(&charge)];
     if item.ends_with("busy") {
-        sqlx::query("UPDATE account SET orders = orders + 1").execute(&mut *tx).await?;
-    } else if item.ends_with("priced") {
-        sqlx::query("SELECT orders FROM account").fetch_all(store.pool()).await?;
+        statements.push(sqlx::query("UPDATE account SET orders = orders + 1"));
     }
-    tx.emit(Message::json("order.placed", &item)?).await?;
+    let mut messages = vec![Message::json("order.placed", &item)?];
     if item.contains("-billed") {
-        tx.emit(fee::message(&item)?).await?;
+        messages.push(fee::message(&item)?);
     }
     // Only the stored answer has this word, so the driver can look for it after the sweep.
-    Ok(tx.complete(StoredResponse::json(201, &format!("confidential {charge}"))?).await?.into())
+    let response = StoredResponse::json(201, &format!("confidential {charge}"))?;
+    if has_write_set(&item) {
+        let mut writes = store.write_set(op);
+        for statement in statements {
+            writes = writes.execute(statement);
+        }
+        for message in messages {
+            writes = writes.emit(message);
+        }
+        return Ok(writes.complete(response).await?.into());
+    }
+    let mut tx = store.begin(op).await?;
+    for statement in statements {
+        statement.execute(&mut *tx).await?;
+    }
+    if item.ends_with("priced") {
+        sqlx::query("SELECT orders FROM account").fetch_all(store.pool()).await?;
+    }
+    for message in messages {
+        tx.emit(message).await?;
+    }
+    Ok(tx.complete(response).await?.into())
+}
+
+/// Chooses about half of the items, among those that read nothing during their transaction.
+pub(super) fn has_write_set(item: &str) -> bool {
+    !item.ends_with("priced") && item.bytes().map(usize::from).sum::<usize>().is_multiple_of(2)
 }
 
 async fn pay_out(
