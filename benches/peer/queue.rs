@@ -13,7 +13,7 @@ use idem_test_support::Postgres;
 use queues::{Payout, Queue, Way};
 use tokio::time::{Instant, sleep};
 
-const WAYS: [Way; 3] = [Way::Idem, Way::Graphile, Way::GraphileBatched];
+const WAYS: [Way; 4] = [Way::Idem, Way::IdemWriteSet, Way::Graphile, Way::GraphileBatched];
 
 struct Plan {
     fsync: &'static str,
@@ -122,13 +122,15 @@ async fn lone(server: &Postgres, way: Way, jobs: i64) -> f64 {
     Spread::of(delays).median
 }
 
-fn table(title: &str, figures: &[Vec<f64>; 3]) {
-    let [idem, graphile, _] = figures;
+fn table(title: &str, figures: &[Vec<f64>; 4]) {
+    let [idem, write_set, graphile, _] = figures;
     println!("\n{title}: median and quartiles of {} rounds", idem.len());
     for (way, rounds) in WAYS.iter().zip(figures) {
         let Spread { low, median, high } = Spread::of(rounds.clone());
         println!("  {:<26} {median:>8.1}   ({low:.1} to {high:.1})", way.name());
     }
-    let Spread { low, median, high } = Spread::of_ratios(idem, graphile);
-    println!("  {:<26} {median:>8.2}   ({low:.2} to {high:.2})", "idem / graphile_worker");
+    for (name, ours) in [("idem / graphile_worker", idem), ("the same with a write set", write_set)] {
+        let Spread { low, median, high } = Spread::of_ratios(ours, graphile);
+        println!("  {name:<26} {median:>8.2}   ({low:.2} to {high:.2})");
+    }
 }

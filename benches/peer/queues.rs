@@ -45,6 +45,7 @@ static LAST_START: Mutex<Option<Instant>> = Mutex::new(None);
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Way {
     Idem,
+    IdemWriteSet,
     Graphile,
     /// It claims a hundred jobs at once, and records those of 5 ms together.
     GraphileBatched,
@@ -54,6 +55,7 @@ impl Way {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Idem => "idem",
+            Self::IdemWriteSet => "idem with a write set",
             Self::Graphile => "graphile_worker",
             Self::GraphileBatched => "graphile_worker, batched",
         }
@@ -101,11 +103,11 @@ enum Runner {
 impl Queue {
     pub(crate) async fn open(server: &Postgres, way: Way) -> Self {
         let database = server.database().await;
+        let is_idem = matches!(way, Way::Idem | Way::IdemWriteSet);
         // Each has the options of its own `connect`.
-        let options = if way == Way::Idem { PostgresStore::pool_options() } else { PgPoolOptions::new() };
+        let options = if is_idem { PostgresStore::pool_options() } else { PgPoolOptions::new() };
         let pool = options.max_connections(CONNECTIONS).connect(&database.url()).await.expect("a pool");
-        let runner =
-            if way == Way::Idem { idem(pool.clone()).await } else { graphile(pool.clone(), way).await };
+        let runner = if is_idem { idem(pool.clone(), way).await } else { graphile(pool.clone(), way).await };
         sqlx::query("CREATE TABLE payouts (id bigint PRIMARY KEY)").execute(&pool).await.expect("a table");
         DONE.store(0, Ordering::Relaxed);
         Self { way, pool, runner, _database: database }
@@ -194,15 +196,20 @@ impl Queue {
     }
 }
 
-async fn idem(pool: PgPool) -> Runner {
+async fn idem(pool: PgPool, way: Way) -> Runner {
     let store = PostgresStore::new(pool).await.expect("a store");
     store.migrate().await.expect("the tables");
     let own = store.clone();
     let job = Job::new(&Engine::new(store.clone()), "payout", async move |op: Operation, payout: Payout| {
         payout.call_provider().await;
-        let mut tx = own.begin(op).await?;
-        sqlx::query(INSERT).bind(payout.id).execute(&mut *tx).await?;
-        tx.finish(()).await?;
+        let insert = sqlx::query(INSERT).bind(payout.id);
+        if way == Way::IdemWriteSet {
+            own.write_set(op).execute(insert).finish(()).await?;
+        } else {
+            let mut tx = own.begin(op).await?;
+            insert.execute(&mut *tx).await?;
+            tx.finish(()).await?;
+        }
         DONE.fetch_add(1, Ordering::Relaxed);
         Ok(())
     });

@@ -1,9 +1,9 @@
 //! Whole requests through axum, beside the usual recipe on its own table:
 //! `cargo bench -p idem-benches --bench request`.
 //!
-//! The arguments `loopback`, `sqlite`, `link`, `provider` and `standby` choose tables, and `charge` their first
-//! job. `IDEM_BENCH_ROWS` compares a database with so many keys with an empty one instead. `benches/peer`
-//! builds this bench with durare beside idem.
+//! The arguments `loopback`, `sqlite`, `syncs`, `link`, `provider` and `standby` choose tables, and `charge`
+//! their first job. `IDEM_BENCH_ROWS` compares a database with so many keys with an empty one instead.
+//! `benches/peer` builds this bench with durare beside idem.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
@@ -20,6 +20,7 @@ mod peer;
 mod picture;
 mod recipe;
 mod service;
+mod slow_syncs;
 mod standby;
 
 use std::{env, time::Duration};
@@ -38,7 +39,7 @@ const ORDER: &str = "INSERT INTO orders (item, charge) VALUES ($1, $2)";
 /// As long as the id that the provider of idem's handler returns.
 const CHARGE: &str = "ch_0123456789abcdef0123456789abcdef";
 const CONNECTIONS: u32 = 32;
-const TABLES: [&str; 5] = ["loopback", "sqlite", "link", "provider", "standby"];
+const TABLES: [&str; 6] = ["loopback", "sqlite", "syncs", "link", "provider", "standby"];
 /// The time of a call in the table `provider`.
 const PROVIDER: Duration = Duration::from_millis(300);
 
@@ -72,6 +73,12 @@ struct Ratio {
 }
 
 async fn measure(plan: Plan) {
+    if slow_syncs::is_slowed() {
+        slow_syncs::check();
+        heading(&plan, "SQLite with 2 ms more for each sync");
+        Box::pin(sqlite(&plan, &[])).await;
+        return;
+    }
     let mut server = Postgres::builder().setting("fsync", plan.fsync).setting("max_connections", "300");
     if plan.rows > 100_000 {
         server = server.setting("shared_buffers", "2GB").setting("max_wal_size", "4GB");
@@ -112,9 +119,12 @@ async fn measure(plan: Plan) {
     }
     if is_wanted("sqlite") {
         heading(&plan, "SQLite");
-        ratios.extend(sqlite(&plan).await);
+        ratios.extend(sqlite(&plan, &[Job::AtMostOnce, Job::Replay]).await);
     }
     picture::write(&ratios);
+    if is_wanted("syncs") {
+        slow_syncs::run_slowed();
+    }
     if is_wanted("link") {
         let link = Link::to(format!("{}:{}", direct.get_host(), direct.get_port()), Duration::from_millis(1));
         heading(&plan, "Postgres with 1 ms more for each round trip");
@@ -176,17 +186,20 @@ async fn table(plan: &Plan, server: PgConnectOptions, pool: &PgPool, link: Optio
     ratios
 }
 
-/// Returns the ratios of the charge.
-async fn sqlite(plan: &Plan) -> Vec<Ratio> {
+/// Compares the charge and these other jobs. Returns the ratios of the charge.
+async fn sqlite(plan: &Plan, other_jobs: &[Job]) -> Vec<Ratio> {
     let folder = tempfile::tempdir().expect("a folder");
     let ([recipe, best], ours) =
         (recipe::on_sqlite(folder.path()).await, ours::on_sqlite(folder.path()).await);
     let ways = [("recipe", &recipe), ("best", &best), ("sqlite", &ours)];
     let fenced = fenced::on_sqlite(folder.path()).await;
-    let charges = [("recipe", &recipe), ("best", &best), ("fenced", &fenced), ("sqlite", &ours)];
+    let other_folder = tempfile::tempdir().expect("a folder");
+    let write_set = ours::with_write_set_on_sqlite(other_folder.path()).await;
+    let charges =
+        [("recipe", &recipe), ("best", &best), ("fenced", &fenced), ("sqlite", &ours), ("set", &write_set)];
     let mut ratios = compare(plan, Job::Charge, charges, None, None).await;
     ratios.retain(|it| it.way == "sqlite");
-    for job in [Job::AtMostOnce, Job::Replay] {
+    for &job in other_jobs {
         compare(plan, job, ways, None, None).await;
     }
     ratios

@@ -77,13 +77,25 @@ pub(crate) fn with_provider(store: PostgresStore, takes: Duration) -> Router {
 }
 
 /// The README's handler with a write set in place of its transaction, and no other change.
-pub(crate) fn with_write_set(store: PostgresStore) -> Router {
-    let charge = async |mut op: Operation, State(store): State<PostgresStore>, Json(item): Json<String>| {
-        let charge: String = op.effect("charge", KEYED, async |key| Ok(format!("ch_{key}"))).await?;
-        let writes = store.write_set(op).execute(sqlx::query(crate::ORDER).bind(&item).bind(&charge));
-        Ok::<Reply, Problem>(writes.complete(StoredResponse::json(201, &charge)?).await?.into())
+macro_rules! charge_with_write_set {
+    ($store:ty) => {
+        async |mut op: Operation, State(store): State<$store>, Json(item): Json<String>| {
+            let charge: String = op.effect("charge", KEYED, async |key| Ok(format!("ch_{key}"))).await?;
+            let writes = store.write_set(op).execute(sqlx::query(crate::ORDER).bind(&item).bind(&charge));
+            Ok::<Reply, Problem>(writes.complete(StoredResponse::json(201, &charge)?).await?.into())
+        }
     };
-    Router::new().route("/charges", post(layer(store.clone()).resumable(charge))).with_state(store)
+}
+
+pub(crate) fn with_write_set(store: PostgresStore) -> Router {
+    let charge = layer(store.clone()).resumable(charge_with_write_set!(PostgresStore));
+    Router::new().route("/charges", post(charge)).with_state(store)
+}
+
+pub(crate) async fn with_write_set_on_sqlite(folder: &Path) -> Router {
+    let store = sqlite_store(folder).await;
+    let charge = layer(store.clone()).resumable(charge_with_write_set!(SqliteStore));
+    Router::new().route("/charges", post(charge)).with_state(store)
 }
 
 fn routers(store: &PostgresStore) -> [Router; 2] {
