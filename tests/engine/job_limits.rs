@@ -185,9 +185,9 @@ async fn an_order_for_a_doubt_is_one_write() {
     assert_eq!((stuck.in_doubt, stuck.is_stopped(), Notes::of(&record).is_keyed("pay")), (true, true, true));
 }
 
-/// Returns the statement of the guide that begins so.
+/// Returns the statement that begins so, from the schedule that the guide of 0.1.6 had.
 fn of_guide(start: &str) -> &'static str {
-    include_str!("../../docs/guides/jobs.md")
+    include_str!("../handlers/manual/old_schedule/released.rs")
         .split('"')
         .find(|it| it.starts_with(start))
         .expect("a statement")
