@@ -220,7 +220,8 @@ pub(crate) struct Jobs {
     #[arg(value_parser = job_action())]
     pub(crate) action: Option<JobAction>,
     /// One job: its name in the list, the id of its message, or its whole key. A name or a key is looked
-    /// for among the first jobs. Once a key is found there, all jobs are searched, and a second match is refused
+    /// for among the first jobs. Once a key is found there, all jobs are searched, and a second match is
+    /// refused
     #[arg(conflicts_with_all = ["state", "error", "due_before", "cursor"])]
     pub(crate) job: Option<String>,
     /// Only the jobs that the code calls so, such as `payout`; with one job, it searches all of that name
@@ -229,7 +230,8 @@ pub(crate) struct Jobs {
     /// Only jobs in this state
     #[arg(long, value_parser = job_state())]
     pub(crate) state: Option<JobState>,
-    /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each, or whose whole name in the list it is
+    /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each. A job's
+    /// whole name in the list matches too
     #[arg(long)]
     pub(crate) error: Option<String>,
     /// Only jobs whose own time is before this one, whenever their next try is; without a delay, that is when
@@ -384,7 +386,8 @@ pub(crate) struct Which {
     /// Only messages of this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only messages whose printed error contains this text, with its numbers or with `#` for each; the whole name of a job matches too
+    /// Only messages whose printed error contains this text, with its numbers or with `#` for each. A
+    /// job's whole name matches too
     #[arg(long, default_value = "")]
     pub(crate) error: String,
     /// Only so many messages

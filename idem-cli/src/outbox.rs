@@ -111,7 +111,7 @@ pub(crate) fn table_of(groups: &[LetterGroup]) -> String {
         [letters.ids.len().to_string(), letters.topic.clone(), letters.error.clone(), letters.oldest()]
     });
     let names = groups.iter().map(|group| {
-        let job = line(group.job_name.as_deref().unwrap_or_default());
+        let job = line(group.job().unwrap_or_default());
         match group.names.split_at_checked(NAMES) {
             _ if group.names.is_empty() => String::new(),
             Some((first, rest @ [_, ..])) => {

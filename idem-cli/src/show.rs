@@ -18,7 +18,8 @@ use crate::{
 };
 
 /// Until the response is stored, a retry can resume the operation and pay a second time.
-const BY_HAND: &str = "look up its calls, and give the response first. Only after that has succeeded, pay, book or undo by hand";
+const BY_HAND: &str = "look up its calls, and give the response first. Only after that has succeeded, \
+    pay, book or undo by hand";
 
 /// The fields of `idem show --json` for an operation.
 #[derive(Serialize)]
@@ -248,8 +249,9 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
         }
         Choice::Answer if !report.blocked && report.notes.iter().any(|note| note.is_voided) => writeln!(
             text,
-            "The provider may have forgotten the key, so no void is sent any more. Look the call up, and give \
-             the response first. Cancel or book that call by hand only after that has succeeded:\n{answer}"
+            "The provider may have forgotten the key, so no void is sent any more. Look the call up, and \
+             give the response first. Cancel or book that call by hand only after that has \
+             succeeded:\n{answer}"
         )?,
         Choice::Answer if report.blocked => {
             writeln!(text, "Or {BY_HAND}:\n{answer}")?;
@@ -286,7 +288,8 @@ pub(crate) fn ending_of_job(case: &Case, idem: &str) -> String {
         String::new()
     } else {
         format!(
-            "It has begun or done: {}. Look these up, and book or undo them only after you have ended the job.\n",
+            "It has begun or done: {}. Look these up, and book or undo them only after you have ended \
+             the job.\n",
             effects.join(", ")
         )
     };

@@ -4,7 +4,6 @@ mod actions;
 mod due;
 mod find;
 mod line;
-mod names;
 mod preview;
 mod scan;
 mod search;
@@ -26,8 +25,6 @@ pub use actions::{JobAction, JobPlan};
 pub use due::DueBefore;
 pub(crate) use find::Uncovered;
 pub use line::JobLine;
-pub(crate) use names::JobNames;
-pub(crate) use preview::preview;
 use scan::{PAGE, Scan, cursor_text, filter_of};
 pub use state::JobState;
 
@@ -35,6 +32,7 @@ use crate::{
     Desk, Refused,
     cause::{ErrorFilter, job_of_topic},
     found::Found,
+    job_names::JobNames,
     letters::{LetterGroup, groups},
     rough,
     store::optional,

@@ -1,10 +1,6 @@
 //! The dead letters of the outbox.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, HashSet},
-    time::Duration,
-};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use idem_core::{
     Policy,
@@ -17,7 +13,7 @@ use crate::{
     Desk, Refused,
     cause::{Cause, ErrorFilter},
     found::Found,
-    jobs::{JobNames, preview},
+    job_names::JobNames,
     rough,
 };
 
@@ -76,31 +72,15 @@ impl LetterGroup {
         Ok(Found { items: groups(letters, &names), warnings })
     }
 
-    /// Counts the jobs among the `chosen` messages of these groups by name and cause, with their times. If
-    /// they cannot be read, it says so, since the action does not need their content.
-    pub async fn preview(desk: &Desk, groups: &[Self], chosen: &[String]) -> Vec<String> {
-        let chosen: HashSet<_> = chosen.iter().collect();
-        let ids: Vec<_> = groups
-            .iter()
-            .filter(|group| group.job_name.is_some())
-            .flat_map(|group| &group.letters.ids)
-            .filter(|id| chosen.contains(id))
-            .filter_map(|id| Uuid::try_parse(id).ok())
-            .collect();
-        let lines = async {
-            let (_, now) = desk.store.place().await?;
-            desk.message_lines(&ids, now, false).await
-        };
-        match lines.await {
-            Ok(lines) => preview(&lines),
-            Err(error) => vec![format!("The jobs could not be read: {error}")],
-        }
+    /// Returns the name of their job, if they are jobs.
+    pub fn job(&self) -> Option<&str> {
+        self.job_name.as_deref()
     }
 
     /// Returns the sentences that precede a retry of these groups, each after a full stop.
     pub fn retry_warning(groups: &[Self]) -> String {
         let ages =
-            groups.iter().filter(|group| group.job_name.is_some()).map(|group| group.letters.oldest_seconds);
+            groups.iter().filter(|group| group.job().is_some()).map(|group| group.letters.oldest_seconds);
         expiry_warning(Duration::from_secs(ages.max().unwrap_or(0)))
     }
 }

@@ -30,6 +30,7 @@ mod found;
 #[cfg(test)]
 mod fuzz;
 mod ids;
+mod job_names;
 mod jobs;
 mod label;
 mod letters;

@@ -123,7 +123,7 @@ impl Desk {
         Ok(self.find_with_twins(text, true).await?.logged())
     }
 
-    /// Unless it is thorough, it adds only [near twins](Self::near_twins).
+    /// A search that is not thorough adds only [near twins](Self::near_twins).
     async fn find_with_twins(&self, text: &str, is_thorough: bool) -> Result<Found<Case>, Refused> {
         let mut found = self.find(text).await?;
         let mut warnings = Vec::new();
@@ -159,8 +159,8 @@ impl Desk {
         Ok(Found { items: found, warnings })
     }
 
-    /// Returns whether the store has records that it cannot open. A search by content passes over them without
-    /// a word, so this looks at the newest records, and then briefly for older sealed journals.
+    /// Returns whether the store has records that it cannot open. A search by content passes over them
+    /// without a word, so this looks at the newest records, and then briefly for older sealed journals.
     async fn has_sealed_records(&self) -> bool {
         let has_sealed = |records: &[Record]| records.iter().any(|record| !record.sealed().is_empty());
         if self.store.list_records(&Filter::default()).await.is_ok_and(|page| has_sealed(&page.records)) {

@@ -15,6 +15,9 @@ use idem_core::{
 };
 use uuid::Uuid;
 
+/// How many messages are read with their content at once. Each has up to 1 MiB.
+pub(crate) const WITH_CONTENT: usize = 100;
+
 /// A store that people on call can work with: each with [`Search`] and [`OutboxStore`], such as Postgres
 /// and SQLite, or the [`Demo`](crate::Demo) in memory.
 ///

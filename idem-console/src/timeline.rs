@@ -4,12 +4,7 @@ use std::{slice, time::SystemTime};
 
 use idem_core::admin::{Notes, copy::StoredMessage};
 
-use crate::{
-    Case, Desk, Refused,
-    cause::job_of_topic,
-    jobs::{JobNames, JobState},
-    store::optional,
-};
+use crate::{Case, Desk, Refused, cause::job_of_topic, job_names::JobNames, jobs::JobState, store::optional};
 
 pub(crate) struct Event {
     pub(crate) at: SystemTime,

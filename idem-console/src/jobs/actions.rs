@@ -7,7 +7,7 @@ use std::{
 
 use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
 
-use super::{JobCounts, JobLine, JobQuery, JobState, preview, scan::MOST};
+use super::{JobCounts, JobLine, JobQuery, JobState, preview::preview, scan::MOST};
 use crate::{Desk, Refused, cause::ErrorFilter, found::Found, letters::expiry_warning, refused::refused};
 
 /// How long a cancelled key is kept after the job's time: the default retention of a job.

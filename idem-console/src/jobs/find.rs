@@ -7,12 +7,12 @@ use uuid::Uuid;
 
 use super::{
     JobLine,
-    names::job_of_record,
     scan::MOST,
     search::{BYTES, JobSearch, Progress},
 };
 use crate::{
-    Case, Desk, Refused, cause::job_of_topic, found::Found, pasted::bare, sought::whole, store::optional,
+    Case, Desk, Refused, cause::job_of_topic, found::Found, job_names::job_of_record, pasted::bare,
+    sought::whole, store::optional,
 };
 
 /// The most messages that a text finds.

@@ -6,15 +6,14 @@ use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreErrorKind, outbox
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{JobState, names::job_of_record};
+use super::JobState;
 use crate::{
     Condition, Desk, Refused,
     cause::{Cause, job_of_topic},
+    job_names::job_of_record,
+    store::WITH_CONTENT,
     utc,
 };
-
-/// How many messages are read with their content at once. Each has up to 1 MiB.
-pub(super) const WITH_CONTENT: usize = 100;
 
 /// A queued job.
 #[derive(Serialize)]
@@ -136,7 +135,7 @@ impl Desk {
     }
 
     /// Reads these messages in their order, without the records of their keys.
-    pub(crate) async fn message_lines(
+    pub(super) async fn message_lines(
         &self,
         ids: &[Uuid],
         now: SystemTime,

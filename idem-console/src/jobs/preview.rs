@@ -1,9 +1,15 @@
 //! Sums up the jobs that an action will change, so that a stranger among them stands out.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::SystemTime};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+    time::SystemTime,
+};
+
+use uuid::Uuid;
 
 use super::JobLine;
-use crate::{cause::without_digits, utc, words::counted};
+use crate::{Desk, cause::without_digits, letters::LetterGroup, utc, words::counted};
 
 /// The most causes that a preview spells out.
 const CAUSES: usize = 20;
@@ -14,9 +20,32 @@ struct Group<'a> {
     lines: Vec<&'a JobLine>,
 }
 
+impl LetterGroup {
+    /// Counts the jobs among the `chosen` messages of these groups by name and cause, with their times. If
+    /// they cannot be read, it says so, since the action does not need their content.
+    pub async fn preview(desk: &Desk, groups: &[Self], chosen: &[String]) -> Vec<String> {
+        let chosen: HashSet<_> = chosen.iter().collect();
+        let ids: Vec<_> = groups
+            .iter()
+            .filter(|group| group.job().is_some())
+            .flat_map(|group| &group.letters.ids)
+            .filter(|id| chosen.contains(id))
+            .filter_map(|id| Uuid::try_parse(id).ok())
+            .collect();
+        let lines = async {
+            let (_, now) = desk.store.place().await?;
+            desk.message_lines(&ids, now, false).await
+        };
+        match lines.await {
+            Ok(lines) => preview(&lines),
+            Err(error) => vec![format!("The jobs could not be read: {error}")],
+        }
+    }
+}
+
 /// Returns a line for each name and cause, the largest group first. Causes keep their numbers, unless that
 /// makes too many groups.
-pub(crate) fn preview(lines: &[JobLine]) -> Vec<String> {
+pub(super) fn preview(lines: &[JobLine]) -> Vec<String> {
     let mut all = groups(lines, ToOwned::to_owned);
     if all.len() > CAUSES {
         all = groups(lines, without_digits);

@@ -6,17 +6,14 @@ use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreError};
 use serde_json::value::RawValue;
 use uuid::Uuid;
 
-use super::{
-    line::WITH_CONTENT,
-    scan::{MOST, PAGE, Scan, filter_of},
-};
+use super::scan::{MOST, PAGE, Scan, filter_of};
 use crate::{
     Desk,
     cause::{Cause, is_operation_name},
     found::Found,
     pasted::bare,
     sought::whole,
-    store::optional,
+    store::{WITH_CONTENT, optional},
     words::counted,
 };
 

@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{
     cause::{Cause, job_of_topic},
-    jobs::{JobAction, JobLine, JobNames},
+    job_names::JobNames,
+    jobs::{JobAction, JobLine},
     letters::{LETTERS, LetterGroup, groups},
     refused::refused,
 };
@@ -112,7 +113,7 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
 
 /// Returns the question, its explanation and its button.
 fn confirmation(groups: &[LetterGroup], count: usize, is_discarded: bool) -> (String, String, &'static str) {
-    let are_jobs = groups.iter().any(|group| group.job_name.is_some());
+    let are_jobs = groups.iter().any(|group| group.job().is_some());
     let what =
         format!("{count} {}{}", if are_jobs { "job" } else { "message" }, if count == 1 { "" } else { "s" });
     match (is_discarded, are_jobs) {

@@ -58,3 +58,14 @@ async fn dead_jobs_are_no_events() {
     let job = first_job(&app, "dead").await;
     assert!(see(&app, "anna", &job.replace("/job/", "/letter/")).await.location.ends_with(&job));
 }
+
+#[tokio::test]
+async fn a_timeline_has_the_real_name_of_a_job_and_its_details_keep_the_topic() {
+    let (app, desk) = console().await;
+    let job = see(&app, "anna", &first_job(&app, "failing").await).await;
+    let request = &links(&job, "/operation/")[0];
+    assert!(see(&app, "anna", request).await.text.contains("the job shipping label waits"));
+    let case = desk.find_one(request.trim_start_matches("/operation/")).await.expect("there");
+    let events = desk.details(&case, false).await.expect("details").events;
+    assert!(events.iter().any(|(_, text)| text.contains("the job shipping_label waits")), "{events:?}");
+}

@@ -65,9 +65,9 @@ async fn a_job_has_the_name_that_a_stop_takes(incident: Incident) {
     }
     let count = &incident.json(&["jobs"]).await["counts"][0];
     assert_eq!([&count["job"], &count["job_name"]], ["ship_order", "ship order"]);
-    let stop = |scope| ["stop", "--scope", scope, "--why=fraud", "--yes"];
-    incident.tells(&stop("ship_order"), 0, &[r#"called "ship order""#]).await;
-    assert!(!incident.tells(&stop("ship order"), 0, &["Stopped (1)"]).await.contains("called"));
+    let command = |scope| ["stop", "--scope", scope, "--why=fraud", "--yes"];
+    incident.tells(&command("ship_order"), 0, &[r#"called "ship order""#]).await;
+    assert!(!incident.tells(&command("ship order"), 0, &["Stopped (1)"]).await.contains("called"));
 }
 
 async fn the_overview_counts_scheduled_jobs(incident: Incident) {

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use idem_core::{KeyId, Scope};
 use uuid::Uuid;
 
-use super::line::WITH_CONTENT;
-use crate::{Desk, cause::job_of_topic};
+use crate::{Desk, cause::job_of_topic, store::WITH_CONTENT};
 
 /// The names that were read, by topic.
 #[derive(Default)]
@@ -41,6 +40,6 @@ impl JobNames {
     }
 }
 
-pub(super) fn job_of_record(id: &KeyId) -> Option<&str> {
+pub(crate) fn job_of_record(id: &KeyId) -> Option<&str> {
     id.scope().as_str().strip_prefix(Scope::JOB_PREFIX)
 }
