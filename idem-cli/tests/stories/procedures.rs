@@ -3,6 +3,7 @@
 mod by_hand;
 mod moving;
 mod program;
+mod renewals;
 mod restoring;
 mod tutorial;
 
