@@ -20,7 +20,7 @@ const WHOLE_REFERENCE: &str =
     "An operation that has ended is found only by its whole reference, and not by a part.\n";
 
 const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
-    300,000 newest records, and in those that wait.\n";
+    300,000 newest records, and in those that wait.\nEncrypted ones are searched only with their keyring.\n";
 
 /// Writes warnings to the standard error, for an output that has no place for them, such as a JSON array.
 pub(crate) fn log_warnings(warnings: &[String]) {

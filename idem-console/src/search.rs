@@ -33,6 +33,8 @@ const THOROUGH: Duration = Duration::from_secs(30);
 const TEXT: usize = 100_000;
 /// The longest text that is looked for as a whole.
 const LINE: usize = 1024;
+/// How many of the newest records are checked for content that cannot be opened.
+const SAMPLE: u32 = 100;
 
 const CONTENT_FAILED: &str = "References, results and responses could not be searched in time, so payments \
     with this text may be missing";
@@ -46,10 +48,9 @@ impl Found<Case> {
     /// As for [`Desk::find`].
     pub async fn operations(desk: &Desk, text: &str, is_thorough: bool) -> Result<Self, Refused> {
         let mut found = desk.find_with_twins(text, is_thorough).await?;
-        let is_named = found.items.iter().any(|case| case.is_named_in(text));
-        let has_sealed = found.items.iter().any(|case| !case.sealed().is_empty());
-        if !is_named && (has_sealed || desk.has_sealed_records().await) {
-            found.warnings.push(SEALED.to_owned());
+        if !found.items.iter().any(|case| case.is_named_in(text)) {
+            let warning = desk.warning_of_sealed(&found.items).await;
+            found.warnings.extend(warning.map(ToOwned::to_owned));
         }
         Ok(found)
     }
@@ -159,16 +160,19 @@ impl Desk {
         Ok(Found { items: found, warnings })
     }
 
-    /// Returns whether the store has records that it cannot open. A search by content passes over them
-    /// without a word, so this looks at the newest records, and then briefly for older sealed journals.
-    async fn has_sealed_records(&self) -> bool {
-        let has_sealed = |records: &[Record]| records.iter().any(|record| !record.sealed().is_empty());
-        if self.store.list_records(&Filter::default()).await.is_ok_and(|page| has_sealed(&page.records)) {
-            return true;
+    /// A search by content passes over the records that it cannot open, and no store counts them. So this
+    /// looks for one among the matches and among the newest records.
+    async fn warning_of_sealed(&self, matches: &[Case]) -> Option<&'static str> {
+        let is_sealed = |record: &Record| !record.sealed().is_empty();
+        if matches.iter().any(|case| is_sealed(&case.record)) {
+            return Some(SEALED);
         }
-        // The plain first line of every sealed journal has this word.
-        let older = timeout(PATIENCE, self.store.search(&Wanted::Content("sealed"))).await;
-        matches!(older, Ok(Ok(records)) if has_sealed(&records))
+        let mut filter = Filter::default();
+        filter.limit = SAMPLE;
+        match optional(self.store.list_records(&filter).await) {
+            Ok(newest) => newest?.records.iter().any(is_sealed).then_some(SEALED),
+            Err(_) => Some("The newest records could not be read, so encrypted ones may have been skipped"),
+        }
     }
 
     /// Finds the only operation that this text names.

@@ -75,11 +75,8 @@ async fn a_search_without_the_keyring_says_what_it_could_not_open(mut incident: 
     let (sealed, keyring) = Shop::encrypted(&incident).await;
     incident.store = on_either!(sealed, store => Arc::new(store.clone()));
     incident.send(1, "bk_7", Some(json!("ch_1"))).await.expect("paid");
-    // The sealed payment is neither found nor among the newest records.
-    let receipt = plain.job("receipt");
-    plain
-        .emit((0..60).map(|key| receipt.message(format!("bk_{key}"), String::new()).expect("a message")))
-        .await;
+    // The search finds only this job, whose record is plain.
+    plain.queue("receipt", "bk_7", "").await;
     plain.mend(&["receipt"]).await;
     sealed.queue("payout", "bk_7", "").await;
 
@@ -87,7 +84,9 @@ async fn a_search_without_the_keyring_says_what_it_could_not_open(mut incident: 
     incident.tells(&["find", "bk_7"], 0, &warnings).await;
     incident.tells(&["find", "bk_7", "--json"], 0, &warnings[..1]).await;
     plain.shows("/find", Some("text=bk_7"), &warnings).await;
-    let opened = incident.tells(&["find", "bk_7", &keyring], 0, &[&Incident::id(1).name()]).await;
+    let opened = incident
+        .tells(&["find", "bk_7", &keyring], 0, &[&Incident::id(1).name(), "only with their keyring"])
+        .await;
     assert!(warnings.iter().all(|warning| !opened.contains(warning)), "{opened}");
 }
 
