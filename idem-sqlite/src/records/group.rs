@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::{Either, select};
 use idem_core::{
     KeyId,
     error::{StoreError, StoreErrorKind},
@@ -42,8 +43,8 @@ const MAX_GROUP: usize = 512;
 /// While another transaction has the lock, claims that need no write get their outcome from a snapshot, at
 /// this interval.
 const SNAPSHOT_EVERY: Duration = Duration::from_millis(10);
-/// The same while a group with write sets has the lock. It is longer than a usual group takes, because the
-/// group pauses for each snapshot.
+/// The same while a group with write sets has the lock. It is longer than a usual group takes, because a
+/// snapshot competes with the group for the CPU.
 const SNAPSHOT_DURING_GROUP: Duration = Duration::from_millis(100);
 
 pub(crate) struct Queue {
@@ -212,9 +213,15 @@ impl Committer {
             return committing.await;
         }
         loop {
-            match timeout(SNAPSHOT_DURING_GROUP, &mut committing).await {
-                Ok(outcomes) => return outcomes,
-                Err(_) => self.serve_without_lock().await,
+            if let Ok(outcomes) = timeout(SNAPSHOT_DURING_GROUP, &mut committing).await {
+                return outcomes;
+            }
+            // The commit has to go on meanwhile, since it may hold the one connection to the leases.
+            let serving = pin!(self.serve_without_lock());
+            if let Either::Left((outcomes, serving)) = select(&mut committing, serving).await {
+                // It has taken calls from the queue, which a drop would lose.
+                serving.await;
+                return outcomes;
             }
         }
     }

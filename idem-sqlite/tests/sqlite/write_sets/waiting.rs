@@ -6,10 +6,11 @@ use std::{
 };
 
 use idem_core::{
-    BoxError, Effect, Engine, Operation, Policy, admin::Admin as _, engine::Answer, error::ErrorKind,
+    BoxError, Effect, Engine, KeyStore as _, Operation, Policy, admin::Admin as _, engine::Answer,
+    error::ErrorKind, store::ClaimOutcome,
 };
 use idem_sqlite::{Settings, SqliteStore};
-use sqlx::sqlite::SqliteConnectOptions;
+use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 use tokio::{
     sync::{mpsc::unbounded_channel, oneshot},
     time::timeout,
@@ -83,4 +84,39 @@ async fn a_slow_statement_stops_no_replay_and_uses_up_no_lease() {
     assert_eq!(end, Ok(()));
     let ended_at = record(&key).await.state.ended_at().unwrap();
     assert!(record("new").await.claimed_at >= ended_at, "a lease of the group begins after the statement");
+}
+
+/// The renewal in the group and the duplicate beside it both need the one connection to the file of leases.
+#[tokio::test]
+async fn a_group_goes_on_while_a_duplicate_waits_for_it() {
+    let rig = Rig::new().await;
+    complete(&rig.store, "done").await;
+    let (enter, mut entered) = unbounded_channel();
+    let options: SqliteConnectOptions = rig.harness.url().parse().unwrap();
+    let leases = SqliteConnectOptions::new().filename(rig.file("-leases"));
+    let options = options.collation("noted", move |one, other| {
+        enter.send(()).unwrap();
+        one.cmp(other)
+    });
+    let store = SqliteStore::with(options, Settings::new().lock_timeout(LIMIT).unwrap()).await.unwrap();
+    let member = Member::new(&store, "DELETE FROM orders WHERE item = 'none' COLLATE noted").await;
+    let owner = claim(&store, "running").await;
+    let mut leases = leases.create_if_missing(true).connect().await.unwrap();
+    sqlx::raw_sql("BEGIN EXCLUSIVE").execute(&mut leases).await.unwrap();
+
+    let meanwhile = async {
+        entered.recv().await.unwrap();
+        // The replay is served just before the duplicate.
+        let unlock = async {
+            assert!(is_replayed(&store, "done").await);
+            sqlx::raw_sql("ROLLBACK").execute(&mut leases).await.unwrap();
+        };
+        let duplicate = request("running");
+        tokio::join!(biased; unlock, store.claim(&duplicate)).1
+    };
+    let all = async { tokio::join!(biased; member.complete(), store.renew(&owner, LIMIT), meanwhile) };
+    let (end, renewed, duplicate) = timeout(LIMIT, Box::pin(all)).await.expect("the store is frozen");
+    assert_eq!(end, Ok(()));
+    renewed.unwrap();
+    assert!(matches!(duplicate, Ok(ClaimOutcome::InProgress { .. })), "{duplicate:?}");
 }
