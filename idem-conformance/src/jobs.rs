@@ -92,6 +92,7 @@ list! { ($)
         jobs_open_transaction_holds_up_no_claim "a claim neither sees an uncommitted job nor waits for it"
         jobs_late_commit_is_claimed "a job that commits after newer ones were published is still claimed"
         jobs_finish_commits_result_and_jobs "`finish` commits the result as JSON with status 200, and the messages"
+        jobs_adding_again_changes_nothing "a message whose id is added again keeps its state, time and tries"
         jobs_are_sealed_under_encryption "under `Encrypted`, a transaction stores messages as `for_outbox` seals them"
         jobs_work_cannot_commit "a statement of the work cannot commit a part of the operation's transaction"
     }

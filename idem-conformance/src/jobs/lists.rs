@@ -150,6 +150,11 @@ pub(super) async fn jobs_list_goes_on_behind_events(scene: &Scene) {
     let jobs = scene.add_jobs(3).await;
     let found = listed(scene, JobFilter::default()).await;
     assert_eq!(sorted(&found), sorted(&jobs), "the jobs behind `JobFilter::WINDOW` messages");
+
+    let last = scene.add([newer_job("idem.job.last")]).await;
+    let mut filter = JobFilter::default();
+    filter.topic = Some("idem.job.last".to_owned());
+    assert_eq!(listed(scene, filter).await, last, "a page without any match needs a `next` too");
 }
 
 pub(super) async fn jobs_are_found_with_their_content(scene: &Scene) {

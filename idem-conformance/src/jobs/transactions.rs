@@ -14,7 +14,9 @@ use idem_core::{
 
 use super::{
     lists::{assert_listed_as_found, find},
-    scene::{DAY, HOUR, SLACK, Scene, any_topic, assert_about, event, ids, last_failure, patient},
+    scene::{
+        DAY, HOUR, SLACK, Scene, any_topic, assert_about, event, failure, ids, last_failure, patient, tries,
+    },
 };
 use crate::bench::key;
 
@@ -90,6 +92,24 @@ pub(super) async fn jobs_finish_commits_result_and_jobs(scene: &Scene) {
     }
     scene.elapse(DAY + SLACK).await;
     scene.runs(&[3], "the emitted job whose time has come").await;
+}
+
+pub(super) async fn jobs_adding_again_changes_nothing(scene: &Scene) {
+    let messages = || (0..3).map(|number| scene.job(number).stable_id()).collect();
+    if finish(scene, &scene.engine, messages()).await.is_none() {
+        return;
+    }
+    let claim = any_topic();
+    let [failed, dead, published] = ids(&scene.claim(&claim).await).try_into().expect("three jobs");
+    scene.fail(&claim, &[failure(failed, 3, 100 * DAY), last_failure(dead, 5)]).await;
+    scene.outbox.mark_published(claim.token, &[published], 200 * DAY).await.expect("a write");
+    // The key has expired by then, so its work runs again, and emits the same ids.
+    scene.elapse(50 * DAY).await;
+    finish(scene, &scene.engine, messages()).await;
+    scene.drains(&any_topic(), &[], "adding an id again has made its message due").await;
+    assert_about(scene.depth().await.oldest, 50 * DAY, "the age counts from the first adding");
+    scene.elapse(50 * DAY).await;
+    assert_eq!(tries(&scene.claim(&any_topic()).await), [(failed, 3)], "only the failed job comes back");
 }
 
 #[cfg(feature = "encryption")]

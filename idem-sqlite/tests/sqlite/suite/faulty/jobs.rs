@@ -85,6 +85,11 @@ pub(super) const JOBS: &[Planted] = &[
         "jobs_list_goes_on_behind_events",
         "behind `JobFilter::WINDOW`",
     ),
+    (
+        JobsPage(|it| it.next = it.next.filter(|_| !it.messages.is_empty())),
+        "jobs_list_goes_on_behind_events",
+        "a page without any match",
+    ),
     (FoundMessage(|it| it.headers.clear()), "jobs_are_found_with_their_content", "the headers of"),
     (FoundMessage(|it| it.token = None), "jobs_are_shown_as_they_are", "`token` of a message that is claimed"),
     (IgnoresRollback, "jobs_relay_runs_each_once", "the committed jobs"),
@@ -97,6 +102,12 @@ pub(super) const JOBS: &[Planted] = &[
     (LocksInSearch, "jobs_open_transaction_holds_up_no_claim", "must not wait for an open transaction"),
     (SkipsLowerNumbers, "jobs_late_commit_is_claimed", "must search from the start"),
     (FinishesWith201, "jobs_finish_commits_result_and_jobs", "the stored response"),
+    (
+        Sql("CREATE TRIGGER defect BEFORE INSERT ON idempotency_key_outbox
+             BEGIN UPDATE idempotency_key_outbox SET due_at = new.due_at WHERE id = new.id; END"),
+        "jobs_adding_again_changes_nothing",
+        "has made its message due",
+    ),
     (EmitsInPlain, "jobs_are_sealed_under_encryption", "`MessageCounter::for_outbox`"),
     (WorkCommits, "jobs_work_cannot_commit", "committed without the result"),
     (SweepCountsRecords, "jobs_sweep_counts_every_row", "the count of a sweep with a limit"),
