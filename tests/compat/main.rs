@@ -1,5 +1,5 @@
 //! The checkout keeps what each release in `releases/` stored and offered. See
-//! docs/reference/compatibility.md. `idem-cli/tests/compat.rs` does the same for the command.
+//! docs/upgrading.md. `idem-cli/tests/compat.rs` does the same for the command.
 
 #![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(

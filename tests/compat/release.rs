@@ -78,7 +78,7 @@ impl Release {
         let broken: Vec<_> = released.lines().filter(|line| !now.contains(*line)).map(describe).collect();
         assert!(
             broken.is_empty(),
-            "this breaks a release; see docs/reference/compatibility.md\n{}\n{}",
+            "this breaks a release; see docs/upgrading.md\n{}\n{}",
             path.display(),
             broken.join("\n")
         );

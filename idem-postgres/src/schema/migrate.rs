@@ -71,7 +71,7 @@ impl PostgresStore {
     ///
     /// If this role may not apply a migration that the store [works without](Self::needs_migration), or if
     /// its tables stay in use for about 5 s, the call logs a warning and succeeds. Tables of idem 7dc7878 are
-    /// converted, and locked meanwhile: stop its processes first, as `CHANGELOG.md` describes.
+    /// converted, and locked meanwhile: stop its processes first, as `docs/upgrading.md` describes.
     ///
     /// # Errors
     /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing

@@ -127,7 +127,7 @@ def main() -> None:
     with ThreadPoolExecutor(PROGRAMS_AT_ONCE) as pool:
         results: list[bool] = list(pool.map(lambda it: passes(it, excused.get(it.name, set())), programs))
     if not results or not all(results):
-        sys.exit("this breaks the last release; see docs/reference/compatibility.md")
+        sys.exit("this breaks the last release; see docs/upgrading.md")
 
 
 main()
