@@ -251,6 +251,9 @@ impl Operation {
     /// call can no longer arrive. If the provider says that it is too late for a void, return that as a
     /// value.
     ///
+    /// Make a call that you may void with `effect`, because [a batch](Self::effects) with a voided item gives
+    /// no results. While a void keeps failing, no reconciliation is asked about its call.
+    ///
     /// ```
     /// use std::{io, time::Duration};
     /// use idem_core::{Effect, Error, Operation, engine::EffectName, error::ErrorKind};
