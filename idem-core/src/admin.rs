@@ -125,6 +125,10 @@ pub trait Admin: KeyStore {
     /// its retention is over. Open operations with their decisions, and unpublished messages, are counted and
     /// left. A message belongs to the scope while the record of its operation exists.
     ///
+    /// On Postgres, give the store a `call_timeout` of two minutes, as the command does. Records and messages
+    /// go in pages, but decisions, long journals and each `ANALYZE` take one statement. An erase reads the
+    /// whole outbox once, however small the scope is, and needs up to 16 bytes of memory for each record.
+    ///
     /// # Errors
     /// The errors of [`sweep`](Self::sweep). After any of them a part may be erased: call it again.
     ///

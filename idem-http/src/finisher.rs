@@ -105,6 +105,14 @@ impl Idempotency {
     /// An axum router is treated as by [`finisher_of`](Self::finisher_of). Any other service is trusted to
     /// have the layer, or to call [`take_operation`](crate::take_operation), so pass it only to
     /// [`Worker::finish`](idem_core::worker::Worker::finish).
+    ///
+    /// Take the operation first in the handler, and pass the service without your other layers:
+    /// `worker.finish("payouts", idem.finisher::<Body, _>(service))`. Layers may hold the request for 20
+    /// seconds.
+    ///
+    /// The worker stops the operation after the first response with a status below 400 that no wrapped
+    /// handler has given, and after the third with another status, such as a layer's 429 or 503. It does not
+    /// count 404 and 405. After a 2xx, an operation without effects is in doubt.
     pub fn finisher<B, C>(
         &self,
         service: impl Service<Request<B>, Response = Response<C>, Future: Send, Error: Into<BoxError> + Send>

@@ -109,6 +109,9 @@ impl Inbox {
     /// opposite orders can deadlock. Use [`once_each`](Self::once_each) for several events. If you roll back
     /// to a savepoint, marker and rows must be on the same side of it.
     ///
+    /// During a `REINDEX CONCURRENTLY` of the inbox, one of two simultaneous deliveries of an event can fail
+    /// with SQLSTATE 23505. That aborts your transaction, so have the event delivered again.
+    ///
     /// # Errors
     /// `Invalid` unless both names are 1 to 255 bytes without NUL. `Unavailable` for every temporary failure:
     /// the transaction can no longer be committed, and nothing of it was done, so have the event delivered

@@ -169,7 +169,8 @@ impl Settings {
         }
     }
 
-    /// The lock timeout for a claim or a renewal of `lease`, in Postgres' format.
+    /// The lock timeout for a claim or a renewal of `lease`, in Postgres' format. The wait uses up the
+    /// lease, so it gets at most a tenth of it.
     pub(crate) fn lock_timeout_for(&self, lease: Option<Duration>) -> String {
         let longest = lease.map_or(self.lock_timeout, |lease| self.lock_timeout.min(lease / 10));
         format!("{}ms", longest.as_millis().max(1))

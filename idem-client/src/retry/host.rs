@@ -25,6 +25,10 @@ const MARGIN: Duration = Duration::from_mins(5);
 /// | [`Host::done_on_conflict`] | bare | done before: look the operation up | final | no |
 ///
 /// After an attempt that may have been carried out, a refusal also needs [proof](Self::final_if).
+///
+/// The client knows only the attempts in its journal. It believes a 400 to its first attempt, even if a proxy
+/// forwarded the request before refusing it, or if a key from `Draft::key` was sent earlier. Presets other
+/// than `Host::idem` also assume that a 401, 407, 425 or 429 comes before any work.
 #[derive(Clone, Debug)]
 pub struct Host {
     pub(crate) name: HeaderName,

@@ -25,6 +25,16 @@ impl Idempotency {
     ///
     /// A request above [`StoredRequest::MAX_DATA`](idem_core::store::StoredRequest::MAX_DATA) bytes in all
     /// runs, but is not stored. If its client abandons it, it is only reported.
+    ///
+    /// A value is a part of the scope if it appears there as whole words: with the scope `7/berlin`, `Shop:
+    /// berlin` is stored, but not `Shop: ber`. If the scope's closure returns `None` or panics for the
+    /// worker, the request runs unchecked under its stored scope.
+    ///
+    /// Under axum's `nest`, the worker's `Uri` has the whole path, and the client's lacks the prefix. So read
+    /// `OriginalUri` or `MatchedPath`, and not `Uri` or `NestedPath`. Under actix-web, `ConnectionInfo` gives
+    /// the worker a made-up host, so take the host from an extension that [`restore`](Self::restore) adds. If
+    /// the handler needs the client's address from `ConnectInfo`, let a layer put it into a header, and name
+    /// that with `store_header`.
     #[must_use]
     pub fn store_requests(self) -> Self {
         self.set(|settings| settings.stores_requests = true)
@@ -43,10 +53,15 @@ impl Idempotency {
     }
 
     /// Like [`store_requests`](Self::store_requests), under the name `route` in place of the method and the
-    /// pattern of the path. [`Worker::route`](idem_core::worker::Worker::route) needs a name only if two
+    /// pattern of the path. [`Worker::route`](idem_core::worker::Worker::route) needs a name if two
     /// handlers on one table of keys have the same method and path.
     ///
     /// An invalid `route` is a configuration error: 500, and nothing runs.
+    ///
+    /// A route also needs a name if its router reports no pattern or another one. That is so for a fallback
+    /// handler, the root of a nested service, [`layer`](Self::layer) outside a nested service, and a resource
+    /// of actix-web with several paths. By its changelog, actix-web before 4.14 may also report another
+    /// pattern that fits the path, such as `/orders/{id}` for `/orders/batch`.
     #[must_use]
     pub fn completable(self, route: impl Into<String>) -> Self {
         self.store_requests().set(|settings| settings.completable = Some(route.into()))

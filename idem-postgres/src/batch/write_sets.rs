@@ -29,7 +29,7 @@ const USUAL: usize = 2;
 /// [`MAX_WAIT`].
 const FULL: usize = 32;
 const MAX_WAIT: Duration = Duration::from_millis(5);
-/// The time for the statements of all members.
+/// The time for the statements of all members. It is short, because they all wait for a slow one.
 const LONGEST: Duration = Duration::from_secs(1);
 
 /// The outcome of the commit, or `None` if nothing was done and the write set has to go alone.

@@ -192,7 +192,8 @@ impl Connections {
         bulkhead.permit(scope, self.0.has_batches(), backpressure).await
     }
 
-    /// How long one attempt waits for a connection of a full pool.
+    /// How long one attempt waits for a connection of a full pool. It is long, because the run may have
+    /// charged.
     pub(crate) fn pool_timeout(&self) -> Duration {
         self.call_timeout() * BEGIN_ATTEMPTS
     }

@@ -81,7 +81,7 @@ impl Server {
         }
     }
 
-    /// The time limit for a reply that takes the server no work.
+    /// The time limit for a reply that takes the server no work. A slower reply means a dead connection.
     pub(super) fn reply_timeout(&self) -> Duration {
         (self.call_timeout / 5).max(self.call_timeout.min(Duration::from_millis(250)))
     }

@@ -14,7 +14,8 @@ use super::{
     session::unless_synced,
 };
 
-/// The start of each statement: `t` sets the lock timeout and reads the clock.
+/// The start of each statement: `t` sets the lock timeout and reads the clock. The timeout is short, because
+/// all members wait for one locked row.
 pub(super) const BEGIN: &str = "WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', '50ms', true) AS lock_timeout, clock_timestamp() AS now)";
 
 /// The columns of a call `r` that hold its recovery point.

@@ -311,7 +311,7 @@ pub(super) fn idle_timeout(held: &str, lease_left: &str) -> String {
 }
 
 /// Makes the server end this transaction if it idles for the rest of the lease, or for a second if that is
-/// longer. A shorter limit that is already set stays.
+/// longer, since its lock holds off a takeover. A shorter limit that is already set stays.
 pub(super) fn idle_limit(lease_left: &str) -> String {
     format!(
         "set_config('idle_in_transaction_session_timeout', LEAST(

@@ -99,6 +99,12 @@ impl PostgresStore {
     ///
     /// sqlx tests each connection that returns. The `before_acquire` hook tests it again only after 20 ms. If
     /// you replace this hook, turn `test_before_acquire` on.
+    ///
+    /// A hook of your pool that sets `plan_cache_mode` or `enable_mergejoin` makes the store take a direct
+    /// connection for a pooler. Set those in your own transactions instead.
+    ///
+    /// Behind a pooler, a pool that you build yourself needs `PgConnectOptions::extra_float_digits(None)`,
+    /// unless the pooler ignores that parameter.
     pub fn pool_options() -> PgPoolOptions {
         let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
             Box::pin(async move {

@@ -13,7 +13,8 @@ use tokio::time::Instant;
 
 use crate::connection::Failure;
 
-/// The longest pause between two trials of a route's circuit breaker, in call timeouts.
+/// The longest pause between two trials of a route's circuit breaker, in call timeouts. It is long, because
+/// each trial risks a charge.
 const LONGEST_PAUSE: u32 = 12;
 
 /// The circuit breaker for the application's pool. It applies to all claims of the store.

@@ -26,6 +26,32 @@ const GRACE: Duration = Duration::from_millis(250);
 /// Parse it from a URL in libpq's form. An option for security that the driver lacks is an error. Several
 /// hosts are reached over TCP, and share all other options.
 ///
+/// These rules hold for TLS, passwords and the environment:
+///
+/// * `sslmode=require` checks the certificate if there is a file in `sslrootcert` or
+///   `~/.postgresql/root.crt`. `sslrootcert=system` means `verify-full`, and `allow` means `prefer`.
+/// * If the first TLS handshake fails, `prefer` logs a warning and continues without TLS. rustls refuses the
+///   certificate that Citus generates, and a CA certificate such as `openssl req -x509` creates.
+/// * sqlx cannot read a service file, which may ask for TLS. So if `PGSERVICE` is set, the URL must have
+///   `sslmode`.
+/// * sqlx cannot check a revocation list. So idem refuses to connect if it should verify the certificate and
+///   `~/.postgresql/root.crl` exists.
+/// * Unlike psql, idem cannot connect in these cases: `sslmode=require` on a Unix socket; `sslmode=prefer` if
+///   only a `hostnossl` rule admits you; a client key in DER format; and `sslmode=verify-full` if the
+///   certificate has the host only as its common name. idem reads no client certificate from `~/.postgresql`.
+/// * The password file is not read if `PGPASSWORD` is set, even to an empty text. A line of that file that
+///   names a database matches only if the URL names it too.
+/// * `PGOPTIONS` is added to `options`, and an empty `sslmode=` is ignored.
+///
+/// With several hosts:
+///
+/// * The store asks all hosts at once and uses the one that accepts writes, even without
+///   `target_session_attrs` (which is ignored for a single host). If two do, it prefers the later timeline,
+///   then the first in the list.
+/// * An extra connection polls the primary twice a second. If the primary is read-only, does not respond for
+///   2 s, or has commits that hang, the store searches again and redirects the pool.
+/// * Unix sockets and `hostaddr` work only with a single host.
+///
 /// ```
 /// let url = "postgres://shop@db1:5432,db2:5432/shop?target_session_attrs=read-write";
 /// assert!(url.parse::<idem_postgres::Hosts>().is_ok());
