@@ -157,8 +157,7 @@ fn claimed_message(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
         Some(order_key) => message.ordered_by(order_key),
         None => message,
     };
-    // The column `unsettled` says that the previous claim of the message ended without a result.
-    let was_abandoned = row.value("unsettled")?;
+    let was_abandoned = row.value("was_abandoned")?;
     let claimed = ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, was_abandoned);
     let delay = u64::try_from(row.value::<i64>("delay")?).unwrap_or_default();
     Ok(claimed.remaining_delay(Duration::from_micros(delay)))

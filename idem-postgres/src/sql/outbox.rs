@@ -48,74 +48,82 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-/// Claims a batch of due messages. The parameters are:
-///
-/// * `$1`, `$2`, `$3`: the token of the claim, its lease in microseconds, and the size of the batch.
-/// * `$4`: whether later messages of an order key may pass a dead letter.
-/// * `$5`: the order keys that are left out.
-/// * `$6`: the earliest due time that is read, in microseconds since 1970.
-/// * `$7`: the paused topics, which are left out. `$10`: the topics whose messages are claimed all the same
-///   if they have not failed yet. `$11`: the only topics that are claimed, or null for all.
-/// * `$8`, `$9`: order keys and their *floors*, the sequence numbers at which the search for their first
-///   messages begins. The caller releases the messages for which a floor may have broken the order.
-///
-/// `p` are the picked messages, `f` are those that may be claimed, and `u` claims them. The column
-/// `unsettled` says that the previous claim of a message ended without a result. `delay` is positive if a
-/// delayed job was claimed before its time.
+/// Claims a batch of due messages.
 ///
 /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped.
-/// There is no cursor. A committed message is due until it is marked, no matter how late its commit is or
-/// which number it has.
+/// `picked` is materialized, since it locks.
 ///
-/// A message with an order key is picked only if the first one of its key (`h`) is due no later, so the first
-/// one is always picked before it. It is claimed only if it comes before the first one of its key that was
-/// not picked (`g`): a row that another relay has locked, or claimed since the snapshot. Without a claim it
-/// is returned without its content, and the caller leaves its key out, so that the key takes no room in the
-/// batch from others. A dead letter stops its key too, unless `$4`. `p` is materialized, since it locks.
+/// A message with an order key is picked only if the first one of its key is due no later, so the first one
+/// is always picked before it. It is claimed only if it comes before the first one of its key that was not
+/// picked: a row that another relay has locked, or claimed since the snapshot. Without a claim it is returned
+/// without its content, and the caller leaves its key out, so that the key takes no room in the batch.
 ///
-/// `h` and `g` read the first row of an index, with `ORDER BY … LIMIT 1`. For an `EXISTS` and a key that most
-/// rows have, the planner would search the whole table for each message. `h` is joined, so that the server
-/// remembers it for each key. A subquery hides `$4` from the planner, which could otherwise take an index of
-/// all waiting messages for them.
+/// `first_of_key` and `first_unpicked` read the first row of an index, with `ORDER BY … LIMIT 1`. For an
+/// `EXISTS` and a key that most rows have, the planner would search the whole table for each message.
+/// `first_of_key` is joined, so that the server remembers it for each key.
 ///
 /// The result identifies the server, so that a standby can confirm the first claim after a restart behind a
 /// pooler. On Citus it does not, since a Citus worker would identify itself.
 pub(super) fn claim(outbox: &str, form: Form) -> String {
+    let token = "$1";
+    let lease = "$2 * interval '1 microsecond'";
+    let batch_size = "$3";
+    // The subquery hides the value from the planner, which could otherwise read all waiting messages.
+    let skips_dead_letters = "(SELECT $4::bool)";
+    let left_out_keys = "$5::text[]";
+    let earliest_due = "'epoch'::timestamptz + $6 * interval '1 microsecond'";
+    let paused_topics = "$7::text[]";
+    // A floor is the sequence number at which the search within an order key begins; see `relay/backlog.rs`.
+    let floor_of = |row: &str| format!("coalesce(($9::bigint[])[array_position($8::text[], {row}.order_key)], 0)");
+    let first_try_topics = "$10::text[]";
+    let only_topics = "$11::text[]";
+
+    let has_wanted_topic = |row: &str| format!(
+        "({row}.topic <> ALL ({paused_topics}) OR {row}.error IS NULL AND {row}.topic = ANY ({first_try_topics}))
+        AND ({only_topics} IS NULL OR {row}.topic = ANY ({only_topics}))");
+    let waits_in_key_of = |row: &str| format!(
+        "sibling.order_key = {row}.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT {skips_dead_letters})
+      AND sibling.seq >= {}", floor_of(row));
+    let message_is_wanted = has_wanted_topic("message");
+    let sibling_is_wanted = has_wanted_topic("sibling");
+    let waits_in_key_of_message = waits_in_key_of("message");
+    let waits_in_picked_key = waits_in_key_of("picked_key");
     let backend = if form == Form::Local { format!(",\n  {BACKEND}") } else { String::new() };
     format!("
-WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (SELECT *, {FAST_START} FROM (
-  SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
-  FROM {outbox} m LEFT JOIN LATERAL (
-    SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
-        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
-      THEN e.due_at ELSE 'infinity' END AS due_at FROM {outbox} e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
-    ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
-  WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
-    AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
-    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
-    AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
-    AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due {NO_LIMIT}),
-g AS MATERIALIZED (
-  SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
-    SELECT e.seq, e.id FROM {outbox} e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
-      AND e.id NOT IN (SELECT id FROM p)
-    ORDER BY e.seq, e.id LIMIT 1) e),
-f AS MATERIALIZED (
-  SELECT p.id FROM p LEFT JOIN g ON g.order_key = p.order_key WHERE g.id IS NULL OR (p.seq, p.id) < (g.seq, g.id)),
-u AS (
-  UPDATE {outbox} m
-  SET token = $1, tries = m.tries + 1, due_at = t.until
-  FROM f, t WHERE m.id = f.id
-  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
-    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay{backend}
-FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id")
+WITH clock AS MATERIALIZED (SELECT now, now + {lease} AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, {FAST_START} FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM {outbox} message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND {sibling_is_wanted}
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM {outbox} sibling
+    WHERE {waits_in_key_of_message}
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND {message_is_wanted}
+    AND message.due_at >= {earliest_due}
+    AND (message.order_key IS NULL OR message.order_key <> ALL ({left_out_keys}) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT {batch_size} FOR UPDATE OF message SKIP LOCKED) due {NO_LIMIT}),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM {outbox} sibling
+    WHERE {waits_in_picked_key}
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE {outbox} message
+  SET token = {token}, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay{backend}
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id")
 }
 
 sql! {
@@ -157,7 +165,7 @@ SELECT seq, id FROM {outbox} WHERE order_key = $1 AND published_at IS NULL ORDER
 
     /// Reads the earliest due time of the first unpublished messages of the order keys `$1`, unless they are
     /// dead letters. If `$2` is true, dead letters are skipped, and the next message counts as the first.
-    /// `$2` is hidden from the planner, like `$4` in [`claim`].
+    /// `$2` is hidden from the planner, as in [`claim`].
     first_due(outbox) "
 SELECT (extract(epoch FROM min(h.due_at)) * 1000000)::bigint AS due_at FROM unnest($1::text[]) AS k (order_key), LATERAL (
   SELECT e.due_at, e.dead_at FROM {outbox} e

@@ -60,7 +60,7 @@ INSERT INTO outbox (id, seq, topic, due_at, token) VALUES (id(1), 1, 't', in_hou
 INSERT INTO outbox (id, due_at, published_at, expires_at, dead_at) VALUES
   (id(7), in_hours(-9), now(), now(), NULL), (id(8), in_hours(-9), NULL, NULL, now());
 EXECUTE it (id(9), span(2), 2, false, '{}', 2000000, '{paused}', '{}', '{}', '{}', NULL);
---> claimed | unsettled | tries
+--> claimed | was_abandoned | tries
 --> t       | t         | 1
 --> t       | f         | 1
 SELECT n(id) AS n, tries, hours(due_at) AS due FROM outbox WHERE token = id(9) ORDER BY id;
