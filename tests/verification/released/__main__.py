@@ -26,7 +26,7 @@ PROGRAMS: list[str] = [
     "queued",
     "encryption",
     "crashes",
-    "controls",
+    "controls",  # its name in 0.1.6; later releases have `without_idem`
     "sqlite",
     "compat",
 ]
