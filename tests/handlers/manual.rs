@@ -10,6 +10,7 @@ macro_rules! handlers_of {
     };
 }
 
+mod balance;
 mod effects;
 mod jobs;
 mod old_schedule;

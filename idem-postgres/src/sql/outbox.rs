@@ -74,17 +74,24 @@ pub(super) fn claim(outbox: &str, form: Form) -> String {
     let earliest_due = "'epoch'::timestamptz + $6 * interval '1 microsecond'";
     let paused_topics = "$7::text[]";
     // A floor is the sequence number at which the search within an order key begins; see `relay/backlog.rs`.
-    let floor_of = |row: &str| format!("coalesce(($9::bigint[])[array_position($8::text[], {row}.order_key)], 0)");
+    let floor_of =
+        |row: &str| format!("coalesce(($9::bigint[])[array_position($8::text[], {row}.order_key)], 0)");
     let first_try_topics = "$10::text[]";
     let only_topics = "$11::text[]";
 
-    let has_wanted_topic = |row: &str| format!(
+    let has_wanted_topic = |row: &str| {
+        format!(
         "({row}.topic <> ALL ({paused_topics}) OR {row}.error IS NULL AND {row}.topic = ANY ({first_try_topics}))
-        AND ({only_topics} IS NULL OR {row}.topic = ANY ({only_topics}))");
-    let waits_in_key_of = |row: &str| format!(
-        "sibling.order_key = {row}.order_key AND sibling.published_at IS NULL
+        AND ({only_topics} IS NULL OR {row}.topic = ANY ({only_topics}))")
+    };
+    let waits_in_key_of = |row: &str| {
+        format!(
+            "sibling.order_key = {row}.order_key AND sibling.published_at IS NULL
       AND (sibling.dead_at IS NULL OR NOT {skips_dead_letters})
-      AND sibling.seq >= {}", floor_of(row));
+      AND sibling.seq >= {}",
+            floor_of(row)
+        )
+    };
     let message_is_wanted = has_wanted_topic("message");
     let sibling_is_wanted = has_wanted_topic("sibling");
     let waits_in_key_of_message = waits_in_key_of("message");
