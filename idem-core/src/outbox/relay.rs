@@ -77,10 +77,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// [skip](Self::skip_dead_letters) it. A message that is published again, also after a crash, can arrive out
 /// of order.
 ///
-/// Beside a backlog of 2,000 or more due messages that it cannot take, a running relay reads that backlog
-/// only once in 1 to 60 s, depending on its size. A message that anything but this relay frees, or whose
-/// transaction commits more than 5 s after adding it, can then wait so long. What the relay frees itself, it
-/// finds at once, and so does a new [pass](Self::pass).
+/// Beside a large backlog that it cannot take, a running relay can find a message up to a minute late, as
+/// `docs/reference/limits.md` explains. A new [pass](Self::pass) finds it at once.
 ///
 /// # Failures
 ///
@@ -102,25 +100,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a
 /// publisher. The message counts as published when the job has ended or is cancelled.
 ///
-/// * Jobs have [slots](Self::concurrency) of their own, so they hold up no event. When a job ends, the next
-///   job takes its slot. The name with the fewest running jobs comes first, or in a tie the name that was
-///   served longest ago. Among its jobs, the one that is due longest comes first.
-/// * A job that this process commits through its store starts at once. Others wait for
-///   [the next poll](Self::every).
-/// * A [delayed job](crate::Job::message_at) starts at the first poll after its time. If it is claimed
-///   earlier, as after [`OutboxStore::emit_again`], the relay defers it without a try.
-/// * Every failure of a job counts as a try, with the pauses above and some jitter. So does a job that is in
-///   doubt or stopped, whose input does not decode, or that takes longer than [`within`](Self::within). The
-///   last one goes on, and a later try finds that it has ended. A job for which its engine has no permit
-///   waits without a try.
-/// * After the last try, the message is no dead letter while its operation is open or in doubt. The relay
-///   then reads its status at the longest pause, and only the [worker](crate::worker::Worker::job) runs it. A
-///   relay that [skips dead letters](Self::skip_dead_letters) makes one all the same.
-/// * The message becomes a dead letter at once if its key was used with another input.
-/// * The relay obeys a [stop](crate::admin::stop). It resumes one job at a time whose last run never
-///   returned, and leaves it to an operator after three such runs. A wait for its turn costs no try.
-/// * A relay that lacks the job gives the message back without a try, warns once, and leaves its topic to
-///   other relays for five seconds.
+/// Jobs have [slots](Self::concurrency) of their own, so they hold up no event. `docs/reference/queue.md` says
+/// in which order they start, what counts as a try, and when a job becomes a dead letter.
 ///
 /// # Metrics
 ///
