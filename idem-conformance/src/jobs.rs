@@ -53,6 +53,7 @@ list! { ($)
         jobs_deleting_needs_the_claim "a `keep` of zero deletes only the named messages that the token holds"
         jobs_failing_needs_the_claim "`mark_failed` changes and returns the named messages that its token holds"
         jobs_releasing_needs_the_claim "`release_messages` frees and counts the named messages that its token holds"
+        jobs_token_outlasts_its_lease "a token holds its messages after the lease, until another claim takes them"
         jobs_emitting_again_spares_claims "`emit_again` restarts the named messages that no relay holds"
         jobs_retry_takes_dead_letters "`retry_dead_letters` restarts and counts the named dead letters"
         jobs_discard_takes_dead_letters "`discard_dead_letters` deletes and counts the named dead letters"

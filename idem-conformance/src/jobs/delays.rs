@@ -4,7 +4,9 @@ use std::time::{Duration, SystemTime};
 
 use idem_core::admin::copy::{Row, Table};
 
-use super::scene::{DAY, HOUR, SLACK, Scene, WEEK, any_topic, assert_about, last_failure, unknown_id};
+use super::scene::{
+    DAY, HOUR, SLACK, Scene, WEEK, any_topic, assert_about, failure, last_failure, unknown_id,
+};
 
 const EARLY: &str = "a job runs before its time; check the unit of `not_before`, and `remaining_delay`";
 const LATE: &str = "a job's time has come; check the unit of `not_before`, `remaining_delay`, and that \
@@ -73,7 +75,7 @@ pub(super) async fn jobs_delay_outlasts_an_early_claim(scene: &Scene) {
 }
 
 pub(super) async fn jobs_delay_is_no_backlog(scene: &Scene) {
-    scene.add([scene.delayed(1, DAY), scene.delayed(2, WEEK)]).await;
+    let [overdue, _] = scene.add([scene.delayed(1, DAY), scene.delayed(2, WEEK)]).await;
     if !keeps_delays(scene).await {
         return;
     }
@@ -81,9 +83,17 @@ pub(super) async fn jobs_delay_is_no_backlog(scene: &Scene) {
     let depth = scene.depth().await;
     assert_eq!((depth.waiting, depth.oldest), (0, Duration::ZERO), "a job waits before its time");
     scene.elapse(DAY).await;
-    let depth = scene.depth().await;
-    assert_eq!(depth.waiting, 1, "the time of one job has come");
-    assert_about(depth.oldest, HOUR, "the age counts from the job's time");
+    let assert_waits = async |state: &str| {
+        let depth = scene.depth().await;
+        assert_eq!(depth.waiting, 1, "the time of one job has come, and it is {state}");
+        assert_about(depth.oldest, HOUR, "the age counts from the job's time");
+    };
+    assert_waits("due").await;
+    let claim = scene.hold().await;
+    assert_waits("claimed").await;
+    scene.fail(&claim, &[failure(overdue, 1, HOUR)]).await;
+    assert_waits("failing").await;
+    scene.drains(&any_topic(), &[], "a delayed job is due before its `retry_after`").await;
 }
 
 pub(super) async fn jobs_delay_survives_a_copy(scene: &Scene) {

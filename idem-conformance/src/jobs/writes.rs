@@ -126,6 +126,20 @@ pub(super) async fn jobs_releasing_needs_the_claim(scene: &Scene) {
     messages.check(count.expect("a write"), |state| matches!(state, Claimed(_)).then_some(Due(2))).await;
 }
 
+pub(super) async fn jobs_token_outlasts_its_lease(scene: &Scene) {
+    let [deleted, published, failed, released] =
+        scene.add([0, 1, 2, 3].map(|number| scene.job(number))).await;
+    let claim = scene.hold().await;
+    scene.elapse(DAY).await;
+    scene.keys.sweep(100).await.expect("a sweep");
+    let count = scene.outbox.mark_published(claim.token, &[deleted], Duration::ZERO).await;
+    assert_eq!(count.expect("a write"), 1, "a slow relay cannot end a message that nobody has taken over");
+    scene.publish(&claim, &[published]).await;
+    scene.fail(&claim, &[failure(failed, 1, HOUR)]).await;
+    scene.release(&claim, &[released]).await;
+    assert_eq!(tries(&scene.claim(&any_topic()).await), [(released, 0)], "only the released job is due");
+}
+
 pub(super) async fn jobs_emitting_again_spares_claims(scene: &Scene) {
     let messages = Messages::arrange(scene).await;
     assert_eq!(scene.outbox.emit_again(&[]).await.expect("a write"), 0, "an empty list names nothing");

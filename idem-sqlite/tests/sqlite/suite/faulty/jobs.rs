@@ -44,6 +44,11 @@ pub(super) const JOBS: &[Planted] = &[
         "jobs_emitting_again_spares_claims",
         "that was Claimed(2)",
     ),
+    (
+        Changed("token = NULL", "due_at < unixepoch() * 1000000"),
+        "jobs_token_outlasts_its_lease",
+        "nobody has taken over",
+    ),
     (RetriesThePublished, "jobs_retry_takes_dead_letters", "that was Due(2)"),
     (AlsoDeletes("discard_dead_letters", "dead_at NOTNULL"), "jobs_discard_takes_dead_letters", NOT_NAMED),
     (AlsoDeletes("discard_messages", "dead_at NOTNULL"), "jobs_discard_takes_the_unpublished", NOT_NAMED),
