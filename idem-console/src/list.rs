@@ -138,7 +138,12 @@ impl Line {
             summary,
             blocked: case.is_blocked(),
             reference,
-            words: case.words(),
+            // The key of a job is free between two tries, but a relay may still run it.
+            words: if case.is_failed_job() && !case.needs_retry() {
+                Condition::Free.words()
+            } else {
+                case.words()
+            },
             stopped: case.is_stopped(),
         }
     }

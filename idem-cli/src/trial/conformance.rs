@@ -17,7 +17,7 @@ use super::{
     Scratch, execute, in_scratch,
     postgres::{Schema, Trial},
 };
-use crate::{Output, arguments::Database};
+use crate::{Output, arguments::Database, exit};
 
 /// Runs the published suite for keys, or the one for jobs.
 pub(crate) async fn conformance(database: &Database, by: Option<Distribution>, of_jobs: bool) -> Output {
@@ -35,7 +35,10 @@ pub(crate) async fn conformance(database: &Database, by: Option<Distribution>, o
             writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
         }
         let all = cases().len();
-        Ok((format!("{} of {all} promises hold.\n{caveat}", all - failed), u8::from(failed > 0)))
+        Ok((
+            format!("{} of {all} promises hold.\n{caveat}", all - failed),
+            if failed > 0 { exit::FAILED } else { exit::DONE },
+        ))
     })
     .await
 }
@@ -56,7 +59,7 @@ async fn check_jobs(scratch: &Scratch, caveat: &str) -> Output {
     }
     let checked = jobs::CASES.len() - skipped;
     let summary = format!("{} of {checked} promises hold; {skipped} skipped.\n{caveat}", checked - failed);
-    Ok((summary, u8::from(failed > 0)))
+    Ok((summary, if failed > 0 { exit::FAILED } else { exit::DONE }))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -43,6 +43,7 @@ async fn a_failing_job_is_not_called_free(incident: Incident) {
     for text in [
         incident.tells(&["show", &name], 0, &["is failing. A relay will run it", texts[1]]).await,
         incident.tells(&["find", &name], 0, &texts).await,
+        incident.tells(&["list", "--scope", "payout"], 0, &["failed"]).await,
         shop.shows(&format!("/operation/{name}"), None, &texts).await,
         shop.shows("/find", Some("text=po_1"), &texts).await,
     ] {
