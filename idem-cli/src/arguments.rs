@@ -86,14 +86,34 @@ pub(crate) enum Command {
         text: String,
     },
     /// Settle the effects of an operation in doubt, so that the next request goes on
+    ///
+    /// The command and the console remove colours and surrounding invisible characters from what you paste.
+    /// They refuse a result that has invisible characters inside, has quotes other than `"`, or is a single
+    /// word that ends in punctuation, such as `ch_1,`. If you mean exactly that text, write it as a JSON
+    /// string. Do the same for an effect's name that contains `=`: `--happened '"sku=7"'=ch_1`.
     Settle(Settle),
     /// Settle many operations in doubt from a CSV file, such as a provider's export
+    ///
+    /// `--any-shape` accepts a word, another shape, and a long number that only looks rounded because it ends
+    /// in zeros. It applies to the whole file, so read each of its warnings.
+    ///
+    /// If a result has several ids, such as a customer's too, put the call's own first, in a field named
+    /// `id`. Otherwise a row counts as another call's only if all its ids do.
     Reconcile(Reconcile),
     /// End an operation with the answer that every retry gets
     Answer(Answer),
     /// Keep the worker and the relay from running an operation, or all open ones of an account; nothing is undone
+    ///
+    /// `stop` and `retry` need an operation that has a stored request and is not running. With `--scope`,
+    /// they list the operations that they could not change, because these were running or the write failed.
+    /// They then exit with 5, and you should run the command again. For a job's name, `stop` also counts the
+    /// queued jobs that it does not cover. The record keeps the last stop or retry, which `idem show` prints.
+    /// After a stop or a retry, `settle` and `answer` refuse the operation until the time of `--longest-call`
+    /// has passed.
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
+    ///
+    /// The rules in `idem stop --help` apply too.
     Retry(Order),
     /// Count and list the queued jobs, or retry, cancel or discard some
     Jobs(Jobs),
@@ -356,7 +376,7 @@ pub(crate) struct Bench {
     /// `memory`, `sqlite://FILE` or `postgres://…`; without any, the store of --database
     #[arg(value_name = "STORE")]
     pub(crate) stores: Vec<String>,
-    /// Also measure each store with this Redis in front
+    /// Also measure each store with this Redis in front, which is a single server without TLS
     #[arg(long, value_name = "URL")]
     pub(crate) redis: Option<String>,
     /// The numbers of requests in flight
