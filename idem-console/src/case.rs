@@ -178,7 +178,7 @@ impl Case {
     }
 
     /// Whether its client is told that only a retry continues it.
-    fn needs_retry(&self) -> bool {
+    pub(crate) fn needs_retry(&self) -> bool {
         status(Some(&self.record), self.now) == KeyStatus::NeedsRetry
     }
 

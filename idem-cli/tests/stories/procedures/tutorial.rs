@@ -72,9 +72,9 @@ impl Tutorial {
     pub(super) async fn start(folder: &Path, bank: Arc<Bank>, settings: fn(Engine) -> Engine) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let served = Arc::clone(&bank);
+        let shared = Arc::clone(&bank);
         let answer = async move |uri: Uri, headers: HeaderMap, _body: String| {
-            served.call(uri.path(), headers.get("idempotency-key").expect("a key").to_str().expect("text"))
+            shared.call(uri.path(), headers.get("idempotency-key").expect("a key").to_str().expect("text"))
         };
         let mut server = JoinSet::new();
         server.spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
