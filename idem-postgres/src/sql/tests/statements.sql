@@ -435,39 +435,45 @@ FROM "public"."idempotency_key" k, t WHERE k.scope = $1 AND k.key = $2 AND $3::u
 ;
 
 -- citus_outbox_claim
-WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
-  SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
-  FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
-    SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
-        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
-      THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
-    ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
-  WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
-    AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
-    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
-    AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
-    AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
-g AS MATERIALIZED (
-  SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
-    SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
-      AND e.id NOT IN (SELECT id FROM p)
-    ORDER BY e.seq, e.id LIMIT 1) e),
-f AS MATERIALIZED (
-  SELECT p.id FROM p LEFT JOIN g ON g.order_key = p.order_key WHERE g.id IS NULL OR (p.seq, p.id) < (g.seq, g.id)),
-u AS (
-  UPDATE "public"."idempotency_key_outbox" m
-  SET token = $1, tries = m.tries + 1, due_at = t.until
-  FROM f, t WHERE m.id = f.id
-  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
-    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay
-FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND message.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
 -- citus_resolve
@@ -1456,40 +1462,46 @@ SELECT seq, id FROM "public"."idempotency_key_outbox" WHERE order_key = $1 AND p
 ;
 
 -- outbox_claim
-WITH t AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS until FROM clock_timestamp() AS now),
-p AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
-  SELECT m.id, m.order_key, m.seq, m.due_at, m.token IS NOT NULL AS unsettled
-  FROM "public"."idempotency_key_outbox" m LEFT JOIN LATERAL (
-    SELECT CASE WHEN e.dead_at IS NULL AND (e.topic <> ALL ($7::text[]) OR e.error IS NULL AND e.topic = ANY ($10::text[]))
-        AND ($11::text[] IS NULL OR e.topic = ANY ($11::text[]))
-      THEN e.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = m.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], m.order_key)], 0)
-    ORDER BY e.seq, e.id LIMIT 1) h ON m.order_key IS NOT NULL
-  WHERE m.published_at IS NULL AND m.dead_at IS NULL AND m.due_at <= (SELECT now FROM t)
-    AND (m.topic <> ALL ($7::text[]) OR m.error IS NULL AND m.topic = ANY ($10::text[]))
-    AND ($11::text[] IS NULL OR m.topic = ANY ($11::text[]))
-    AND m.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
-    AND (m.order_key IS NULL OR m.order_key <> ALL ($5::text[]) AND m.due_at >= h.due_at)
-  ORDER BY m.due_at, m.seq, m.id LIMIT $3 FOR UPDATE OF m SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
-g AS MATERIALIZED (
-  SELECT k.order_key, e.seq, e.id FROM (SELECT DISTINCT order_key FROM p WHERE order_key IS NOT NULL) k, LATERAL (
-    SELECT e.seq, e.id FROM "public"."idempotency_key_outbox" e
-    WHERE e.order_key = k.order_key AND e.published_at IS NULL AND (e.dead_at IS NULL OR NOT (SELECT $4::bool))
-      AND e.seq >= coalesce(($9::bigint[])[array_position($8::text[], k.order_key)], 0)
-      AND e.id NOT IN (SELECT id FROM p)
-    ORDER BY e.seq, e.id LIMIT 1) e),
-f AS MATERIALIZED (
-  SELECT p.id FROM p LEFT JOIN g ON g.order_key = p.order_key WHERE g.id IS NULL OR (p.seq, p.id) < (g.seq, g.id)),
-u AS (
-  UPDATE "public"."idempotency_key_outbox" m
-  SET token = $1, tries = m.tries + 1, due_at = t.until
-  FROM f, t WHERE m.id = f.id
-  RETURNING m.id, m.topic, m.content_type, m.headers, m.payload, m.tries,
-    (extract(epoch FROM m.created_at - t.now) * 1000000)::bigint AS delay)
-SELECT p.id, p.order_key, p.unsettled, (extract(epoch FROM p.due_at) * 1000000)::bigint AS due_at, u.id IS NOT NULL AS claimed, u.topic, u.content_type, u.headers, u.payload, u.tries, u.delay,
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND message.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay,
   pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
-FROM p LEFT JOIN u ON u.id = p.id ORDER BY p.seq, p.id
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
 -- outbox_count_due
