@@ -40,6 +40,7 @@ use super::{
 /// connections only poll for the lock, and would otherwise never find it free.
 const TIME_SLICE: Duration = Duration::from_millis(10);
 const LONG_WAIT: Duration = Duration::from_secs(2);
+const PING_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// Counts the commit in the meta row, and returns that row.
 const COUNT: &str = "UPDATE idempotency_key_meta SET commits = commits + 1, written_at = $1 RETURNING *; ";
@@ -261,6 +262,17 @@ impl Write {
     /// Whether an error or the handler has ended the transaction.
     pub(crate) fn has_rolled_back(&self) -> bool {
         self.connection.hooks.has_rolled_back.load(Ordering::Acquire)
+    }
+
+    /// Fails if the connection's thread has panicked. After that failure, every command fails at once.
+    ///
+    /// A command that is queued while the thread unwinds never gets a reply, so the ping is repeated.
+    pub(crate) async fn verify_thread(&mut self) -> sqlx::Result<()> {
+        loop {
+            if let Ok(reply) = timeout(PING_AGAIN_AFTER, self.ping()).await {
+                return reply;
+            }
+        }
     }
 
     /// Closes the connection after this transaction, so that the next one gets a new connection.

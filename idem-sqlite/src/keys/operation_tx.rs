@@ -22,6 +22,9 @@ use crate::{
 /// It has the write lock of the whole file, so keep it short and call no other system meanwhile. You may use
 /// savepoints. A `COMMIT` of your own fails and rolls back. A dropped transaction is rolled back too; the
 /// handler can then end the operation with a refusal, but not with a success.
+///
+/// Number your parameters from `$1`. For `$0`, sqlx panics on the connection's thread, and the transaction's
+/// next call may then hang with the write lock.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
     // This field is dropped before the operation, so that the rollback has started when the run goes on.

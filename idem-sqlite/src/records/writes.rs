@@ -91,10 +91,10 @@ impl Statement {
         let query = sqlx::query_with(self.sql.clone(), self.arguments.clone()).persistent(self.is_persistent);
         let results = write.execute_many(query).map_ok(|result| result.rows_affected());
         let rows: Vec<u64> = results.try_collect().await?;
-        // The results end without an error if the connection's thread dies. Only a text without any
-        // statement has no result otherwise, and such a text is not sharable.
-        if rows.is_empty() && self.is_sharable {
-            return Err(sqlx::Error::WorkerCrashed);
+        // The results end without an error if the connection's thread dies. A sharable text is one
+        // statement, so its result shows that it has run. Another text may have run only in part.
+        if rows.is_empty() || !self.is_sharable {
+            write.verify_thread().await?;
         }
         Ok(rows.iter().sum())
     }

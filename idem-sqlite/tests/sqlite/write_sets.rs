@@ -1,6 +1,7 @@
 //! Write sets share a commit, and each ends as if it had run alone. `tests/write_sets` has the tests that
 //! hold for Postgres too.
 
+mod dying_thread;
 mod kills;
 mod model;
 mod running;
@@ -138,8 +139,6 @@ async fn a_member_that_fails_in_any_way_commits_nothing_and_harms_no_neighbour()
         "INSERT INTO seats VALUES (8)",
         "INSERT INTO seats VALUES (9)",
         "INSERT INTO nowhere VALUES (1)",
-        // sqlx panics on the connection's thread.
-        "INSERT INTO seats VALUES ($0)",
         "BEGIN",
         "COMMIT",
         "ROLLBACK",
