@@ -23,8 +23,8 @@ use crate::{
 /// savepoints. A `COMMIT` of your own fails and rolls back. A dropped transaction is rolled back too; the
 /// handler can then end the operation with a refusal, but not with a success.
 ///
-/// Number your parameters from `$1`. For `$0`, sqlx panics on the connection's thread, and the transaction's
-/// next call may then hang with the write lock.
+/// sqlx can hang on a text with the parameter `$0` or with a NUL character, and the transaction then keeps
+/// the write lock. A bound value may contain NUL.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
     // This field is dropped before the operation, so that the rollback has started when the run goes on.

@@ -96,7 +96,7 @@ impl WriteSet {
     /// # Errors
     /// Those of [`SqliteStore::begin`] and [`OperationTx::complete`](crate::OperationTx::complete).
     /// `RolledBack` if a statement failed, or tried to begin or end a transaction; the log has its number and
-    /// SQLite's result code. `Invalid` if a value could not be encoded.
+    /// SQLite's result code. `Invalid` if a value could not be encoded, or a text has a NUL character.
     ///
     /// # Cancel safety
     /// A dropped call may still commit, and the engine then waits for it. Otherwise, as after a dropped write

@@ -66,6 +66,10 @@ impl Statement {
         let arguments = arguments.unwrap_or_default();
         let is_persistent = query.persistent();
         let sql = query.sql();
+        // SQLite stops reading at a NUL, and sqlx then tries the rest for ever.
+        if sql.as_str().contains('\0') {
+            return Err(refusal(StoreErrorKind::Invalid, number, "has a NUL character in its text"));
+        }
         let is_sharable = is_sharable(sql.as_str());
         Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row })
     }

@@ -7,9 +7,12 @@ mod model;
 mod running;
 mod waiting;
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU32, Ordering},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
 };
 
 use futures_util::future::join_all;
@@ -25,6 +28,7 @@ use idem_core::{
 use idem_sqlite::{Message, Settings, SqliteStore, WriteSet};
 use idem_test_helpers::Hooked;
 use sqlx::{AssertSqlSafe, sqlite::SqliteConnectOptions};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::{
@@ -156,6 +160,15 @@ async fn a_member_that_fails_in_any_way_commits_nothing_and_harms_no_neighbour()
         assert_whole(&rig, completed).await;
         assert_eq!(rig.count("seats").await, 1, "{sql}");
     }
+}
+
+#[tokio::test]
+async fn a_text_with_nul_is_refused() {
+    let rig = Rig::new().await;
+    let members = members(&rig.store, &[SOUND, "DELETE FROM orders\0", SOUND]).await;
+    let ends = timeout(Duration::from_mins(1), together(members)).await.expect("the store hangs");
+    assert_eq!(ends, [Ok(()), Err(ErrorKind::Invalid), Ok(())]);
+    assert_whole(&rig, 2).await;
 }
 
 #[tokio::test]
