@@ -7,7 +7,7 @@ pub use tokio_sync::{AcquireError, MutexGuard, OwnedMutexGuard, OwnedSemaphorePe
 
 use crate::point;
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Mutex<T>(Arc<tokio_sync::Mutex<T>>);
 
 impl<T> Mutex<T> {
