@@ -1,8 +1,8 @@
 //! A real relay on the store, and the calls that only a relay makes.
 
-use std::{iter::from_fn, time::Duration};
+use std::{iter::from_fn, pin::pin, time::Duration};
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, Either, select};
 use idem_core::{
     Effect, Fault, Job, Operation,
     outbox::{Cursor, MemoryPublisher, OutboxStore},
@@ -143,9 +143,15 @@ pub(super) async fn jobs_commit_wakes_the_relay(scene: &Scene) {
             scene.add(messages).await;
             true
         };
-        let waiting = timeout(patience, scene.outbox.wait_for_jobs(&mut cursor));
-        let (woken, is_committed) = tokio::join!(biased; waiting, commit);
-        if is_committed && woken.is_err() {
+        // The wait begins before the commit, and its time limit after it, since a commit may be slow.
+        let is_missed = match select(scene.outbox.wait_for_jobs(&mut cursor), pin!(commit)).await {
+            Either::Left(((), commit)) => {
+                commit.await;
+                false
+            }
+            Either::Right((is_committed, wait)) => is_committed && timeout(patience, wait).await.is_err(),
+        };
+        if is_missed {
             return scene.skip("wait_for_jobs");
         }
     }

@@ -1,6 +1,6 @@
 //! A service whose time passes, and whose background work runs, only when the test says so.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::Router;
 use chrono::{TimeDelta, Utc};
@@ -58,7 +58,7 @@ pub fn open_routes(app: &App) -> Router {
 pub async fn run_due_work(app: &App) {
     let (_, service) = wire(app.clone());
     let (_, worker, relay) = service.start_in_trial();
-    relay.unwrap().pass().await.unwrap();
+    relay.unwrap().within(Duration::from_secs(30)).pass().await.unwrap();
     worker.pass().await.unwrap();
 }
 

@@ -90,7 +90,7 @@ impl Billing {
         self.app.store.__elapse(time).await.expect("moved");
         let (_, service) = wire(self.app.clone());
         let (_, _, relay) = service.start_in_trial();
-        relay.expect("a relay").pass().await.expect("a pass");
+        relay.expect("a relay").within(Duration::from_secs(30)).pass().await.expect("a pass");
     }
 
     async fn lose_next_reply_after(&self, time: Duration) {

@@ -21,11 +21,13 @@ use crate::rig::{ORDER, Rig, answer, claim, complete, id, is_replayed, request};
 
 /// Only ends a test that hangs.
 const LIMIT: Duration = Duration::from_mins(1);
+/// It also limits the first claim, so a shorter one could fail on a busy machine.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[tokio::test]
 async fn without_an_effect_a_busy_file_is_a_rollback() {
     let rig = Rig::new().await;
-    let Member { running, writes, .. } = Member::new(&rig.another(Duration::from_secs(1)).await, SOUND).await;
+    let Member { running, writes, .. } = Member::new(&rig.another(LOCK_TIMEOUT).await, SOUND).await;
     let long = rig.store.pool().begin_with("BEGIN IMMEDIATE").await.unwrap();
     let refused = writes.complete(answer()).await;
     long.rollback().await.unwrap();
@@ -36,7 +38,7 @@ async fn without_an_effect_a_busy_file_is_a_rollback() {
 #[tokio::test]
 async fn an_effect_is_booked_after_a_lock_that_outlasts_its_caller() {
     let rig = Rig::new().await;
-    let store = rig.another(Duration::from_secs(1)).await;
+    let store = rig.another(LOCK_TIMEOUT).await;
     let engine = Engine::new(store.clone());
     let (hand_over, lock) = oneshot::channel();
     let work = async move |mut op: Operation| {
@@ -44,7 +46,7 @@ async fn an_effect_is_booked_after_a_lock_that_outlasts_its_caller() {
         drop(hand_over.send(store.pool().begin_with("BEGIN IMMEDIATE").await?));
         Ok::<_, BoxError>(store.write_set(op).execute(ORDER).complete(answer()).await?)
     };
-    let policy = Policy::default().settle_within(Duration::from_secs(2));
+    let policy = Policy::default().settle_within(2 * LOCK_TIMEOUT);
     let ran = engine.run(id("k"), request("k").fingerprints, &policy, work).await;
     assert!(!matches!(ran, Ok(Answer::Executed(_))));
     lock.await.unwrap().rollback().await.unwrap();

@@ -115,7 +115,8 @@ impl Shop {
         self.harness.elapse(Duration::from_secs(seconds.unsigned_abs())).await;
         let shift = sqlx::query("UPDATE subscriptions SET due_at = due_at - $1").bind(seconds);
         shift.execute(self.billing.store.pool()).await.unwrap();
-        Relay::without_publisher(self.billing.store.clone()).job(&self.deployed).pass().await.unwrap();
+        let relay = Relay::without_publisher(self.billing.store.clone()).job(&self.deployed);
+        relay.within(Duration::from_secs(30)).pass().await.unwrap();
     }
 
     /// Returns the number of rows in the result.
