@@ -80,3 +80,15 @@ async fn requests_and_journals_count_while_they_are_kept() {
     // A new operation needs room even if it replaces a record.
     is_full(&store, request(3), "max_bytes").await;
 }
+
+#[tokio::test]
+async fn a_clock_that_steps_back_keeps_records_for_longer() {
+    let clock = ManualClock::new();
+    let store = MemoryStore::with_clock(clock.clone()).max_records(1);
+    complete(&store, &take(&store, request(0)).await, 1).await;
+    clock.step_back(DAY * 2);
+    clock.advance(DAY * 2);
+    is_full(&store, request(1), "max_records=1").await;
+    clock.advance(DAY * 2);
+    take(&store, request(1)).await;
+}
