@@ -90,5 +90,5 @@ async fn a_clock_that_steps_back_keeps_records_for_longer() {
     clock.advance(DAY * 2);
     is_full(&store, request(1), "max_records=1").await;
     clock.advance(DAY * 2);
-    take(&store, request(1)).await;
+    complete(&store, &take(&store, request(1)).await, 1).await;
 }
