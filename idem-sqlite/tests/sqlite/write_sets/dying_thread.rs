@@ -26,14 +26,15 @@ impl Layer<Registry> for SlowUnwinding {
     }
 }
 
+#[expect(clippy::future_not_send, reason = "the span has to stay entered on this thread")]
 async fn fails_alone(sql: &str) {
     let rig = Rig::new().await;
     let members = members(&rig.store, &[SOUND, sql, SOUND]).await;
     let _subscriber = set_default(Registry::default().with(SlowUnwinding));
     // All tasks run on this thread, so the store's own task is in the span too.
     let _span = info_span!("caller").entered();
-    let ends = timeout(Duration::from_mins(2), together(members)).await.expect("the store hangs");
-    assert_eq!(ends, [Ok(()), Err(RolledBack), Ok(())]);
+    let ends = timeout(Duration::from_mins(2), together(members)).await;
+    assert_eq!(ends, Ok(vec![Ok(()), Err(RolledBack), Ok(())]));
     assert_whole(&rig, 2).await;
 }
 
