@@ -68,7 +68,8 @@ struct Queued {
 }
 
 /// What has become of a member of a group.
-#[expect(clippy::large_enum_variant, reason = "the large variant is the usual one")]
+#[expect(clippy::allow_attributes, reason = "the size depends on the features of idem-core")]
+#[allow(clippy::large_enum_variant, reason = "the large variant is the usual one")]
 pub(crate) enum Outcome {
     Done(CallResult),
     /// Nothing of this write set was committed, and it needs a transaction of its own.
