@@ -75,11 +75,14 @@ impl JobHarness for Host {
     }
 
     async fn damage_record(&self, id: &KeyId) -> bool {
-        let pool = self.postgres().pool();
+        // Behind a pooler, a statement has to be unnamed and in a transaction.
+        let mut tx = self.postgres().pool().begin().await.unwrap();
         let allow = "ALTER TABLE idempotency_key DROP CONSTRAINT IF EXISTS idempotency_key_version_check";
-        sqlx::query(allow).execute(pool).await.unwrap();
+        sqlx::raw_sql(allow).execute(&mut *tx).await.unwrap();
         let damage = sqlx::query("UPDATE idempotency_key SET version = -1 WHERE scope = $1 AND key = $2");
-        damage.bind(id.scope().as_str()).bind(id.key().as_str()).execute(pool).await.unwrap();
+        let damage = damage.bind(id.scope().as_str()).bind(id.key().as_str());
+        damage.persistent(false).execute(&mut *tx).await.unwrap();
+        tx.commit().await.unwrap();
         true
     }
 }
