@@ -19,5 +19,5 @@ mod sqlite {
     mod shop;
     mod tries;
 
-    use file::{FILL_OUTBOX, Place, Store, elapse, open};
+    use file::{Place, Store, elapse, fill_outbox, open};
 }

@@ -9,7 +9,7 @@ use idem::{
 };
 
 use super::{
-    FILL_OUTBOX,
+    fill_outbox,
     shop::{Shop, patient, until},
 };
 use crate::bank::Receiver;
@@ -23,7 +23,7 @@ async fn behind_a_dead_letter() -> (Shop, Relay, Receiver) {
     let relay = patient(Relay::new(shop.store.clone(), receiver.clone()).job(&shop.payout));
     shop.emit(Message::json("invalid", "").unwrap().ordered_by("held").unwrap()).await;
     assert_eq!(relay.pass().await.unwrap().dead, 1);
-    sqlx::query(FILL_OUTBOX).bind(BACKLOG).execute(shop.store.pool()).await.unwrap();
+    fill_outbox(&shop.store, BACKLOG).await;
     shop.elapse(Duration::from_hours(1)).await;
     (shop, relay.every(Duration::from_millis(10)), receiver)
 }

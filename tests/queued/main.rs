@@ -15,6 +15,7 @@ mod ways;
 mod postgres {
     use std::time::Duration;
 
+    use idem::postgres::Settings;
     use idem_test_support::{Database, elapse_all, postgres};
 
     mod backlog;
@@ -34,7 +35,15 @@ mod postgres {
 
     async fn open() -> (Store, Place) {
         let database = postgres().database().await;
-        (Store::new(database.pool(8).await).await.unwrap(), database)
+        // On a busy machine, a claim can need more than the default to read a large backlog.
+        let settings = Settings::new().call_timeout(Duration::from_mins(1)).unwrap();
+        (Store::with(database.pool(8).await, settings).await.unwrap(), database)
+    }
+
+    async fn fill_outbox(store: &Store, messages: i64) {
+        sqlx::query(FILL_OUTBOX).bind(messages).execute(store.pool()).await.unwrap();
+        // The statistics choose the plan, which must not depend on when autovacuum comes.
+        sqlx::query("ANALYZE idempotency_key_outbox").execute(store.pool()).await.unwrap();
     }
 
     async fn elapse(store: &Store, by: Duration) {

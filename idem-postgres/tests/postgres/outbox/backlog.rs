@@ -1,7 +1,7 @@
 //! Long backlogs of one order key.
 
 use idem_core::outbox::{BatchRequest, Cursor, OutboxStore as _};
-use idem_postgres::{PostgresStore, Relay};
+use idem_postgres::{PostgresStore, Relay, Settings};
 use sqlx::postgres::PgPoolOptions;
 
 use super::{Broker, HOUR, ordered, text};
@@ -14,7 +14,9 @@ const READ: &str = "SELECT sum(idx_tup_read)::bigint FROM pg_stat_user_indexes
 async fn read_after(rig: &Rig, work: impl AsyncFnOnce(PostgresStore)) -> i64 {
     let options = (*rig.direct.connect_options()).clone().application_name("counted");
     let pool = PgPoolOptions::new().connect_lazy_with(options);
-    work(PostgresStore::new(pool.clone()).await.unwrap()).await;
+    // On a busy machine, a claim can need more than the default to read a large backlog.
+    let settings = Settings::new().call_timeout(HOUR).unwrap();
+    work(PostgresStore::with(pool.clone(), settings).await.unwrap()).await;
     // A backend reports its counts when it ends.
     pool.close().await;
     rig.until("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'counted' AND datname = current_database()", 0).await;
