@@ -42,7 +42,7 @@ mod postgres {
 
     async fn fill_outbox(store: &Store, messages: i64) {
         sqlx::query(FILL_OUTBOX).bind(messages).execute(store.pool()).await.unwrap();
-        // The statistics choose the plan, which must not depend on when autovacuum comes.
+        // Without statistics, a claim looks up the first message of the order key again for each row.
         sqlx::query("ANALYZE idempotency_key_outbox").execute(store.pool()).await.unwrap();
     }
 

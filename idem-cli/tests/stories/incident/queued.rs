@@ -254,15 +254,7 @@ async fn dead_letters_are_retried_although_the_jobs_cannot_be_listed(incident: I
 }
 
 async fn a_sealed_job_needs_the_keyring_or_is_discarded(incident: Incident) {
-    let mut shop = Shop::of(&incident).await;
-    let keyring = Keyring::new(&[0x77; 32]).expect("a key");
-    shop.store = match shop.store {
-        Store::Sqlite(store) => Store::Sqlite(store.encrypted(keyring)),
-        Store::Postgres(store) => Store::Postgres(store.encrypted(keyring)),
-    };
-    let file = incident.folder.path().join("keyring");
-    fs::write(&file, "77".repeat(32)).expect("written");
-    let with_key = format!("--keyring={}", file.display());
+    let (shop, with_key) = Shop::encrypted(&incident).await;
     shop.queue("payout", "first", "secret").await;
     let ordered =
         shop.job("payout").message("second", "secret".to_owned()).and_then(|it| it.ordered_by("customer"));

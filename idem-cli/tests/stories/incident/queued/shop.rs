@@ -31,7 +31,10 @@ impl Shop {
         let store = if incident.url.starts_with("sqlite") {
             Store::Sqlite(SqliteStore::connect(&incident.url).await.expect("a store"))
         } else {
-            Store::Postgres(PostgresStore::connect(&incident.url).await.expect("a store"))
+            // On a busy machine, the console can need more than the default to search a large outbox.
+            let settings = idem::postgres::Settings::new().call_timeout(DAY / 24).expect("in its limits");
+            let pool = PostgresStore::pool_options().connect(&incident.url).await.expect("a pool");
+            Store::Postgres(PostgresStore::with(pool, settings).await.expect("a store"))
         };
         Self { store, is_mended: Arc::default(), done: Arc::default() }
     }
