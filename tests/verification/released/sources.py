@@ -14,8 +14,6 @@ Table = dict[str, Any]
 
 CHECKOUT: Path = Path(__file__).resolve().parents[3]
 SHIPPED: re.Pattern[str] = re.compile(r"src/.*|Cargo\.(toml|lock)|idem-[^/]+/(?!(tests|examples|benches)/).*")
-# A release's own copy of these generated files also names hidden items, which are not promised.
-PINNED_API: re.Pattern[str] = re.compile(r"tests/compat/releases/[^/]+/api\.rs")
 # The tables of a manifest that users do not compile.
 FOR_TESTS: list[str] = ["dev-dependencies", "test", "example", "bench"]
 
@@ -89,7 +87,6 @@ def write(tree: Path) -> None:
     # The shipped code includes guides, and the release may lack one.
     files: Files = {name: it for name, it in current.items() if name.startswith("docs/")}
     files |= {name: it for name, it in released.items() if not SHIPPED.fullmatch(name)}
-    files |= {name: current[name] for name in released if PINNED_API.fullmatch(name)}
     files |= shipped | manifests(released, shipped)
     for path in list(tree.rglob("*")):
         if path.is_file() and path.relative_to(tree).as_posix() not in files:
