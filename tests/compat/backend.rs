@@ -21,6 +21,8 @@ pub(crate) trait Backend: Search + OutboxStore + Clone + Statements {
         with: [Message; 2],
         answer: StoredResponse,
     ) -> Result<Completed, Error>;
+    /// Ends with a write set, which adds the key to the table `bookings`.
+    async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error>;
     /// Marks an event in the inbox, and adds the message if there is one. Returns whether the event was new.
     async fn consume(&self, event: &str, message: Option<Message>) -> bool;
     async fn texts(&self, query: &'static str) -> Vec<String>;
@@ -50,6 +52,17 @@ macro_rules! backend {
                     tx.emit(message).await?;
                 }
                 tx.complete(answer).await
+            }
+
+            async fn book(
+                &self,
+                op: Operation,
+                with: Message,
+                answer: StoredResponse,
+            ) -> Result<Completed, Error> {
+                let key = op.id().key().as_str().to_owned();
+                let insert = sqlx::query("INSERT INTO bookings VALUES ($1)").bind(key);
+                self.write_set(op).execute_one(insert).emit(with).complete(answer).await
             }
 
             async fn consume(&self, event: &str, message: Option<Message>) -> bool {

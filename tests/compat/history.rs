@@ -15,12 +15,12 @@ use tokio::sync::Notify;
 
 use crate::{
     backend::Backend,
-    client, delayed, queued,
+    client, delayed, long_delay, queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
 };
 
-const REQUESTS: [(&str, Trouble); 42] = [
+const REQUESTS: [(&str, Trouble); 45] = [
     ("order-completed", Trouble::None),
     ("order-failed", Trouble::Refusal("start")),
     ("order-claimed", Trouble::Crash("start")),
@@ -62,6 +62,9 @@ const REQUESTS: [(&str, Trouble); 42] = [
     ("charge-stopped-in-doubt", Trouble::Crash("mail")),
     ("nested-claimed", Trouble::Crash("start")),
     ("nested-in-charge", Trouble::Crash("charge")),
+    ("account-completed", Trouble::None),
+    ("account-claimed", Trouble::Crash("start")),
+    ("account-in-charge", Trouble::Crash("charge")),
     ("order-running", Trouble::Crash("charge")),
 ];
 
@@ -139,6 +142,8 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     delayed::write_held(shop, &mut seen).await;
     queued::write(shop, &mut seen).await;
     delayed::write(shop, &mut seen).await;
+    long_delay::write(shop, &mut seen).await;
+    store.texts("CREATE TABLE bookings (key text)").await;
     for (key, trouble) in REQUESTS {
         store.elapse(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);

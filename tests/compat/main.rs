@@ -20,6 +20,7 @@ mod file;
 mod history;
 #[path = "7dc7878/mod.rs"]
 mod legacy;
+mod long_delay;
 mod names;
 mod programs;
 mod queued;

@@ -11,7 +11,7 @@ use std::{
 };
 
 use axum::{
-    Router,
+    Extension, Router,
     body::{Body, to_bytes},
     extract::State,
     middleware::{Next, from_fn},
@@ -19,24 +19,31 @@ use axum::{
 };
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use idem::{
-    Effect, Engine, Fault, Idempotency, Job, JobError, KeyId, Operation, PostgresStore, Problem, Reply,
-    Scope, StoredResponse,
+    BoxError, Effect, Engine, Fault, Idempotency, Job, JobError, KeyId, Operation, PostgresStore, Problem,
+    Reply, Scope, StoredResponse,
     engine::{EffectName, ProviderKey},
     postgres::Message,
     trace::{Propagator, TraceContext, set_propagator},
     worker::Worker,
 };
 use idem_test_support::Database;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 use tracing::Span;
 
-use crate::backend::Backend;
+use crate::{backend::Backend, long_delay::BALANCE};
 
 /// The body of each request, and the input of each job.
 pub(crate) const INPUT: &str = r#"{"item": "Bücher", "cents": 1250}"#;
 
 const QUEUED_JOB: &str = "weekly payout";
+
+/// The result of each job: the ids of its charge and its mail, and the length of its input.
+pub(crate) type Booked = (String, String, usize);
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Account(u64);
 
 thread_local! {
     /// A process has one propagator, but only some requests are in a trace. Each test has one thread.
@@ -79,7 +86,13 @@ pub(crate) fn id(key: &str) -> KeyId {
 
 /// The job whose key this is. The other keys belong to routes.
 fn job_name(key: &str) -> Option<&'static str> {
-    if key.contains("queued") { Some(QUEUED_JOB) } else { key.starts_with("job").then_some("renewal") }
+    if key.contains("queued") {
+        Some(QUEUED_JOB)
+    } else if key.starts_with("balance") {
+        Some("balance")
+    } else {
+        key.starts_with("job").then_some("renewal")
+    }
 }
 
 impl Shop<PostgresStore> {
@@ -137,6 +150,7 @@ impl<S: Backend> Shop<S> {
         let request = Request::post(format!("/{}?b=2&a=1", key.split('-').next().unwrap()))
             .header("idempotency-key", key)
             .header("account", "one")
+            .extension(Account(42))
             .header("content-type", "application/json");
         IS_TRACED.set(key.starts_with("payout"));
         let router = Self { trouble, ..self.of_key(key) }.router();
@@ -168,20 +182,17 @@ impl<S: Backend> Shop<S> {
         }
     }
 
-    pub(crate) fn queued_job(&self) -> Job<String, (String, String, usize)> {
+    pub(crate) fn queued_job(&self) -> Job<String, Booked> {
         self.job(QUEUED_JOB)
     }
 
-    fn job(&self, name: &str) -> Job<String, (String, String, usize)> {
+    pub(crate) fn job(&self, name: &str) -> Job<String, Booked> {
+        let engine = Engine::new(self.store.clone());
         let shop = self.clone();
-        Job::new(&Engine::new(self.store.clone()), name, async move |mut op: Operation, input: String| {
-            op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop))
-                .await?;
-            let a_day = Effect::keyed(Duration::from_hours(24));
-            let charge = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
-            let mail = op.effect("mail", Effect::at_most_once(), |key| shop.call("mail", key)).await?;
-            Ok((charge, mail, input.len()))
-        })
+        match name {
+            "balance" => BALANCE.job(&engine, shop, renew),
+            _ => Job::new(&engine, name, move |op, input| renew(op, shop, input)),
+        }
     }
 
     /// The calls to the provider since the last time, with their provider keys.
@@ -202,6 +213,7 @@ impl<S: Backend> Shop<S> {
         let finisher = || self.idem().finisher::<Body, _>(self.router());
         let named = Worker::new(&self.store).finish("order", finisher()).finish("payout", finisher());
         let named = named.finish("missed", finisher());
+        let named = named.route("POST /account", &self.for_account().resumable(book::<S>), self.clone());
         let named = named.job(&self.job("renewal")).job(&self.queued_job());
         named.finish_all(self.recommended().finisher_of(&self.router()))
     }
@@ -217,6 +229,7 @@ impl<S: Backend> Shop<S> {
             .route("POST /nested", &charge, shop())
             .route("POST /sealed", &self.recommended().resumable(payout::<S>), shop())
             .route("POST /void", &self.recommended().resumable(void::<S>), shop())
+            .route("POST /account", &self.for_account().resumable(book::<S>), shop())
             .job(&self.job("renewal"))
             .job(&self.queued_job())
     }
@@ -241,6 +254,10 @@ impl<S: Backend> Shop<S> {
         Idempotency::recommended(engine, |_| Scope::new(42).ok()).wait(Duration::ZERO)
     }
 
+    fn for_account(&self) -> Idempotency {
+        Idempotency::for_account::<Account>(Engine::new(self.store.clone())).wait(Duration::ZERO)
+    }
+
     fn router(&self) -> Router {
         Router::new()
             .route("/order", post(self.idem().completable("order").resumable(order::<S>)))
@@ -250,6 +267,7 @@ impl<S: Backend> Shop<S> {
             .route("/charge", post(self.recommended().resumable(order::<S>)))
             .route("/sealed", post(self.recommended().resumable(payout::<S>)))
             .route("/void", post(self.recommended().resumable(void::<S>)))
+            .route("/account", post(self.for_account().resumable(book::<S>)))
             .nest("/nested", Router::new().route("/", post(self.recommended().resumable(order::<S>))))
             .route("/keys", get(self.idem().status()).delete(self.idem().cancel()))
             .with_state(self.clone())
@@ -318,6 +336,29 @@ async fn void<S: Backend>(mut op: Operation, State(shop): State<Shop<S>>) -> Res
     drop(op.effect("charge", Effect::keyed(Duration::from_hours(24)), times_out).await);
     let voided: String = op.void("charge", |key| shop.call("void", key)).await?;
     Ok(op.complete(StoredResponse::json(402, &voided)?).await?.into())
+}
+
+/// Ends with a write set. The worker has to rebuild the account from the scope.
+async fn book<S: Backend>(
+    mut op: Operation,
+    State(shop): State<Shop<S>>,
+    Extension(Account(account)): Extension<Account>,
+) -> Result<Reply, Problem> {
+    shop.reach("start").await.map_err(|_| io::Error::other("out of order"))?;
+    let key = op.id().key().as_str().to_owned();
+    let a_day = Effect::keyed(Duration::from_hours(24));
+    let charge: String = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
+    let message = Message::json("booked", &charge)?.ordered_by(&key)?;
+    let answer = StoredResponse::json(201, &(account, charge))?;
+    Ok(shop.store.book(op, message, answer).await?.into())
+}
+
+async fn renew<S: Backend>(mut op: Operation, shop: Shop<S>, input: String) -> Result<Booked, BoxError> {
+    op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop)).await?;
+    let a_day = Effect::keyed(Duration::from_hours(24));
+    let charge = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;
+    let mail = op.effect("mail", Effect::at_most_once(), |key| shop.call("mail", key)).await?;
+    Ok((charge, mail, input.len()))
 }
 
 async fn refund<S: Backend>(State(shop): State<Shop<S>>) -> (StatusCode, &'static [u8]) {

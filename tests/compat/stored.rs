@@ -15,6 +15,7 @@ use sqlx::AssertSqlSafe;
 use crate::{
     backend::Backend,
     delayed::delayed,
+    long_delay::long_delay,
     queued::queued,
     release::{Release, Snapshot},
     shop::{Shop, Trouble, id},
@@ -116,6 +117,13 @@ async fn delayed_jobs_wait_for_their_time_and_held_ones_for_the_worker() {
     compare!(delayed, releases);
 }
 
+#[tokio::test]
+async fn a_job_with_a_long_delay_keeps_its_keys_until_its_time() {
+    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "balance-")).collect();
+    assert!(!releases.is_empty());
+    compare!(long_delay, releases);
+}
+
 fn has_written(release: &Release, key: &str) -> bool {
     fs::read_to_string(release.folder.join("written.txt")).unwrap().contains(key)
 }
@@ -128,6 +136,10 @@ async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {
         seen.add(format!("{key} retry 2"), shop.ask(&key, Trouble::None).await);
         seen.add(format!("{key} other body"), shop.send(&key, "{}", Trouble::None).await);
         seen.add(format!("{key} calls"), shop.calls());
+        if key.starts_with("account") {
+            let booked = shop.store.texts("SELECT key FROM bookings").await;
+            seen.add(format!("{key} bookings"), booked.iter().filter(|it| **it == key).count());
+        }
     }
     publish(shop, &mut seen).await;
     seen
