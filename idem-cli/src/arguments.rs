@@ -251,7 +251,7 @@ pub(crate) struct Jobs {
     #[arg(long, value_parser = job_state())]
     pub(crate) state: Option<JobState>,
     /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each. A job's
-    /// whole name in the list matches too
+    /// whole name in the list matches too, and so does its whole error with the advice before the cause
     #[arg(long)]
     pub(crate) error: Option<String>,
     /// Only jobs whose own time is before this one, whenever their next try is; without a delay, that is when

@@ -34,11 +34,14 @@ impl<'a> Cause<'a> {
     }
 
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
-    /// chance, and the advice would match every job, so neither counts.
+    /// chance, and the advice would match every job, so neither counts by itself.
     fn matches(&self, text: &str) -> bool {
         // A timeline prints the stored error with its name.
         let has_whole_name = self.name.is_some_and(|name| text.starts_with(name));
+        // The job's caller sees this text. A part of it that ends early in the cause would select many jobs.
+        let whole_error = self.name.and(self.stored.split_once(": ")).map(|(_, error)| error);
         self.text.contains(text)
+            || whole_error == Some(text)
             || self.grouped().contains(text)
             || (has_whole_name && self.stored.starts_with(text))
     }

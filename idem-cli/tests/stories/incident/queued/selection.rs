@@ -5,6 +5,7 @@ use super::*;
 on_both! {
     an_error_matches_the_cause_or_a_whole_name_and_no_hidden_text
     a_preview_counts_the_jobs_by_name_and_cause_with_their_times
+    an_error_matches_the_advice_only_with_the_whole_cause
     causes_that_encryption_hides_are_counted
     due_before_selects_by_the_time_of_a_job_and_not_by_its_next_try
 }
@@ -32,6 +33,26 @@ async fn an_error_matches_the_cause_or_a_whole_name_and_no_hidden_text(incident:
         .tells(&["jobs", "cancel", "--name=payout", "--state=dead", "--error=402", "--yes"], 0, &[])
         .await;
     assert_eq!(incident.jobs(&[], "name").await, [name]);
+}
+
+async fn an_error_matches_the_advice_only_with_the_whole_cause(incident: Incident) {
+    let shop = Shop::of(&incident).await;
+    for (key, cause) in [("a", "status 402"), ("b", "status 402"), ("c", "status 4021")] {
+        shop.queue("payout", key, cause).await;
+    }
+    shop.pass(&["payout"], 1).await;
+
+    let whole = shop.job("payout").run("a", "status 402".to_owned()).await.expect_err("it fails").to_string();
+    let advice = whole.strip_suffix("status 402").expect("the cause comes last");
+    let grouped = format!("{advice}status #");
+    for (error, count) in
+        [(&*whole, 2), (advice, 0), (&whole[..=advice.len()], 0), (&whole[1..], 0), (&grouped, 0)]
+    {
+        assert_eq!(incident.jobs(&["--error", error], "id").await.len(), count, "{error}");
+        let matching = format!(": {count} dead letter");
+        incident.tells(&["outbox", "discard", "--error", error, "--dry-run"], 0, &[&matching]).await;
+    }
+    incident.tells(&["jobs", "retry", "--name=payout", "--error", &whole, "--yes"], 0, &["2 jobs"]).await;
 }
 
 async fn a_preview_counts_the_jobs_by_name_and_cause_with_their_times(incident: Incident) {
