@@ -13,6 +13,9 @@ from pathlib import Path
 from client import hang_up, request
 from system import PATIENCE, Process, end, now, spawn
 
+# What a server logs when it stops waiting for a write or a claim, and tells its client `outcome-unknown`.
+WAITS: list[bytes] = [b"the run waits for the store", b"could not be confirmed in time"]
+
 
 class Server:
     def __init__(self, log: Path, command: list[object], published: Callable[[str, str], None]) -> None:
@@ -57,6 +60,16 @@ class Server:
         if answer.status != 200:
             raise RuntimeError(f"{sql}: {answer}")
         return json.loads(answer.text)
+
+    def log_size(self) -> int:
+        return self.log.stat().st_size
+
+    def has_waited_for_store(self, since: int) -> bool:
+        """Whether the log has such a wait after its first `since` bytes."""
+        with self.log.open("rb") as log:
+            log.seek(since)
+            said: bytes = log.read()
+        return any(wait in said for wait in WAITS)
 
     def files(self) -> list[str]:
         assert self.process

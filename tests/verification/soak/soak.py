@@ -347,7 +347,7 @@ class Soak:
             raise RuntimeError(f"{item} was erased, and its retry gave {answer}")
 
     async def ask(self, path: str, body: object, headers: str, turn: int) -> Answer:
-        """Repeats a request until it succeeds. Only a server that was stopped meanwhile may fail it."""
+        """Repeats a request until it succeeds. Only a stop of its server, or a slow store, may fail it."""
         limit = now() + PATIENCE
         while now() < limit:
             turn += 1
@@ -355,6 +355,7 @@ class Soak:
             if server.up_since > sent:
                 await asyncio.sleep(0.01)
                 continue
+            logged: int = server.log_size()
             answer = await request(server.port, f"POST {path}", body, headers)
             if answer.status == 201:
                 return answer
@@ -364,6 +365,8 @@ class Soak:
             elif answer.text == "outcome-unknown" and str(body) in self.interrupted:
                 # One duplicate takes over from the stopped server, and the others are told to retry.
                 self.counts["failures during a fault"] += 1
+            elif answer.text == "outcome-unknown" and server.has_waited_for_store(logged):
+                self.counts["unknown after a wait for the store"] += 1
             elif answer.text not in ("in-progress", "in-doubt"):
                 raise RuntimeError(f"{path} {body}: {server.log.stem} had no fault, and gave {answer}")
             await asyncio.sleep(0.2)
