@@ -71,6 +71,10 @@ impl SqliteHarness {
     pub fn url(&self) -> &str {
         &self.url
     }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.keyring.is_some()
+    }
 }
 
 #[expect(clippy::expect_used, reason = "a harness fails its test by panicking")]

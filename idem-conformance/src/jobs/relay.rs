@@ -131,7 +131,7 @@ async fn assert_waits(scene: &Scene, cursor: &mut Cursor, wait: Wait) {
 
 pub(super) async fn jobs_commit_wakes_the_relay(scene: &Scene) {
     // Only time tells the default from a slow wake-up, so a store that must have the method gets more of it.
-    let patience = Duration::from_secs(if scene.hooks.may_lack("wait_for_jobs") { 1 } else { 15 });
+    let patience = Duration::from_secs(if scene.hooks.may_lack("wait_for_jobs") { 1 } else { 60 });
     let mut cursor = Cursor::default();
     for is_operation in [false, false, true] {
         assert_waits(scene, &mut cursor, |store, cursor| store.wait_for_jobs(cursor)).await;

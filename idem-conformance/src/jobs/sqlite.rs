@@ -8,6 +8,14 @@ use idem_sqlite::{Message, MessageId, SqliteStore};
 use super::JobHarness;
 use crate::{SqliteHarness, outbox::OutboxHarness};
 
+/// Adds the newest message again under each id of a list.
+const COPY: &str = "
+INSERT INTO idempotency_key_outbox (id, topic, order_key, content_type, headers, payload, created_at, due_at)
+SELECT value, topic, order_key, content_type, headers, payload, created_at, due_at
+FROM json_each($1), (SELECT * FROM idempotency_key_outbox ORDER BY seq DESC LIMIT 1)";
+/// Fewer messages take the store's own way.
+const MANY: usize = 500;
+
 #[async_trait]
 impl OutboxHarness for SqliteHarness {
     type Store = SqliteStore;
@@ -16,9 +24,19 @@ impl OutboxHarness for SqliteHarness {
         self.sqlite()
     }
 
-    async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
+    async fn add(&self, mut messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
+        // Each statement goes to another thread and back, which is slow if no core is free. A sealed message
+        // is bound to its id, and so cannot be copied.
+        let is_backlog = messages.len() > MANY && messages.iter().all(|it| Some(it) == messages.first());
+        let copies = if is_backlog && !self.is_encrypted() { messages.split_off(1) } else { Vec::new() };
         let mut tx = self.sqlite().pool().begin().await.expect("a transaction");
-        let ids = self.sqlite().outbox().add_all(&mut tx, messages).await.expect("a write");
+        let mut ids = self.sqlite().outbox().add_all(&mut tx, messages).await.expect("a write");
+        if !copies.is_empty() {
+            let new: Vec<_> = copies.iter().map(|it| it.random_id().expect("an id")).collect();
+            let list: serde_json::Value = new.iter().map(ToString::to_string).collect();
+            sqlx::query(COPY).bind(list.to_string()).execute(&mut *tx).await.expect("a write");
+            ids.extend(new);
+        }
         if commits {
             self.sqlite().commit(tx).await.expect("a commit");
         }

@@ -66,19 +66,6 @@ impl Faulty {
         Self { store: FaultyStore::new(sqlite.outbox_store(), defect), sqlite, may_skip }
     }
 
-    /// Adds a message and its copies. One statement saves seconds for a large backlog.
-    async fn add_copies(&self, message: Message, copies: usize) -> Vec<MessageId> {
-        const COPY: &str = "
-INSERT INTO idempotency_key_outbox (id, topic, order_key, content_type, headers, payload, created_at, due_at)
-SELECT value, topic, order_key, content_type, headers, payload, created_at, due_at
-FROM json_each($1), (SELECT * FROM idempotency_key_outbox ORDER BY seq DESC LIMIT 1)";
-        let ids: Vec<_> = (0..copies).map(|_| message.random_id().unwrap()).collect();
-        let list: serde_json::Value = ids.iter().map(ToString::to_string).collect();
-        let first = self.sqlite.add(vec![message], true).await;
-        sqlx::query(COPY).bind(list.to_string()).execute(self.store.inner.pool()).await.unwrap();
-        [first, ids].concat()
-    }
-
     fn has_hooks(&self) -> bool {
         !matches!(self.store.defect, Defect::Minimal)
     }
@@ -137,13 +124,6 @@ impl OutboxHarness for Faulty {
     }
 
     async fn add(&self, messages: Vec<Message>, commits: bool) -> Vec<MessageId> {
-        if let [first, rest @ ..] = &messages[..]
-            && commits
-            && rest.len() > 500
-            && rest.iter().all(|it| it == first)
-        {
-            return self.add_copies(first.clone(), rest.len()).await;
-        }
         self.sqlite.add(messages, commits || self.ignores_rollback()).await
     }
 }
