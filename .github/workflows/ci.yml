@@ -26,6 +26,7 @@ jobs:
           - { step: benches, toolchain: stable }
           - { step: verification, toolchain: stable }
           - { step: dependencies, toolchain: stable }
+          - { step: advisories, toolchain: stable }
           # The oldest supported compiler: `rust-version` of Cargo.toml.
           - { step: features, toolchain: "1.94" }
     name: ${{ matrix.step }}
@@ -38,7 +39,7 @@ jobs:
         with:
           # By default, all entries of the matrix share one cache.
           key: ${{ matrix.step }}
-      - if: matrix.step == 'dependencies'
+      - if: matrix.step == 'dependencies' || matrix.step == 'advisories'
         uses: taiki-e/install-action@v2
         with: { tool: cargo-deny }
       - run: .ci/run ${{ matrix.step }}
