@@ -4,11 +4,15 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use axum::{Router, body::Body, routing::post};
 use idem::{
-    BoxError, Effect, Engine, Idempotency, Operation, PostgresStore, Problem, Reply, Scope, StoredResponse,
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, Scope,
+    StoredResponse,
     postgres::{Settings, driver::TokioPostgres},
 };
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
+
+/// Only a jump of the clock reaches it.
+const CALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 async fn status(app: Router, path: &str, key: &str) -> u16 {
     let request = http::Request::post(path).header("idempotency-key", key).body(Body::empty());
@@ -17,12 +21,13 @@ async fn status(app: Router, path: &str, key: &str) -> u16 {
 
 async fn serves_the_other_route(has_patterns: bool) {
     let database = idem_test_support::postgres().database().await;
-    let settings = Settings::new().call_timeout(Duration::from_secs(2)).unwrap();
+    let settings = Settings::new().call_timeout(CALL_TIMEOUT).unwrap();
     let store = PostgresStore::with(database.pool(12).await, settings).await.unwrap();
     store.migrate().await.unwrap();
     let (shop, waits) = (store.clone(), Arc::new(Notify::new()));
-    let (idem, told) =
-        (Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()), Arc::clone(&waits));
+    let told = Arc::clone(&waits);
+    let policy = Policy::default().settle_within(CALL_TIMEOUT * 5);
+    let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()).policy(policy);
     let slow = async move |mut op: Operation| -> Result<Reply, Problem> {
         op.effect("charge", Effect::keyed(Duration::from_hours(6)), async |_| Ok(1)).await?;
         let never = async {
@@ -45,8 +50,15 @@ async fn serves_the_other_route(has_patterns: bool) {
     };
     tokio::spawn(status(app.clone(), "/slow", "first"));
     waits.notified().await;
-    let statuses = tokio::join!(status(app.clone(), "/slow", "second"), status(app, "/other", "third"));
-    assert_eq!(statuses, (503, 201));
+    let second = tokio::spawn(status(app.clone(), "/slow", "second"));
+    assert_eq!(status(app, "/other", "third").await, 201);
+    // A claim is held back for one and a half call timeouts.
+    tokio::time::pause();
+    tokio::time::advance(CALL_TIMEOUT * 2).await;
+    tokio::time::resume();
+    assert_eq!(second.await.unwrap(), 503);
+    let keys = sqlx::query_scalar::<_, String>("SELECT key FROM idempotency_key ORDER BY key");
+    assert_eq!(keys.fetch_all(&database.pool(1).await).await.unwrap(), ["first", "third"]);
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ use idem::{
     trace::{Propagator, TraceContext, set_propagator},
     worker::Worker,
 };
-use idem_test_support::Database;
+use idem_test_support::{Database, patient};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
@@ -97,7 +97,7 @@ fn job_name(key: &str) -> Option<&'static str> {
 
 impl Shop<PostgresStore> {
     pub(crate) async fn start(database: &Database) -> Self {
-        let store = PostgresStore::new(database.pool(4).await).await.unwrap();
+        let store = PostgresStore::with(database.pool(4).await, patient()).await.unwrap();
         store.migrate().await.unwrap();
         Self::of(store)
     }

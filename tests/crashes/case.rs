@@ -7,7 +7,7 @@ use idem::{
     engine::{Answer, EffectName, RunError},
     worker::{Finding, Worker},
 };
-use idem_test_support::{Database, Fault, Proxy, elapse, postgres};
+use idem_test_support::{Database, Fault, Proxy, elapse, patient, postgres};
 use sqlx::{AssertSqlSafe, PgPool};
 use tokio::process::{Child, Command};
 
@@ -92,7 +92,7 @@ impl Case {
     pub(crate) async fn new(kind: Kind, stop: Option<Stop>) -> Self {
         let database = postgres().database().await;
         let direct = database.pool(4).await;
-        let store = PostgresStore::new(direct.clone()).await.expect("a store");
+        let store = PostgresStore::with(direct.clone(), patient()).await.expect("a store");
         store.migrate().await.expect("an empty database takes the tables");
         let tables = "CREATE TABLE draft (id bigserial PRIMARY KEY);
             CREATE TABLE orders (draft bigint NOT NULL REFERENCES draft)";

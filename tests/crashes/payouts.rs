@@ -7,7 +7,7 @@ use idem::{
     engine::{Answer, EffectName},
     worker::{Finding, Worker},
 };
-use idem_test_support::{elapse, postgres};
+use idem_test_support::{elapse, patient, postgres};
 use sqlx::PgPool;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
@@ -25,7 +25,7 @@ async fn each_of_a_thousand_payees_is_paid_once_over_twenty_kills() {
 
 async fn kill_twenty_times(has_keys: bool) {
     let database = postgres().database().await;
-    let store = PostgresStore::new(database.pool(8).await).await.unwrap();
+    let store = PostgresStore::with(database.pool(8).await, patient()).await.unwrap();
     store.migrate().await.unwrap();
     let bank = store.pool().clone();
     sqlx::query("CREATE TABLE ledger (payee int, key text UNIQUE)").execute(&bank).await.unwrap();

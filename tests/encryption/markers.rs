@@ -9,7 +9,7 @@ use idem::{
     postgres::driver::TokioPostgres,
     redis_cache::{Hints, NegativeCache},
 };
-use idem_test_support::{Postgres, Redis};
+use idem_test_support::{Postgres, Redis, patient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -123,7 +123,7 @@ async fn no_marker_is_in_a_dump_or_the_log_of_postgres_or_in_redis() {
     let (markers, mut dump, mut wal) = (["plain-on-server", "sealed-on-server"], Vec::new(), Vec::new());
     for marker in markers {
         let database = server.database().await;
-        let store = PostgresStore::new(database.pool(8).await).await.unwrap();
+        let store = PostgresStore::with(database.pool(8).await, patient()).await.unwrap();
         store.migrate().await.unwrap();
         let store = if marker == markers[1] { store.encrypted(keyring(1)) } else { store };
         let mut shop = postgres::shop::Shop::new(store.clone(), marker);

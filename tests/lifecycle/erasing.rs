@@ -11,7 +11,7 @@ use idem::{
     },
     conformance::SqliteHarness,
 };
-use idem_test_support::{postgres, rounds};
+use idem_test_support::{patient, postgres, rounds};
 
 use crate::{id, postgres::shop as on_postgres, rows, sqlite::shop as on_sqlite};
 
@@ -103,7 +103,7 @@ async fn no_marker_is_left_in_the_files_of_sqlite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_marker_is_left_in_a_dump_of_postgres() {
     let database = postgres().database().await;
-    let store = PostgresStore::new(database.pool(8).await).await.unwrap();
+    let store = PostgresStore::with(database.pool(8).await, patient()).await.unwrap();
     store.migrate().await.unwrap();
     fill(async |id, number, marker| {
         drop(on_postgres::order(&store, id, on_postgres::kind(number), marker).await);

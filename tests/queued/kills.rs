@@ -12,7 +12,7 @@ use idem::{
     outbox::{Message, Outgoing, Publisher, Relay},
     worker::Worker,
 };
-use idem_test_support::{postgres, rounds};
+use idem_test_support::{patient, postgres, rounds};
 use sqlx::PgPool;
 use tokio::{
     process::{Child, Command},
@@ -35,7 +35,7 @@ async fn every_accepted_payout_is_paid_and_booked_once_and_no_job_is_published()
     let kills: i64 = rounds(10, 100);
     let database = postgres().database().await;
     let pool = database.pool(2).await;
-    PostgresStore::new(pool.clone()).await.unwrap().migrate().await.unwrap();
+    PostgresStore::with(pool.clone(), patient()).await.unwrap().migrate().await.unwrap();
     sqlx::raw_sql(TABLES).execute(&pool).await.unwrap();
     let count = async |select| sqlx::query_scalar::<_, i64>(select).fetch_one(&pool).await.unwrap();
     let until = async |select, least| {

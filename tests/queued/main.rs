@@ -15,8 +15,7 @@ mod ways;
 mod postgres {
     use std::time::Duration;
 
-    use idem::postgres::Settings;
-    use idem_test_support::{Database, elapse_all, postgres};
+    use idem_test_support::{Database, elapse_all, patient, postgres};
 
     mod backlog;
     mod delays;
@@ -35,9 +34,7 @@ mod postgres {
 
     async fn open() -> (Store, Place) {
         let database = postgres().database().await;
-        // On a busy machine, a claim can need more than the default to read a large backlog.
-        let settings = Settings::new().call_timeout(Duration::from_mins(1)).unwrap();
-        (Store::with(database.pool(8).await, settings).await.unwrap(), database)
+        (Store::with(database.pool(8).await, patient()).await.unwrap(), database)
     }
 
     async fn fill_outbox(store: &Store, messages: i64) {

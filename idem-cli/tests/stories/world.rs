@@ -25,7 +25,7 @@ impl World {
 
     pub(crate) async fn of(database: Database) -> Self {
         let pool = database.pool(4).await;
-        let store = PostgresStore::new(pool.clone()).await.expect("a store");
+        let store = PostgresStore::with(pool.clone(), idem_test_support::patient()).await.expect("a store");
         store.migrate().await.expect("migrated");
         Self { database, pool, store, folder: tempfile::tempdir().expect("a folder") }
     }

@@ -10,7 +10,7 @@ use idem_core::{
     store::{Claim, ClaimOutcome, ClaimRequest},
 };
 use idem_postgres::{Distribution, Message, PostgresStore, Settings};
-use idem_test_support::{Proxy, postgres};
+use idem_test_support::{Proxy, patient, postgres};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Executor as _, PgPool, Row as _,
     postgres::{PgConnectOptions, PgPoolOptions},
@@ -64,7 +64,7 @@ impl Rig {
         let options = cluster().unwrap_or_else(|| postgres().options());
         let options = options.options([("search_path", &schema)]).application_name(&schema);
         let proxy = Proxy::to(format!("{}:{}", options.get_host(), options.get_port())).await;
-        let settings = Settings::new().schema(&schema).unwrap().durable_without_fsync();
+        let settings = patient().schema(&schema).unwrap().durable_without_fsync();
         let store =
             PostgresStore::with(pool(proxy.reroute(options.clone())), settings.clone()).await.unwrap();
         Self { store, proxy, direct: pool(options), settings, schema, twist: Mutex::default(), owns_schema }

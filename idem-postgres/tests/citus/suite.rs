@@ -6,8 +6,9 @@ mod messages;
 mod plays;
 
 use std::{
+    cell::RefCell,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, OnceLock},
+    sync::Arc,
     time::Duration,
 };
 
@@ -22,45 +23,107 @@ use sqlx::PgPool;
 
 use crate::rig::{Rig, by};
 
-/// The cases take turns on one set of tables, since distributing takes longer than most of them.
-static SCHEMA: OnceLock<String> = OnceLock::new();
-
-#[test]
-fn every_promise_holds() {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let owner = runtime.block_on(Rig::new(by()));
-    SCHEMA.set(owner.schema.clone()).unwrap();
-    let store: Vec<_> = cases().iter().map(|case| (case.name, case.promise)).collect();
-    let failed = [
-        failures(transactions::CASES, transactions::run_case::<Rig>),
-        failures(outbox::CASES, outbox::run_case::<Rig>),
-        failures(jobs::CASES, jobs::run_case::<Rig>),
-        failures(inbox::CASES, inbox::run_case::<Rig>),
-        failures(search::CASES, search::run_case::<Rig>),
-        failures(listing::CASES, listing::run_case::<Rig>),
-        failures(lifecycle::CASES, lifecycle::run_case::<Rig>),
-        failures(lifecycle_messages::CASES, lifecycle_messages::run_case::<Rig>),
-        failures(&store, run_case::<Rig>),
-    ];
-    assert_eq!(failed.concat(), [""; 0]);
-    println!("{}\n{}", lockstep::run::<Rig>(rounds(5, 10), 40), linear::run::<Rig>(rounds(10, 20)));
+thread_local! {
+    /// The cases of one test take turns on one set of tables, since distributing takes longer than most of them.
+    static SCHEMA: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-#[expect(clippy::print_stdout, reason = "the counts are part of the report")]
-fn failures(cases: &[(&'static str, &str)], run: impl AsyncFn(&'static str)) -> Vec<&'static str> {
+#[test]
+fn every_promise_of_transactions_holds() {
+    all_hold(transactions::CASES, transactions::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_outbox_holds() {
+    all_hold(outbox::CASES, outbox::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_jobs_holds() {
+    all_hold(jobs::CASES, jobs::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_inbox_holds() {
+    all_hold(inbox::CASES, inbox::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_search_holds() {
+    all_hold(search::CASES, search::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_listing_holds() {
+    all_hold(listing::CASES, listing::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_lifecycle_holds() {
+    all_hold(lifecycle::CASES, lifecycle::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_the_lifecycle_of_messages_holds() {
+    all_hold(lifecycle_messages::CASES, lifecycle_messages::run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_keys_holds_in_part_1() {
+    all_hold(&part_of_keys(0), run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_keys_holds_in_part_2() {
+    all_hold(&part_of_keys(1), run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_keys_holds_in_part_3() {
+    all_hold(&part_of_keys(2), run_case::<Rig>);
+}
+
+#[test]
+fn every_promise_of_keys_holds_in_part_4() {
+    all_hold(&part_of_keys(3), run_case::<Rig>);
+}
+
+#[test]
+fn the_store_goes_in_step_with_the_state_functions() {
+    println!("{}", in_own_schema(|| lockstep::run::<Rig>(rounds(5, 10), 40)));
+}
+
+#[test]
+fn every_history_is_explained_by_an_order_of_its_calls() {
+    println!("{}", in_own_schema(|| linear::run::<Rig>(rounds(10, 20))));
+}
+
+/// This suite takes longer than all others together, so four tests share it.
+fn part_of_keys(first: usize) -> Vec<(&'static str, &'static str)> {
+    cases().iter().skip(first).step_by(4).map(|case| (case.name, case.promise)).collect()
+}
+
+fn in_own_schema<T>(test: impl FnOnce() -> T) -> T {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let owner = runtime.block_on(Rig::new(by()));
+    SCHEMA.set(owner.schema.clone());
+    test()
+}
+
+#[expect(clippy::print_stdout, reason = "the names are part of the report")]
+fn all_hold(cases: &[(&'static str, &str)], run: impl AsyncFn(&'static str)) {
     let fails = |name: &&'static str| {
         catch_unwind(AssertUnwindSafe(|| idem_conformance::__run_alone(run(name)))).is_err()
     };
-    let failed: Vec<_> =
-        cases.iter().map(|(name, _)| *name).inspect(|name| println!("{name}")).filter(fails).collect();
-    println!("{} of {} promises hold", cases.len() - failed.len(), cases.len());
-    failed
+    let names = cases.iter().map(|(name, _)| *name).inspect(|name| println!("{name}"));
+    let failed: Vec<_> = in_own_schema(|| names.filter(fails).collect());
+    assert_eq!(failed, [""; 0]);
 }
 
 #[async_trait]
 impl Harness for Rig {
     async fn start() -> Self {
-        let rig = Self::sharing(SCHEMA.get().unwrap()).await.emptied().await;
+        let rig = Self::sharing(&SCHEMA.with_borrow(Clone::clone)).await.emptied().await;
         rig.store.always_group();
         rig
     }

@@ -71,8 +71,10 @@ async fn dropped_after<T: Send>(polls: usize, call: impl Future<Output = T> + Se
 #[tokio::test]
 async fn every_call_may_be_dropped_at_any_moment_and_sent_again() {
     let rig = Rig::new().await;
-    let named = PostgresStore::new(rig.database.pool(2).await).await.expect("a store");
-    let unnamed = PostgresStore::new(rig.database.pool(2).await).await.expect("a store");
+    let named =
+        PostgresStore::with(rig.database.pool(2).await, crate::rig::patient()).await.expect("a store");
+    let unnamed =
+        PostgresStore::with(rig.database.pool(2).await, crate::rig::patient()).await.expect("a store");
     unnamed.without_names();
     let mut dropped = 0;
     for (name, store) in [("named", named), ("unnamed", unnamed)] {
@@ -102,7 +104,8 @@ async fn one_connection_is_enough_for_all_callers() {
     const KEYS: usize = 20;
     let rig = Rig::new().await;
     let pool = rig.database.pool(1).await;
-    let engine = Engine::new(PostgresStore::new(pool.clone()).await.expect("a store"));
+    let engine =
+        Engine::new(PostgresStore::with(pool.clone(), crate::rig::patient()).await.expect("a store"));
     let callers = (0..KEYS * 3).map(|caller| {
         let (engine, pool) = (engine.clone(), pool.clone());
         let at_most_once = caller % 2 == 1;

@@ -18,7 +18,7 @@ use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::Postgres;
 use tokio::sync::Barrier;
 
-use crate::rig::{RETENTION, Rig, answer, asks, claimed, id, kind, point, pool_to};
+use crate::rig::{RETENTION, Rig, answer, asks, claimed, id, kind, patient, point, pool_to};
 
 const AT_COMMIT: &str =
     "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event = 'SyncRep'";
@@ -41,7 +41,7 @@ async fn an_end_at_the_commit_is_unknown_and_settled_by_sending_it_again() {
         .setting("synchronous_commit", "local")
         .start()
         .await;
-    let rig = Rig::on(&server, 2, Settings::new()).await;
+    let rig = Rig::on(&server, 2, patient()).await;
     // Only the commits of this store wait.
     let patient = Settings::new().call_timeout(Duration::from_mins(1)).unwrap();
     let waiting = PostgresStore::with(
@@ -107,7 +107,7 @@ async fn claim_until_gone(
 async fn every_acknowledged_claim_outlives_a_killed_server() {
     const LANES: usize = 4;
     let server = Postgres::builder().setting("fsync", "on").start().await;
-    let rig = Rig::on(&server, 8, Settings::new()).await;
+    let rig = Rig::on(&server, 8, patient()).await;
     rig.store.check().await.expect("a server that `check` accepts");
     let (barrier, back) = (Arc::new(Barrier::new(LANES + 1)), Arc::new(AtomicBool::new(false)));
     let claims = |lane| claim_until_gone(rig.store.clone(), lane, Arc::clone(&barrier), Arc::clone(&back));

@@ -7,7 +7,7 @@ use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::Postgres;
 use sqlx::postgres::PgConnectOptions;
 
-use crate::rig::{LEASE, RETENTION, Rig, answer, asks, id, kind, pool_to};
+use crate::rig::{LEASE, RETENTION, Rig, answer, asks, id, kind, patient, pool_to};
 
 #[tokio::test]
 async fn a_token_that_cannot_be_raised_is_an_error_and_no_wrap() {
@@ -54,7 +54,7 @@ async fn refusal(options: PgConnectOptions) -> String {
 async fn check_warns_if_the_default_isolation_is_higher_than_that_of_a_step() {
     let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "on").start().await;
     for (level, is_higher) in [("read committed", false), ("repeatable read", true), ("serializable", true)] {
-        let rig = Rig::on(&server, 2, Settings::new()).await;
+        let rig = Rig::on(&server, 2, patient()).await;
         rig.sql(format!(
             "ALTER DATABASE {} SET default_transaction_isolation TO '{level}'",
             rig.database.name()
@@ -85,7 +85,7 @@ async fn check_does_not_wait_for_the_only_connection_of_the_application() {
 #[tokio::test]
 async fn a_server_whose_commits_are_not_durable_is_refused() {
     let server = Postgres::builder().setting("fsync", "on").setting("full_page_writes", "off").start().await;
-    let rig = Rig::on(&server, 2, Settings::new()).await;
+    let rig = Rig::on(&server, 2, patient()).await;
     let checked = rig.store.check().await.expect("it may be used");
     assert_eq!(checked.warnings, [idem_postgres::Warning::FullPageWritesOff]);
     let version: i32 = sqlx::query_scalar("SELECT current_setting('server_version_num')::int")
@@ -107,7 +107,7 @@ async fn a_server_whose_commits_are_not_durable_is_refused() {
     assert_eq!(migrated.kind(), StoreErrorKind::Invalid);
 
     let careless = Postgres::builder().setting("fsync", "off").start().await;
-    let careless = Rig::on(&careless, 2, Settings::new()).await;
+    let careless = Rig::on(&careless, 2, patient()).await;
     assert!(refusal(careless.database.options()).await.contains("fsync is off"));
     let vouched = Settings::new().durable_without_fsync();
     let vouched = PostgresStore::with(careless.direct.clone(), vouched).await.unwrap();
@@ -117,7 +117,7 @@ async fn a_server_whose_commits_are_not_durable_is_refused() {
 #[tokio::test]
 async fn a_standby_decides_nothing() {
     let server = Postgres::builder().setting("fsync", "on").start().await;
-    let rig = Rig::on(&server, 2, Settings::new()).await;
+    let rig = Rig::on(&server, 2, patient()).await;
     let claim = rig.take(&id("k")).await;
     // A server that finds this file at its start waits for a primary, and answers reads meanwhile.
     rig.sql(

@@ -13,14 +13,14 @@ use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::postgres;
 use sqlx::PgTransaction;
 
-use crate::rig::{RETENTION, Rig};
+use crate::rig::{RETENTION, Rig, patient};
 
 pub(crate) const LEDGER: &str = "ledger";
 
 /// A consumer whose effect happens again if its inbox does not prevent it.
 impl Rig {
     pub(crate) async fn ledger() -> Self {
-        Self::ledger_with(Settings::new().inbox_retention(RETENTION).unwrap()).await
+        Self::ledger_with(patient().inbox_retention(RETENTION).unwrap()).await
     }
 
     async fn ledger_with(settings: Settings) -> Self {

@@ -1,16 +1,17 @@
 //! Statements behind a pooler.
 
 use idem_core::{KeyStore, error::StoreErrorKind, store::ClaimOutcome};
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::PostgresStore;
 use idem_test_support::{Proxy, contains, postgres};
 
-use crate::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, kind, pool_to};
+use crate::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, kind, patient, pool_to};
 
 #[tokio::test]
 async fn unnamed_statements_run_in_a_transaction_of_their_own() {
     let rig = Rig::new().await;
     let proxy = Proxy::to(postgres().addr()).await;
-    let store = PostgresStore::new(pool_to(proxy.options(&rig.database), 1)).await.expect("a store");
+    let store =
+        PostgresStore::with(pool_to(proxy.options(&rig.database), 1), patient()).await.expect("a store");
     store.without_names();
     store.migrate().await.unwrap();
     let before = proxy.statements().len();
@@ -36,7 +37,7 @@ async fn unnamed_statements_run_in_a_transaction_of_their_own() {
 
 #[tokio::test]
 async fn the_lock_timeout_ends_with_its_statement() {
-    let rig = Rig::on(postgres(), 1, Settings::new()).await;
+    let rig = Rig::on(postgres(), 1, patient()).await;
     let show = "SELECT current_setting('lock_timeout')";
     let before: String = sqlx::query_scalar(show).fetch_one(rig.store.pool()).await.unwrap();
     let claim = rig.take(&id("k")).await;

@@ -7,14 +7,14 @@ use idem_core::{
     admin::Admin,
     store::{Claim, ClaimOutcome, Origin},
 };
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::PostgresStore;
 use idem_test_support::postgres;
 use tokio::sync::Barrier;
 
 use crate::{
     acts::{Act, Scene},
-    cancel::patient,
-    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id},
+    cancel,
+    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, patient},
 };
 
 /// Starts this many tasks at the same moment, and returns their results.
@@ -64,7 +64,7 @@ const LEVELS: [&str; 3] = ["read committed", "repeatable read", "serializable"];
 
 /// A store whose database has this isolation level by default, and its rig.
 async fn at(level: &str) -> (PostgresStore, Rig) {
-    let rig = Rig::on(postgres(), 12, Settings::new()).await;
+    let rig = Rig::on(postgres(), 12, patient()).await;
     rig.sql(format!("ALTER DATABASE {} SET default_transaction_isolation TO '{level}'", rig.database.name()))
         .await;
     let store = rig.another(12).await;
@@ -116,7 +116,7 @@ async fn the_writes_of_one_owner_race_at_every_isolation_level() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_sweep_never_deletes_a_key_that_is_claimed_again() {
-    let rig = Rig::on(postgres(), 8, Settings::new()).await;
+    let rig = Rig::on(postgres(), 8, patient()).await;
     let claim = rig.take(&id("k")).await;
     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
     for _ in 0..40 {
@@ -148,7 +148,7 @@ async fn a_sweep_never_deletes_a_key_that_is_claimed_again() {
 async fn leases_and_retentions_count_from_the_end_of_the_wait() {
     let rig = Rig::new().await;
     let pool = rig.store.pool();
-    let store = patient(&rig, 2).await;
+    let store = cancel::patient(&rig, 2).await;
     sqlx::raw_sql("CREATE TABLE let_go (key text, at timestamptz)").execute(pool).await.expect("a table");
 
     for act in Act::ALL.into_iter().filter(|act| *act != Act::New) {

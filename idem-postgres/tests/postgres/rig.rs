@@ -29,7 +29,7 @@ pub(crate) struct Rig {
 
 impl Rig {
     pub(crate) async fn new() -> Self {
-        Self::on(postgres(), 20, Settings::new()).await
+        Self::on(postgres(), 20, patient()).await
     }
 
     pub(crate) async fn on(server: &Postgres, connections: u32, settings: Settings) -> Self {
@@ -43,7 +43,7 @@ impl Rig {
 
     /// Another store for the same table, with its own connections.
     pub(crate) async fn another(&self, connections: u32) -> PostgresStore {
-        open(pool(&self.database, connections), Settings::new()).await
+        open(pool(&self.database, connections), patient()).await
     }
 
     /// Several such stores.
@@ -107,6 +107,12 @@ impl Rig {
         }
         panic!("it never became {number} but {seen}: {sql}");
     }
+}
+
+/// As [`idem_test_support::patient`]. The unit tests include this file, and have a type `Settings` of their own.
+pub(crate) fn patient() -> Settings {
+    let settings = Settings::new().lock_timeout(Duration::from_secs(20)).unwrap();
+    settings.call_timeout(Duration::from_mins(1)).unwrap()
 }
 
 /// Gives a table the constraints of the first migration back, so that every test notices an impossible write.

@@ -9,16 +9,16 @@ use idem_core::{
 use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay, Settings};
 use idem_test_support::Postgres;
 
-use crate::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, decided, id, point, pool_to};
+use crate::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, decided, id, patient, point, pool_to};
 
 /// The settings of every store here. The tests' servers run without `fsync`.
 fn settings() -> Settings {
-    Settings::new().schema("Shop").unwrap().durable_without_fsync()
+    patient().schema("Shop").unwrap().durable_without_fsync()
 }
 
 /// Tables in a server of their own, where a role without any right can connect.
 async fn tables(server: &Postgres) -> (Rig, PostgresStore) {
-    let rig = Rig::on(server, 2, Settings::new()).await;
+    let rig = Rig::on(server, 2, patient()).await;
     rig.sql(r#"CREATE ROLE "The service"; CREATE SCHEMA "Shop""#).await;
     PostgresStore::with(rig.direct.clone(), settings()).await.unwrap().migrate().await.expect("the tables");
     let options = rig.database.options().options([("role", "The service")]);

@@ -3,7 +3,7 @@
 use idem_core::{KeyStore as _, error::StoreErrorKind, store::ClaimOutcome};
 use idem_postgres::{PostgresStore, Settings};
 
-use crate::rig::{RETENTION, Rig, answer, asks, claimed, id, pool_to};
+use crate::rig::{RETENTION, Rig, answer, asks, claimed, id, patient, pool_to};
 
 /// A store whose connections have this search path, as after a restart of the service.
 async fn restarted(rig: &Rig, path: &str, settings: Settings) -> Result<PostgresStore, String> {
@@ -21,7 +21,7 @@ async fn a_schema_that_comes_first_in_the_search_path_hides_no_key() {
     let claim = rig.take(&id("k")).await;
     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
     rig.sql("CREATE SCHEMA service").await;
-    let store = restarted(&rig, "service, public", Settings::new()).await.expect("the tables are in public");
+    let store = restarted(&rig, "service, public", patient()).await.expect("the tables are in public");
     store.migrate().await.expect("there is nothing to do");
     assert!(matches!(store.claim(&asks(&id("k"))).await, Ok(ClaimOutcome::Completed(_))));
 }
@@ -29,7 +29,7 @@ async fn a_schema_that_comes_first_in_the_search_path_hides_no_key() {
 #[tokio::test]
 async fn a_search_path_that_changes_on_a_connection_leads_to_no_other_table() {
     let rig = Rig::new().await;
-    let store = restarted(&rig, "public", Settings::new()).await.unwrap();
+    let store = restarted(&rig, "public", patient()).await.unwrap();
     let claim = claimed(store.claim(&asks(&id("k"))).await);
     rig.sql("CREATE SCHEMA copy; CREATE TABLE copy.idempotency_key (LIKE idempotency_key INCLUDING ALL)")
         .await;
@@ -44,13 +44,13 @@ async fn a_search_path_that_changes_on_a_connection_leads_to_no_other_table() {
 async fn tables_in_doubt_are_refused_until_the_schema_is_named() {
     let rig = Rig::new().await;
     rig.sql("CREATE SCHEMA service").await;
-    let outside = restarted(&rig, "service", Settings::new()).await.expect_err("the keys are elsewhere");
+    let outside = restarted(&rig, "service", patient()).await.expect_err("the keys are elsewhere");
     assert!(outside.contains("\"public\"") && outside.contains("Settings::schema"), "{outside}");
 
-    let named = |schema: &str| Settings::new().schema(schema).unwrap();
+    let named = |schema: &str| patient().schema(schema).unwrap();
     let store = restarted(&rig, "service", named("service")).await.expect("the operator has decided");
     store.migrate().await.expect("new tables");
-    let two = restarted(&rig, "service, public", Settings::new()).await.expect_err("two sets of tables");
+    let two = restarted(&rig, "service, public", patient()).await.expect_err("two sets of tables");
     assert!(two.contains(r#"["public", "service"]"#), "{two}");
     let store = restarted(&rig, "service", named("public")).await.expect("the operator has decided");
     store.migrate().await.expect("there is nothing to do");
@@ -62,7 +62,7 @@ async fn tables_in_doubt_are_refused_until_the_schema_is_named() {
 async fn a_search_path_without_a_schema_is_refused() {
     let rig = Rig::new().await;
     rig.sql("DROP TABLE idempotency_key_migration").await;
-    let refused = restarted(&rig, "nowhere", Settings::new()).await.expect_err("there is no such schema");
+    let refused = restarted(&rig, "nowhere", patient()).await.expect_err("there is no such schema");
     assert!(refused.contains("search path"), "{refused}");
 }
 
@@ -71,7 +71,7 @@ async fn a_schema_may_have_any_name() {
     let rig = Rig::new().await;
     let name = r#"My "Shop", 1"#;
     rig.sql(r#"DROP TABLE idempotency_key_migration; CREATE SCHEMA "My ""Shop"", 1""#).await;
-    for settings in [Settings::new(), Settings::new(), Settings::new().schema(name).unwrap()] {
+    for settings in [patient(), patient(), patient().schema(name).unwrap()] {
         let store = restarted(&rig, r#""My ""Shop"", 1""#, settings).await.expect("it is found");
         store.migrate().await.expect("tables");
         assert!(store.claim(&asks(&id("k"))).await.is_ok());

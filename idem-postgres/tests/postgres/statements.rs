@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::{
     acts::{Act, Scene},
-    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, point, print},
+    rig::{LEASE, RETENTION, Rig, answer, asks, claimed, id, patient, point, print},
 };
 
 /// A store with its own server, which logs every statement and serves only this test.
@@ -34,7 +34,7 @@ impl LoggingServer {
         let builder =
             quiet.into_iter().fold(Postgres::builder(), |it, (name, value)| it.setting(name, value));
         let server = builder.start().await;
-        Self { rig: Rig::on(&server, 20, Settings::new()).await, server }
+        Self { rig: Rig::on(&server, 20, patient()).await, server }
     }
 
     /// The names of the statements that `call` sends to the table, in order.

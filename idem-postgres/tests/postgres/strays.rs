@@ -1,11 +1,10 @@
 //! State that other code leaves on the connections of the application's pool.
 
 use idem_core::{KeyStore as _, engine::Answer, store::ClaimOutcome};
-use idem_postgres::Settings;
 use sqlx::{AssertSqlSafe, PgPool};
 
 use crate::{
-    rig::{RETENTION, answer, asks, claimed, id},
+    rig::{RETENTION, answer, asks, claimed, id, patient},
     transactions::shop::{Shop, executed},
 };
 
@@ -31,7 +30,7 @@ async fn leave(pool: &PgPool, stray: &'static str) {
 #[tokio::test]
 async fn a_claim_and_its_end_do_not_meet_what_others_left_on_the_pool() {
     for stray in STRAYS {
-        let shop = Shop::with(4, Settings::new()).await;
+        let shop = Shop::with(4, patient()).await;
         leave(shop.store.pool(), stray).await;
         let claim = claimed(shop.store.claim(&asks(&id("k"))).await);
         shop.store.complete(&claim, &answer(), RETENTION).await.expect("it completes");
@@ -44,7 +43,7 @@ async fn a_claim_and_its_end_do_not_meet_what_others_left_on_the_pool() {
 async fn a_transaction_begins_on_a_connection_that_can_keep_its_promise() {
     // The application's own statements need its search path.
     for stray in STRAYS.into_iter().filter(|stray| !stray.contains("search_path")) {
-        let shop = Shop::with(4, Settings::new()).await;
+        let shop = Shop::with(4, patient()).await;
         leave(shop.store.pool(), stray).await;
         let ran = shop.order().await;
         assert!(executed(&ran), "{stray}: {ran:?}");

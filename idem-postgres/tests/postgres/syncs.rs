@@ -7,11 +7,11 @@ use idem_core::{
     admin::Admin as _,
     engine::{Answer, Completed},
 };
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::PostgresStore;
 use idem_test_support::{Postgres, elapse};
 use tokio::sync::oneshot;
 
-use crate::rig::{LEASE, Rig, id, print};
+use crate::rig::{LEASE, Rig, id, patient, print};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
@@ -99,7 +99,7 @@ async fn charge_and_crash(server: &Postgres, rig: &Rig, op: &mut Operation) -> R
 async fn own_server() -> (Arc<Postgres>, Arc<Rig>) {
     let server = Postgres::builder().setting("autovacuum", "off").setting("bgwriter_lru_maxpages", "0");
     let server = server.start().await;
-    let rig = Rig::on(&server, 4, Settings::new()).await;
+    let rig = Rig::on(&server, 4, patient()).await;
     (Arc::new(server), Arc::new(rig))
 }
 

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 
 use idem_core::{KeyId, KeyStore, Scope, store::Key};
-use idem_postgres::{PostgresStore, Settings};
+use idem_postgres::PostgresStore;
 use idem_test_support::postgres;
 
 use crate::{
     races::together,
-    rig::{RETENTION, Rig, answer, asks, checks, claimed, id, pool},
+    rig::{RETENTION, Rig, answer, asks, checks, claimed, id, patient, pool},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -16,12 +16,12 @@ async fn many_processes_may_migrate_at_once_and_again() {
     let database = postgres().database().await;
     let pods = together(8, |_| {
         let pool = pool(&database, 1);
-        async move { PostgresStore::new(pool).await?.migrate().await }
+        async move { PostgresStore::with(pool, patient()).await?.migrate().await }
     });
     for migrated in pods.await {
         migrated.expect("it is migrated");
     }
-    let store = PostgresStore::new(pool(&database, 1)).await.expect("a store");
+    let store = PostgresStore::with(pool(&database, 1), patient()).await.expect("a store");
     let claim = claimed(store.claim(&asks(&id("k"))).await);
     store.migrate().await.expect("again");
     store.complete(&claim, &answer(), RETENTION).await.expect("nothing was lost");
@@ -37,9 +37,9 @@ async fn schema_and_table_are_settings_and_tables_do_not_mix() {
     let rig = Rig::new().await;
     rig.sql("CREATE SCHEMA shop").await;
     let settings = [
-        Settings::new().schema("shop").unwrap(),
-        Settings::new().table("select").unwrap(),
-        Settings::new().schema("shop").unwrap().table(&"x".repeat(48)).unwrap(),
+        patient().schema("shop").unwrap(),
+        patient().table("select").unwrap(),
+        patient().schema("shop").unwrap().table(&"x".repeat(48)).unwrap(),
     ];
     let mut operations = BTreeSet::from([rig.take(&id("k")).await.fence().operation]);
     for settings in settings {
@@ -49,7 +49,7 @@ async fn schema_and_table_are_settings_and_tables_do_not_mix() {
         operations.insert(claimed(store.claim(&asks(&id("k"))).await).fence().operation);
     }
     assert_eq!(operations.len(), 4);
-    let missing = PostgresStore::with(pool(&rig.database, 1), Settings::new().schema("nowhere").unwrap())
+    let missing = PostgresStore::with(pool(&rig.database, 1), patient().schema("nowhere").unwrap())
         .await
         .expect("a store");
     let error = missing.migrate().await.expect_err("the schema is not created");
@@ -59,8 +59,7 @@ async fn schema_and_table_are_settings_and_tables_do_not_mix() {
 #[tokio::test]
 async fn the_third_migration_drops_only_our_checks_and_does_not_wait_for_a_backup() {
     let (rig, table) = (Rig::new().await, "x".repeat(48));
-    let store =
-        PostgresStore::with(pool(&rig.database, 2), Settings::new().table(&table).unwrap()).await.unwrap();
+    let store = PostgresStore::with(pool(&rig.database, 2), patient().table(&table).unwrap()).await.unwrap();
     store.migrate().await.unwrap();
     let count =
         "SELECT count(*) FROM pg_constraint WHERE contype = 'c' AND conrelid = repeat('x', 48)::regclass";

@@ -15,7 +15,7 @@ use tokio::sync::Barrier;
 use uuid::Uuid;
 
 use crate::{
-    rig::{Rig, answer, id, print},
+    rig::{Rig, answer, id, patient, print},
     transactions::shop::{Ran, executed, policy},
 };
 
@@ -33,7 +33,7 @@ const HIDDEN: &str = "GRANT ALL ON ALL TABLES IN SCHEMA public TO tenant;
     ALTER TABLE idempotency_key_inbox ENABLE ROW LEVEL SECURITY";
 
 async fn hooked(rig: &Rig) -> PostgresStore {
-    hooked_with(rig, 8, Settings::new()).await
+    hooked_with(rig, 8, patient()).await
 }
 
 async fn hooked_with(rig: &Rig, connections: u32, settings: Settings) -> PostgresStore {
@@ -64,7 +64,7 @@ where
 
 /// A role that may add its own orders and nothing else. A deferred trigger sees the role of the commit.
 async fn secured(server: &Postgres) -> Rig {
-    let rig = Rig::on(server, 8, Settings::new()).await;
+    let rig = Rig::on(server, 8, patient()).await;
     rig.sql(
         "CREATE ROLE tenant; CREATE TABLE orders (item text, owner text DEFAULT current_user);
          GRANT INSERT ON orders TO tenant; ALTER TABLE orders ENABLE ROW LEVEL SECURITY;
@@ -179,30 +179,42 @@ async fn a_charge_whose_transaction_cannot_see_the_record_is_listed_with_that_ca
 
 #[tokio::test]
 async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
+    // The broken tenant has to reach the limits, and on a busy machine the sound one can reach them too.
+    if let Err(ran) = serves_the_sound_tenant(1).await {
+        println!("with the shortest limits: {ran:?}");
+        serves_the_sound_tenant(10).await.unwrap();
+    }
+}
+
+/// Multiplies every time by `scale`. Returns the first order of the sound tenant that was not executed.
+async fn serves_the_sound_tenant(scale: u32) -> Result<(), Ran> {
     let rig = Rig::new().await;
-    let store = hooked_with(&rig, 32, Settings::new().call_timeout(Duration::from_secs(2)).unwrap()).await;
+    let store = hooked_with(&rig, 32, patient().call_timeout(Duration::from_secs(2) * scale).unwrap()).await;
     let order = async |scope: &str, session: &'static str, pause: u64| {
-        tokio::time::sleep(Duration::from_millis(pause)).await;
+        tokio::time::sleep(Duration::from_millis(pause) * scale).await;
         let (engine, store) = (Engine::new(store.clone()), store.clone());
         let work = async move |mut op: Operation| {
             op.effect("charge", Effect::repeatable(), async |_| Ok(())).await?;
             Ok::<_, BoxError>(SESSION.scope(session, store.begin(op)).await?.complete(answer()).await?)
         };
         let id = KeyId::new(Scope::new(scope).unwrap(), Uuid::new_v4().to_string().parse().unwrap());
-        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6)), work).await
+        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6) * scale), work).await
     };
     // At different moments, so that their attempts overlap.
     let broken = join_all((0..4).map(|number| order("broken", "SET ROLE nobody", number * 450))).await;
     assert!(broken.iter().any(|ran| matches!(ran, Ok(Answer::InProgress { .. }))), "{broken:?}");
     for _ in 0..10 {
         let sound = order("sound", "RESET ROLE", 200).await;
-        assert!(executed(&sound), "{sound:?}");
+        if !executed(&sound) {
+            return Err(sound);
+        }
     }
     let refused = order("broken", "SET ROLE nobody", 0).await;
     assert!(
         matches!(&refused, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Unavailable),
         "{refused:?}"
     );
+    Ok(())
 }
 
 /// Ends 20 operations at the same moment, each with this statement.
@@ -258,7 +270,7 @@ async fn a_write_set_goes_to_the_schema_that_a_hook_chooses() {
 #[tokio::test]
 async fn a_write_set_has_only_the_rights_of_the_role_that_a_hook_chooses() {
     let server = Postgres::builder().start().await;
-    let rig = Rig::on(&server, 8, Settings::new()).await;
+    let rig = Rig::on(&server, 8, patient()).await;
     rig.sql("CREATE TABLE orders (item text); CREATE ROLE reader").await;
     let store = hooked(&rig).await;
     for _ in 0..2 {

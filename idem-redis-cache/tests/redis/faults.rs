@@ -167,7 +167,8 @@ async fn breaker_opens_and_closes() {
             }
         }
     };
-    timeout(Duration::from_secs(5), back).await.expect("Redis is asked again within five seconds");
+    // The unit test of the breaker shows on a paused clock that this takes five seconds at most.
+    timeout(Duration::from_mins(1), back).await.expect("Redis is asked again");
 }
 
 /// The new primary was a replica that never heard of the answer.

@@ -7,7 +7,7 @@ mod tables;
 
 use std::collections::BTreeMap;
 
-use idem::{PostgresStore, postgres::Settings};
+use idem::PostgresStore;
 use idem_test_support::{Database, postgres};
 use sqlx::{AssertSqlSafe, PgPool};
 
@@ -31,7 +31,7 @@ async fn restored() -> (Database, PostgresStore) {
             published_at = published_at + d, expires_at = expires_at + d, parked_at = parked_at + d FROM shift;
         UPDATE idempotency_key_inbox SET received_at = received_at + d, expires_at = expires_at + d FROM shift";
     run(&pool, shift).await;
-    (database, PostgresStore::with(pool, Settings::new().durable_without_fsync()).await.unwrap())
+    (database, PostgresStore::with(pool, idem_test_support::patient().durable_without_fsync()).await.unwrap())
 }
 
 async fn run(pool: &PgPool, sql: &str) {

@@ -12,7 +12,7 @@ use uuid::Uuid;
 use crate::server::off_runtime;
 
 const SQLX_DEFAULT: (&str, &str) = ("statement-cache-capacity", "100");
-const ADMIN_WITHIN: Duration = Duration::from_secs(30);
+const ADMIN_WITHIN: Duration = Duration::from_mins(2);
 
 /// A fresh database. It is dropped with this value, even if clients are still connected.
 #[derive(Debug)]
@@ -104,7 +104,10 @@ fn administer(
     let work = async {
         let mut connection = PgConnection::connect_with(server).await?;
         if let Some(query) = until_empty {
-            while !sqlx::raw_sql(AssertSqlSafe(query.clone())).fetch_all(&mut connection).await?.is_empty() {}
+            while !sqlx::raw_sql(AssertSqlSafe(query.clone())).fetch_all(&mut connection).await?.is_empty() {
+                #[expect(clippy::disallowed_methods, reason = "the connections need a core to end")]
+                tokio::time::sleep(Duration::from_millis(2)).await;
+            }
         }
         sqlx::raw_sql(AssertSqlSafe(statement)).execute(&mut connection).await?;
         connection.close().await

@@ -4,7 +4,8 @@
 //!   one from the programs on this machine, with a temporary data folder. If neither exists, the test **fails** and names the
 //!   command that installs Postgres. No test is ever skipped.
 //! * [`Postgres::builder`]: a separate server, which a test can configure, stop, kill and start again.
-//! * [`Postgres::database`]: a fresh database for each test. [`elapse`] lets time pass for its records.
+//! * [`Postgres::database`]: a fresh database for each test. [`elapse`] lets time pass for its records. [`patient`] has the
+//!   settings of a store on it.
 //! * [`Pooler`]: a `PgBouncer` in front of such a database.
 //! * [`redis()`] and [`Redis`]: the same for Redis or Valkey.
 //! * [`Sentinel`] and [`Cluster`]: several Redis servers, for tests that lose one.
@@ -31,6 +32,7 @@
 //! | environment | means |
 //! |---|---|
 //! | `IDEM_TEST_POSTGRES_URL` | use this server; its user must be allowed to create databases |
+//! | `IDEM_TEST_POSTGRES_TEMPLATE` | set by `with-postgres`: the result of `initdb`, which further servers copy |
 //! | `IDEM_PG_BIN` | the folder of the server programs (`postgres`, `initdb`) |
 //! | `IDEM_PG_FSYNC` | `on` for a shared server that `PostgresStore::check` accepts |
 //! | `IDEM_ROUNDS` | `all` runs every round that [`rounds`] counts; the default is `few` |
@@ -68,7 +70,7 @@ pub use idem_test_helpers::{
 pub use nats::{Nats, nats};
 pub use plan::{Fault, Planned, contains};
 pub use pooler::Pooler;
-pub use postgres::{Builder, Postgres, postgres};
+pub use postgres::{Builder, Postgres, patient, postgres};
 pub use proxy::Proxy;
 pub use redis::{Redis, cluster::Cluster, fake::FakeRedis, redis, replies::BadReply, sentinel::Sentinel};
 pub use server::Server;

@@ -2,13 +2,14 @@
 
 mod program;
 
-use std::{io, sync::OnceLock};
+use std::{io, path::PathBuf, sync::OnceLock, time::Duration};
 
+use idem_postgres::Settings;
 use sqlx::postgres::PgConnectOptions;
 
 use crate::{Database, daemon::Program, server::Server};
 pub(crate) use program::Account;
-use program::PostgresServer;
+use program::{PostgresServer, TEMPLATE, TEMPLATE_VARIABLE};
 
 /// The server that all tests of this process share. The first call starts it, and it ends with the process.
 ///
@@ -21,6 +22,13 @@ pub fn postgres() -> &'static Postgres {
     // A failure is stored too, so that the other tests fail without another search.
     static SHARED: OnceLock<io::Result<Postgres>> = OnceLock::new();
     SHARED.get_or_init(Postgres::find).as_ref().unwrap_or_else(|error| panic!("{error}"))
+}
+
+/// Settings of a store whose time limits only end a test that hangs. A test of a limit sets a short one.
+#[expect(clippy::missing_panics_doc, clippy::expect_used, reason = "both values are valid")]
+pub fn patient() -> Settings {
+    let settings = Settings::new().lock_timeout(Duration::from_secs(20));
+    settings.and_then(|it| it.call_timeout(Duration::from_mins(1))).expect("valid limits")
 }
 
 /// A Postgres server. Committed data survives a kill.
@@ -36,9 +44,15 @@ impl Postgres {
     ///
     /// # Panics
     ///
-    /// Panics if the server does not create one within 30 seconds.
+    /// Panics if the server does not create one within two minutes.
     pub async fn database(&self) -> Database {
         Database::create(self.options()).await
+    }
+
+    /// The variable that lets another process copy this server's files as `initdb` left them, and its value. Copying takes a tenth
+    /// of the time of `initdb`. There is no value if the server was given by URL.
+    pub fn template(&self) -> (&'static str, Option<PathBuf>) {
+        (TEMPLATE_VARIABLE, self.folder().map(|folder| folder.join(TEMPLATE)))
     }
 
     /// The address of the server as `host:port`, for a [`Proxy`](crate::Proxy).

@@ -2,6 +2,7 @@
 
 use std::{
     env, io,
+    path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
@@ -91,6 +92,10 @@ impl<P: Program> Server<P> {
     /// Lets a paused server continue. It then answers the requests that arrived meanwhile.
     pub async fn resume(&self) {
         self.act("resume", |own| own.signal("CONT")).await;
+    }
+
+    pub(crate) fn folder(&self) -> Option<PathBuf> {
+        self.own.as_ref().map(|own| lock(own).folder().to_owned())
     }
 
     async fn act<T: Send + 'static>(

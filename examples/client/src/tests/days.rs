@@ -33,7 +33,8 @@ impl World {
     async fn new() -> Self {
         let database = postgres().database().await;
         let records = database.pool(8).await;
-        let store = PostgresStore::new(records.clone()).await.expect("a store");
+        let store =
+            PostgresStore::with(records.clone(), idem_test_support::patient()).await.expect("a store");
         store.migrate().await.unwrap();
         Self {
             shop: Shop::open(store).await.unwrap(),

@@ -3,13 +3,11 @@
 use idem_core::{KeyStore, admin::Admin, error::StoreErrorKind};
 use idem_test_support::postgres;
 
-use crate::Settings;
-
-use super::rig::{RETENTION, Rig, answer, asks, id, kind};
+use super::rig::{RETENTION, Rig, answer, asks, id, kind, patient};
 
 /// A completed record in a table without constraints, so that the tests can write impossible rows.
 async fn unguarded() -> Rig {
-    let rig = Rig::on(postgres(), 2, Settings::new()).await;
+    let rig = Rig::on(postgres(), 2, patient()).await;
     let claim = rig.take(&id("k")).await;
     rig.store.complete(&claim, &answer(), RETENTION).await.unwrap();
     rig.sql(

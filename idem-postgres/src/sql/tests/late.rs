@@ -8,14 +8,12 @@ use idem_core::{
     store::Origin,
 };
 use sqlx::{AssertSqlSafe, query_scalar};
-use tokio::time::timeout;
 
 use super::{
     locks::{FENCE, holds},
     open,
-    rig::{RETENTION, Rig, answer, decided, id, pool_to},
+    rig::{RETENTION, Rig, answer, decided, id, patient, pool_to},
 };
-use crate::Settings;
 
 const HOUR: Duration = Duration::from_hours(1);
 const FLAGGED: &str = "SELECT count(*) FROM idempotency_key WHERE is_late";
@@ -31,8 +29,9 @@ const MAY_LOOK: &str =
 async fn flag(rig: &Rig, step: i64) -> Option<bool> {
     let (_, sql) = rig.store.statements().into_iter().find(|(name, _)| *name == "flag").unwrap();
     let flagged = query_scalar(AssertSqlSafe(sql)).bind(step).bind(60_000_000_i64);
-    let flagged = flagged.fetch_optional(rig.store.pool());
-    timeout(Duration::from_secs(5), flagged).await.expect("it waits for no lock").unwrap()
+    // This limit counts only the wait for a lock, so a slow machine does not reach it.
+    let impatient = pool_to(rig.database.options().options([("lock_timeout", "5s")]), 1);
+    flagged.fetch_optional(&impatient).await.expect("it waits for no lock")
 }
 
 async fn stuck(rig: &Rig) -> Vec<String> {
@@ -144,7 +143,7 @@ pub(super) async fn one_sweep_at_a_time_looks_for_late_operations() {
     rig.sql(MAY_LOOK).await;
     let _other = holds(&rig, "SELECT FROM idempotency_key_late FOR UPDATE").await;
     let options = rig.database.options().options([("lock_timeout", "100ms")]);
-    assert_eq!(open(pool_to(options, 1), Settings::new()).await.sweep(100).await.ok(), Some(0));
+    assert_eq!(open(pool_to(options, 1), patient()).await.sweep(100).await.ok(), Some(0));
     assert_eq!((flag(&rig, 1).await, stuck(&rig).await), (None, vec!["k".to_owned()]));
 }
 

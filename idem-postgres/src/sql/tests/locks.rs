@@ -28,7 +28,7 @@ async fn brief() -> Rig {
 }
 
 pub(super) async fn patient() -> Rig {
-    Rig::on(postgres(), 4, Settings::new().lock_timeout(Duration::from_secs(20)).unwrap()).await
+    Rig::on(postgres(), 4, super::rig::patient()).await
 }
 
 #[tokio::test]

@@ -15,7 +15,6 @@ use super::{
     open,
     rig::{LEASE, RETENTION, Rig, answer, asks, claimed, decided, id, kind, point, pool_to},
 };
-use crate::Settings;
 
 /// Sends a claim while another transaction holds the row, and changes the row when the claim's second
 /// statement waits for it.
@@ -122,7 +121,7 @@ pub(super) async fn a_decision_that_waited_behind_its_owner_is_lost() {
 
 #[tokio::test]
 pub(super) async fn the_log_of_decisions_goes_by_their_time() {
-    let rig = Rig::on(postgres(), 2, Settings::new()).await;
+    let rig = Rig::on(postgres(), 2, super::rig::patient()).await;
     let id = id("k");
     // The rows are in the order of falling time, and the index is in the order of random ids.
     query(
@@ -161,7 +160,7 @@ pub(super) async fn a_release_that_waited_behind_an_answer_is_lost() {
 async fn arrives_late(statement: &'static str, change: &str) {
     let rig = Rig::new().await;
     let proxy = Proxy::to(postgres().addr()).await;
-    let store = open(pool_to(proxy.options(&rig.database), 2), Settings::new()).await;
+    let store = open(pool_to(proxy.options(&rig.database), 2), super::rig::patient()).await;
     let (_, text) = store.statements().into_iter().find(|(name, _)| *name == statement).unwrap();
     let request = asks(&id("k"));
     let claim: Claim = claimed(rig.store.claim(&request).await);

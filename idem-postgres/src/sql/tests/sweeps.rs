@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use idem_core::{KeyStore, admin::Admin};
 
-use crate::Settings;
-
 use super::{
     open,
-    rig::{LEASE, RETENTION, Rig, answer, id, pool_to},
+    rig::{LEASE, RETENTION, Rig, answer, id, patient, pool_to},
 };
 
 #[tokio::test]
@@ -23,7 +21,7 @@ pub(super) async fn a_sweep_skips_a_row_that_is_being_claimed_again() {
     sqlx::query(sql).execute(&mut *reclaim).await.unwrap();
     // The sweep neither waits for the row nor deletes it.
     let options = rig.database.options().options([("lock_timeout", "100ms")]);
-    assert_eq!(open(pool_to(options, 1), Settings::new()).await.sweep(100).await.ok(), Some(0));
+    assert_eq!(open(pool_to(options, 1), patient()).await.sweep(100).await.ok(), Some(0));
     reclaim.commit().await.unwrap();
     assert_eq!(rig.store.sweep(100).await.ok(), Some(0));
     assert!(rig.record(&id("k")).await.is_some());
@@ -53,7 +51,7 @@ pub(super) async fn a_batch_is_bounded_with_any_query_plan() {
         }
         rig.elapse(RETENTION + LEASE).await;
         let options = rig.database.options().options(off.iter().map(|name| (*name, "off")));
-        let store = open(pool_to(options, 1), Settings::new()).await;
+        let store = open(pool_to(options, 1), patient()).await;
         assert_eq!(store.sweep(3).await.ok(), Some(3), "without {off:?}");
         rig.until("SELECT count(*) FROM idempotency_key", 7).await;
         assert_eq!(store.sweep(100).await.ok(), Some(7), "without {off:?}");

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use idem_core::{BoxError, Engine, Operation, Policy, engine::Answer};
-use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay, Settings};
+use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay};
 use idem_test_support::Postgres;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _};
 
-use crate::rig::{Rig, answer, id, print};
+use crate::rig::{Rig, answer, id, patient, print};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Path {
@@ -24,7 +24,7 @@ pub(super) enum Path {
 }
 
 pub(super) async fn shop(server: &Postgres) -> Rig {
-    let rig = Rig::on(server, 4, Settings::new()).await;
+    let rig = Rig::on(server, 4, patient()).await;
     rig.sql("CREATE TABLE orders (item text NOT NULL)").await;
     rig
 }

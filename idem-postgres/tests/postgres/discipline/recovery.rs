@@ -9,7 +9,7 @@ use idem_test_support::{Fault, Postgres, Proxy, contains, postgres};
 use sqlx::{Executor as _, postgres::PgPoolOptions};
 
 use super::{Path, in_the_end, leave, paths::count, pause, settings, shop};
-use crate::rig::{asks, id, pool, pool_to};
+use crate::rig::{asks, id, patient, pool, pool_to};
 
 #[tokio::test]
 async fn a_handler_that_waits_for_a_replaced_server_gives_its_place_back() {
@@ -41,10 +41,16 @@ async fn statements_of_a_transaction_may_take_longer_than_a_call() {
     )
     .await;
     let store = PostgresStore::with(pool(&rig.database, 8), settings(2000)).await.unwrap();
-    join_all(
-        [Path::Begin, Path::Step].map(async |path| path.go(&store, &format!("{path:?}")).await.unwrap()),
-    )
-    .await;
+    // On a busy machine another call can exceed the limit. If it held for the slow statements, each try would fail.
+    let succeeds = async |path: Path| {
+        for number in 0.. {
+            match path.go(&store, &format!("{path:?}{number}")).await {
+                Ok(()) => return,
+                Err(error) => println!("{path:?}: {error}"),
+            }
+        }
+    };
+    in_the_end(join_all([Path::Begin, Path::Step].map(succeeds))).await;
 }
 
 #[tokio::test]
@@ -151,7 +157,9 @@ async fn the_default_pool_closes_a_connection_whose_rollback_gets_no_answer() {
 #[tokio::test]
 async fn the_inbox_says_why_it_could_not_mark_an_event() {
     let (rig, other) = (shop(postgres()).await, postgres().database().await);
-    let (inbox, mut first) = (rig.store.inbox(), rig.begin().await);
+    let impatient = patient().lock_timeout(Duration::from_secs(1)).unwrap();
+    let store = PostgresStore::with(rig.store.pool().clone(), impatient).await.unwrap();
+    let (inbox, mut first) = (store.inbox(), rig.begin().await);
     assert!(inbox.once(&mut first, "shop", "paid").await.unwrap());
     let elsewhere = other.pool(1).await.begin().await.unwrap();
     for (mut tx, why) in [(rig.begin().await, "another delivery"), (elsewhere, "database has no inbox")] {

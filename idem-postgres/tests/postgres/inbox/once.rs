@@ -6,7 +6,7 @@ use idem_postgres::{PostgresStore, Settings, Warning};
 use idem_test_support::Postgres;
 
 use super::{act, deliver};
-use crate::rig::{RETENTION, Rig, pool};
+use crate::rig::{RETENTION, Rig, patient, pool};
 
 #[tokio::test]
 async fn a_delivery_that_comes_again_has_no_second_effect() {
@@ -14,7 +14,7 @@ async fn a_delivery_that_comes_again_has_no_second_effect() {
     assert_eq!(rig.deliver("paid-1").await.ok(), Some(true));
     assert_eq!(rig.deliver("paid-1").await.ok(), Some(false));
     // The second delivery arrives at another process of the same consumer.
-    let other = PostgresStore::new(pool(&rig.database, 1)).await.expect("a store");
+    let other = PostgresStore::with(pool(&rig.database, 1), patient()).await.expect("a store");
     assert_eq!(deliver(&other, "ledger", "paid-1").await.ok(), Some(false));
     assert_eq!(rig.effects("paid-1").await, 1);
     assert_eq!(rig.deliver("paid-2").await.ok(), Some(true), "another event");
@@ -83,7 +83,12 @@ async fn an_inbox_that_forgets_before_the_broker_does_is_warned_of() {
     // `check` accepts only a server with fsync.
     let server = Postgres::builder().setting("fsync", "on").start().await;
     let database = server.database().await;
-    PostgresStore::new(pool(&database, 1)).await.expect("a store").migrate().await.expect("the tables");
+    PostgresStore::with(pool(&database, 1), patient())
+        .await
+        .expect("a store")
+        .migrate()
+        .await
+        .expect("the tables");
     let warned = async |settings: Settings| {
         let store = PostgresStore::with(pool(&database, 1), settings).await.expect("a store");
         let checked = store.check().await.expect("it may be used");

@@ -8,7 +8,7 @@ use idem_postgres::{Message, PostgresStore, Settings};
 use super::{LEDGER, deliver};
 use crate::{
     races::together,
-    rig::{Rig, pool},
+    rig::{Rig, patient, pool},
 };
 
 const MARKERS: &str = "SELECT count(*) FROM idempotency_key_inbox";
@@ -64,7 +64,7 @@ async fn a_sweep_deletes_only_ended_rows_of_any_age() {
 
 #[tokio::test]
 async fn an_inbox_is_swept_by_its_own_retention() {
-    let rig = Rig::ledger_with(Settings::new()).await;
+    let rig = Rig::ledger_with(patient()).await;
     let brief = Settings::new().inbox_retention(Duration::from_mins(1)).unwrap();
     let brief = PostgresStore::with(pool(&rig.database, 1), brief).await.expect("a store");
     assert_eq!(deliver(&brief, "mailer", "paid-1").await.ok(), Some(true));

@@ -7,7 +7,7 @@ use idem_postgres::{MemoryPublisher, PostgresStore, Relay};
 use tokio::time::timeout;
 
 use super::{Broker, HOUR, message, publishing};
-use crate::rig::{Rig, pool};
+use crate::rig::{Rig, patient, pool};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -68,7 +68,7 @@ async fn a_notification_ends_the_pause() {
 async fn a_listener_does_not_take_the_only_connection() {
     let rig = Rig::new().await;
     let (publisher, mut received) = MemoryPublisher::bounded(10);
-    let store = PostgresStore::new(pool(&rig.database, 1)).await.expect("a store");
+    let store = PostgresStore::with(pool(&rig.database, 1), patient()).await.expect("a store");
     let relay = Relay::new(store, publisher).listening().every(Duration::from_millis(500));
     let running = Worker::new(&rig.store).with(relay).spawn();
     for _ in 0..2 {

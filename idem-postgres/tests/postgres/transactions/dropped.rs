@@ -8,11 +8,11 @@ use idem_test_support::Fault;
 use sqlx::Connection as _;
 
 use super::shop::{Shop, executed, insert, order, replayed, told};
-use crate::faults::yield_until;
+use crate::{faults::yield_until, rig::patient};
 
 #[tokio::test]
 async fn a_dropped_transaction_is_rolled_back_and_the_work_gives_the_answer() {
-    let shop = Shop::with(1, Settings::new()).await;
+    let shop = Shop::with(1, patient()).await;
     let ran = shop.run(async move |store, op| {
         let mut tx = store.begin(op).await?;
         insert(&mut tx).await?;
@@ -28,7 +28,7 @@ async fn a_dropped_transaction_is_rolled_back_and_the_work_gives_the_answer() {
 
 #[tokio::test]
 async fn a_transaction_that_is_rolled_back_gives_the_operation_back() {
-    let shop = Shop::with(1, Settings::new()).await;
+    let shop = Shop::with(1, patient()).await;
     let ran = shop.run(async move |store, op| {
         let mut tx = store.begin(op).await?;
         insert(&mut tx).await?;
@@ -40,7 +40,7 @@ async fn a_transaction_that_is_rolled_back_gives_the_operation_back() {
 
 #[tokio::test]
 async fn a_transaction_that_is_dropped_in_a_statement_blocks_no_other_call() {
-    let shop = Shop::with(1, Settings::new()).await;
+    let shop = Shop::with(1, patient()).await;
     let held = shop.strike("INSERT INTO orders", Fault::Hold);
     let waits = held.clone();
     let (tell, dropped) = tokio::sync::oneshot::channel();
@@ -70,6 +70,7 @@ async fn a_transaction_that_is_dropped_in_a_statement_blocks_no_other_call() {
 
 #[tokio::test]
 async fn a_connection_that_hangs_on_its_return_leaves_the_pool() {
+    // The connection has to reach the call timeout.
     let shop = Arc::new(Shop::with(1, Settings::new()).await);
     let wire = Arc::clone(&shop);
     let ran = shop.run(async move |store, op| {

@@ -12,7 +12,7 @@ use super::{
     halt::halt,
     shop::{Shop, executed, insert, key, order, told},
 };
-use crate::rig::{LEASE, pool, print};
+use crate::rig::{LEASE, patient, pool, print};
 
 #[tokio::test]
 async fn an_owner_that_pauses_in_a_transaction_does_not_wedge_the_key() {
@@ -45,7 +45,7 @@ async fn an_owner_that_pauses_in_a_transaction_does_not_wedge_the_key() {
 
 #[tokio::test]
 async fn a_pool_of_one_connection_is_enough() {
-    let shop = Shop::with(1, Settings::new()).await;
+    let shop = Shop::with(1, patient()).await;
     let ran = shop.run(async move |store, mut op| {
         store.step(&mut op, "drafted", async |tx| insert(tx).await).await?;
         store.step(&mut op, "checked", async |tx| insert(tx).await).await?;

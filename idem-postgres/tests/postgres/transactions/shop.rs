@@ -12,7 +12,7 @@ use idem_postgres::{OperationTx, PostgresStore, Settings};
 use idem_test_support::{Fault, Planned, Proxy, contains, postgres};
 use sqlx::{Executor as _, PgConnection, Row as _};
 
-use crate::rig::{LEASE, Rig, id, pool_to, print};
+use crate::rig::{LEASE, Rig, id, patient, pool_to, print};
 
 pub(crate) type Result<T = ()> = std::result::Result<T, BoxError>;
 pub(crate) type Ran = std::result::Result<Answer, RunError<BoxError>>;
@@ -28,7 +28,7 @@ pub(crate) struct Shop {
 
 impl Shop {
     pub(crate) async fn new() -> Self {
-        Self::with(8, Settings::new()).await
+        Self::with(8, patient()).await
     }
 
     pub(crate) async fn with(connections: u32, settings: Settings) -> Self {

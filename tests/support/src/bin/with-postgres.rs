@@ -25,6 +25,11 @@ fn main() -> ExitCode {
     };
     let mut command = Command::new(&program);
     command.args(words).env("IDEM_TEST_POSTGRES_URL", server.url()).env_remove("IDEM_TEST_HANGS_AFTER");
+    if let (variable, Some(folder)) = server.template()
+        && folder.exists()
+    {
+        command.env(variable, folder);
+    }
     let ended = match patience {
         None => command.status(),
         Some(seconds) => watch(command, Duration::from_secs(seconds)),

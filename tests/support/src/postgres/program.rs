@@ -15,6 +15,11 @@ use crate::{
     folder_in_memory,
 };
 
+/// The folder beside `data` that keeps the result of `initdb`.
+pub(super) const TEMPLATE: &str = "template";
+/// Names such a folder of another server with the same programs.
+pub(super) const TEMPLATE_VARIABLE: &str = "IDEM_TEST_POSTGRES_TEMPLATE";
+
 /// `postgres` and `initdb`. The data is in `data`.
 #[derive(Debug)]
 pub struct PostgresServer {
@@ -71,11 +76,13 @@ impl Program for PostgresServer {
         if let Some(Account { uid, gid }) = self.account {
             chown(folder, Some(uid), Some(gid))?;
         }
-        let mut initdb = command(&self.bin, "initdb", self.account);
-        initdb.current_dir(folder).args(["-D", "data", "-U", "postgres", "-A", "trust"]);
-        let output = initdb.args(["-E", "UTF8", "--locale=C", "--no-sync"]).output()?;
-        let failed = || io::Error::other(format!("initdb: {}", String::from_utf8_lossy(&output.stderr)));
-        output.status.success().then_some(()).ok_or_else(failed)
+        let template = env::var_os(TEMPLATE_VARIABLE).map_or_else(|| folder.join(TEMPLATE), PathBuf::from);
+        if !template.exists() {
+            let mut initdb = command(&self.bin, "initdb", self.account);
+            initdb.current_dir(folder).arg("-D").arg(&template).args(["-U", "postgres", "-A", "trust"]);
+            run(initdb.args(["-E", "UTF8", "--locale=C", "--no-sync"]))?;
+        }
+        run(Command::new("cp").arg("-Rp").arg(template).arg(folder.join("data")))
     }
 
     fn command(&self, folder: &Path, port: u16) -> Command {
@@ -117,6 +124,13 @@ fn command(bin: &Path, program: &str, account: Option<Account>) -> Command {
         command.uid(uid).gid(gid);
     }
     command
+}
+
+fn run(command: &mut Command) -> io::Result<()> {
+    let output = command.output()?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    let failed = || io::Error::other(format!("{}: {said}", command.get_program().display()));
+    output.status.success().then_some(()).ok_or_else(failed)
 }
 
 /// Whether both programs start for that user. For example, other users cannot read a folder in `/root`.
