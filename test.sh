@@ -3,8 +3,9 @@
 # If a program that the tests need is missing and there is Docker, they run in a container. Otherwise, as root or
 # in CI, it installs the program with apt-get, which also starts a server as a service; elsewhere it prints the
 # command to run.
-# Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. `--slow` is the same as none. With
-# `--servers` it only looks for the programs, for other scripts, and so uses no container.
+# Arguments go to `cargo test`: `./test.sh -p idem-postgres outbox`. `--slow` is the same as none.
+# `--rest` runs what plain `cargo test` leaves out. With `--servers` it only looks for the programs, for other
+# scripts, and so uses no container.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 # The whole run has no time limit. A test that says nothing for so many seconds hangs, however busy the machine is.
@@ -75,21 +76,24 @@ fi
 export IDEM_TEST_HANGS_AFTER=$hangs_after
 built=${CARGO_TARGET_DIR:-target}/debug
 # The tests share the Postgres of with-postgres; those that stop a server start their own.
-if [ $# -gt 0 ] && [ "$*" != --slow ]; then
+if [ $# -gt 0 ] && [ "$*" != --slow ] && [ "$*" != --rest ]; then
     cargo test --no-run "$@"
     # Builds with-postgres, which is in the package of this test. `cargo build` would choose other features.
     cargo test --quiet --no-run --workspace --test proxy
     exec "$built/with-postgres" cargo test "$@"
 fi
 all=(--workspace --features charges/postgres)
+if [ "$*" = --rest ]; then
+    for package in $(cargo tree --depth 0 --prefix none | cut -d ' ' -f 1); do # the default members
+        all+=(--exclude "$package")
+    done
+fi
 cargo test --no-run "${all[@]}"
 echo "test.sh: built in $SECONDS s"
 # A killed process loses nothing that the kernel has, so no test needs a disk if 4 GiB of memory are free.
 room=$(df -Pk /dev/shm 2>/dev/null | awk 'NR == 2 { print $4 }') || true
 [ "${room:-0}" -lt 4194304 ] || export TMPDIR=${TMPDIR:-/dev/shm}
 if ! cargo nextest --version >/dev/null 2>&1; then
-    # Whatever the number of cores: the connections of the shared Postgres have to suffice.
-    export RUST_TEST_THREADS=${RUST_TEST_THREADS:-8}
     exec "$built/with-postgres" cargo test --no-fail-fast "${all[@]}"
 fi
 failed=0

@@ -113,3 +113,8 @@ async fn main() -> Result<(), BoxError> {
     assert!(bank.payouts.lock().map_err(|_| "the bank is closed")?.values().eq(&[1000]));
     Ok(())
 }
+
+#[test]
+fn each_message_is_paid_once() -> Result<(), BoxError> {
+    main()
+}

@@ -9,6 +9,8 @@ use case::Case;
 use cases::{Caller, Does, Earlier, Returns};
 use expect_test::expect_file;
 
+use crate::cores;
+
 const HEAD: &str = "\
 # How each run ends. A heading names the record before the run, and what the work does. An indented line has
 # what the caller gets, the record afterwards, the status of its key, and the notes in its journal. After the
@@ -45,16 +47,17 @@ async fn section(earlier: Earlier, does: Does) -> String {
     text
 }
 
-#[tokio::test(start_paused = true)]
-async fn each_run_ends_as_the_table_says() {
+#[test]
+fn each_run_ends_as_the_table_says() {
+    let pairs = Earlier::ALL.iter().flat_map(|&earlier| Does::ALL.iter().map(move |&does| (earlier, does)));
+    let pairs: Vec<_> = pairs.filter(|(earlier, does)| earlier.allows(*does)).collect();
+    let all_lines = cores::map(&pairs, async |&(earlier, does)| section(earlier, does).await);
     let mut sections: Vec<(String, String)> = Vec::new();
-    for &earlier in Earlier::ALL {
-        for &does in Does::ALL.iter().filter(|does| earlier.allows(**does)) {
-            let (heading, lines) = (format!("{earlier:?}, then {does:?}\n"), section(earlier, does).await);
-            match sections.iter_mut().find(|(_, same)| *same == lines) {
-                Some((headings, _)) => *headings += &heading,
-                None => sections.push((heading, lines)),
-            }
+    for ((earlier, does), lines) in pairs.into_iter().zip(all_lines) {
+        let heading = format!("{earlier:?}, then {does:?}\n");
+        match sections.iter_mut().find(|(_, same)| *same == lines) {
+            Some((headings, _)) => *headings += &heading,
+            None => sections.push((heading, lines)),
         }
     }
     let table =

@@ -8,6 +8,8 @@
 
 mod backlog;
 mod contract;
+#[path = "../cores.rs"]
+mod cores;
 mod crashed;
 mod fairness;
 mod fixture;

@@ -18,10 +18,7 @@ use idem_test_helpers::{
     outbox::{Action, Entry},
     rounds,
 };
-use tokio::{
-    runtime::Builder,
-    time::{Instant, sleep},
-};
+use tokio::time::{Instant, sleep};
 
 use crate::fixture::{Fixture, HOUR, MILLISECOND, SECOND};
 
@@ -231,17 +228,16 @@ fn assert_no_name_starves(plan: &Plan, runs: &[Run]) {
 #[test]
 fn limits_hold_and_each_claim_ends_once_and_no_name_starves() {
     let chosen = env::var("IDEM_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    for seed in chosen.map_or(0..rounds(100, 500), |seed| seed..seed + 1) {
+    let seeds: Vec<_> = chosen.map_or(0..rounds(100, 500), |seed| seed..seed + 1).collect();
+    crate::cores::map(&seeds, async |&seed| {
         let plan = Plan::draw(&mut Rng::with_seed(seed));
-        println!("seed {seed}");
         if chosen.is_some() {
             println!("{plan:?}");
         }
-        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
-        let (runs, history) = runtime.block_on(play(&plan));
+        let (runs, history) = play(&plan).await;
         assert_no_limit_is_exceeded(&plan, &runs);
         assert_each_claim_ends_once(&history);
         assert_each_job_succeeds_once_and_in_order(&plan, &runs);
         assert_no_name_starves(&plan, &runs);
-    }
+    });
 }

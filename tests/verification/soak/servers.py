@@ -14,7 +14,7 @@ from client import hang_up, request
 from system import PATIENCE, Process, end, now, spawn
 
 # What a server logs when it stops waiting for a write or a claim, and tells its client `outcome-unknown`.
-WAITS: list[bytes] = [b"the run waits for the store", b"could not be confirmed in time"]
+WAITS: list[bytes] = [b"the run waits for the store", b"the outcome of the call could not be confirmed"]
 
 
 class Server:
