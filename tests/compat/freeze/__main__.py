@@ -174,6 +174,10 @@ def trait(syntax: Syntax, path: str, it: Json) -> Iterator[str]:
         supertraits = syntax.bounds(it["bounds"])
         yield f"fn need<X: {supertraits}>() {{}} fn f{angled([*types, f'X: {name}'])}() {{ need::<X>() }}"
         predicates.append(f"Self: {supertraits}")
+    implemented: list[Json] = items(syntax.crate, it["implementations"])
+    if not it["items"] and any("generic" in each["inner"]["impl"]["for"] for each in implemented):
+        yield from implementations(syntax, it["implementations"])
+        return  # a blanket implementation gives the trait to each type that could implement it
     for member in items(syntax.crate, it["items"]):
         label, (kind, inner) = member["name"], tagged(member["inner"])
         if has(member, "doc(hidden)"):

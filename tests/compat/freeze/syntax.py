@@ -15,7 +15,7 @@ FOREIGN = [
     (r"sqlx_postgres::(.*::)?(\w+)", r"sqlx::postgres::\2"),
     (r"sqlx_sqlite::(.*::)?(\w+)", r"sqlx::sqlite::\2"),
     (r"actix_http::body::(.*::)?(\w+)", r"actix_web::body::\2"),
-    (r"actix_\w+::(.*::)?(Extensions|Service(Factory|Request|Response))", r"actix_web::dev::\2"),
+    (r"actix_\w+::(.*::)?(Extensions|(Http)?Service(Factory|Request|Response))", r"actix_web::dev::\2"),
     (r"actix_web::types::(.*::)?(\w+)", r"actix_web::web::\2"),
     (r"actix_web::config::ServiceConfig", r"actix_web::web::ServiceConfig"),
     (r"sqlx_core::(.*::)?(\w+)", r"sqlx::\2"),
