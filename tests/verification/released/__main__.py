@@ -26,7 +26,10 @@ PROGRAMS: list[str] = [
     "queued",
     "encryption",
     "crashes",
-    "controls",  # its name in 0.1.6; later releases have `without_idem`
+    "without_idem",
+    "scheduler",
+    "service",
+    "write_sets",
     "sqlite",
     "compat",
 ]

@@ -158,7 +158,7 @@ async fn the_default_pool_closes_a_connection_whose_rollback_gets_no_answer() {
 async fn the_inbox_says_why_it_could_not_mark_an_event() {
     let (rig, other) = (shop(postgres()).await, postgres().database().await);
     let impatient = patient().lock_timeout(Duration::from_secs(1)).unwrap();
-    let store = PostgresStore::with(rig.store.pool().clone(), impatient).await.unwrap();
+    let store = PostgresStore::with(pool(&rig.database, 4), impatient).await.unwrap();
     let (inbox, mut first) = (store.inbox(), rig.begin().await);
     assert!(inbox.once(&mut first, "shop", "paid").await.unwrap());
     let elsewhere = other.pool(1).await.begin().await.unwrap();
