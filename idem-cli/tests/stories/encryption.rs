@@ -54,7 +54,9 @@ async fn the_command_says_what_is_sealed_and_takes_the_key_to_show_search_and_se
 
     let said = world.idem(&["show", "order-2", "--reveal"]).await;
     assert!(said.text.contains(&format!("the answer is sealed with the key {id}")), "{said:?}");
-    assert!(!said.text.contains("ch_1") && !said.text.contains("500"), "{said:?}");
+    // A random id may have these digits.
+    let has_number = said.text.split(|it: char| !it.is_alphanumeric()).any(|word| word == "500");
+    assert!(!said.text.contains("ch_1") && !has_number, "{said:?}");
     let json: Value = serde_json::from_str(&world.idem(&["show", "order-2", "--json"]).await.text).unwrap();
     assert_eq!((&json["status"], json["sealed"].as_array().unwrap().len()), (&Value::Null, 2));
     assert!(with(&key, &["show", "order-2", "--reveal"]).await.text.contains("ch_1"));

@@ -54,9 +54,11 @@ async fn the_command_speaks_of_a_job_and_the_ledger_agrees() {
     assert!(world.idem(&["show", "owed"]).await.text.contains("[number, string]"));
     for text in [show("owed").await, show("lost").await, world.idem(&["doubts", "--all"]).await.text] {
         assert!(
-            ["client", "request with", "next request", "409", "account"].iter().all(|it| !text.contains(it)),
+            ["client", "request with", "next request", "account"].iter().all(|it| !text.contains(it)),
             "{text}"
         );
+        // A random id may have these digits.
+        assert!(text.split(|it: char| !it.is_alphanumeric()).all(|word| word != "409"), "{text}");
     }
 
     let stopped = world.idem(&["stop", "--scope", "payout", "--why", "fraud", "--yes"]).await.text;

@@ -41,7 +41,7 @@ async fn a_service_with_a_doubt_is_copied_and_a_customer_is_erased() {
         "{said:?}"
     );
     let shown = world.idem(&["show", "order-2"]).await.text;
-    assert!(shown.contains("dropped or erased") && !shown.contains("1970"), "{shown}");
+    assert!(shown.contains("dropped or erased") && !shown.contains("1970-01"), "{shown}");
     drop(world.retry("order-2").await);
     assert_eq!(world.charges().len(), 2);
 
