@@ -179,42 +179,30 @@ async fn a_charge_whose_transaction_cannot_see_the_record_is_listed_with_that_ca
 
 #[tokio::test]
 async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
-    // The broken tenant has to reach the limits, and on a busy machine the sound one can reach them too.
-    if let Err(ran) = serves_the_sound_tenant(1).await {
-        println!("with the shortest limits: {ran:?}");
-        serves_the_sound_tenant(10).await.unwrap();
-    }
-}
-
-/// Multiplies every time by `scale`. Returns the first order of the sound tenant that was not executed.
-async fn serves_the_sound_tenant(scale: u32) -> Result<(), Ran> {
     let rig = Rig::new().await;
-    let store = hooked_with(&rig, 32, patient().call_timeout(Duration::from_secs(2) * scale).unwrap()).await;
+    let store = hooked_with(&rig, 32, Settings::new().call_timeout(Duration::from_secs(2)).unwrap()).await;
     let order = async |scope: &str, session: &'static str, pause: u64| {
-        tokio::time::sleep(Duration::from_millis(pause) * scale).await;
+        tokio::time::sleep(Duration::from_millis(pause)).await;
         let (engine, store) = (Engine::new(store.clone()), store.clone());
         let work = async move |mut op: Operation| {
             op.effect("charge", Effect::repeatable(), async |_| Ok(())).await?;
             Ok::<_, BoxError>(SESSION.scope(session, store.begin(op)).await?.complete(answer()).await?)
         };
         let id = KeyId::new(Scope::new(scope).unwrap(), Uuid::new_v4().to_string().parse().unwrap());
-        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6) * scale), work).await
+        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6)), work).await
     };
     // At different moments, so that their attempts overlap.
     let broken = join_all((0..4).map(|number| order("broken", "SET ROLE nobody", number * 450))).await;
     assert!(broken.iter().any(|ran| matches!(ran, Ok(Answer::InProgress { .. }))), "{broken:?}");
     for _ in 0..10 {
         let sound = order("sound", "RESET ROLE", 200).await;
-        if !executed(&sound) {
-            return Err(sound);
-        }
+        assert!(executed(&sound), "{sound:?}");
     }
     let refused = order("broken", "SET ROLE nobody", 0).await;
     assert!(
         matches!(&refused, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Unavailable),
         "{refused:?}"
     );
-    Ok(())
 }
 
 /// Ends 20 operations at the same moment, each with this statement.
