@@ -44,6 +44,7 @@ use claimed_start_record::ClaimedStartRecord;
 use ending::FinalResponse;
 use lease::Lease;
 use store_wait::Stall;
+use transaction::Confirmation;
 
 /// The state of one run, which the work, the heartbeat and the engine share.
 pub(crate) struct Run {
@@ -71,6 +72,7 @@ pub(crate) struct Run {
     pub(crate) is_stopping: AtomicBool,
     /// Closed when the store has lost the transaction that the work waits for.
     pub(crate) transaction_lost: Semaphore,
+    confirmation: StdMutex<Option<Confirmation>>,
     /// The work has begun to collect the writes of a transaction, so a success without that commit is
     /// refused.
     pub(crate) expects_transaction: AtomicBool,
@@ -130,6 +132,8 @@ pub(crate) struct Progress {
     pub(crate) objection: Option<Objection>,
     /// The transaction that was to end the operation was dropped.
     pub(crate) dropped_transaction: bool,
+    /// A failing connection may have given the work wrong results.
+    is_misled: bool,
     /// The run may neither begin anything nor end the operation.
     pub(crate) is_blocked: bool,
     /// The work has asked for an effect or a step, even one that was recorded or not done.
@@ -194,6 +198,7 @@ impl Run {
             handle: Arc::default(),
             is_stopping: AtomicBool::new(false),
             transaction_lost: Semaphore::new(0),
+            confirmation: StdMutex::new(None),
             expects_transaction: AtomicBool::new(false),
             awaits_finding: AtomicBool::new(false),
             frees_unused_key: AtomicBool::new(false),
@@ -227,9 +232,13 @@ impl Run {
     /// Waits for the lock on the record, on behalf of the work.
     ///
     /// # Errors
-    /// `ClaimLost` once the operation has ended.
+    /// `ClaimLost` once the operation has ended. `RolledBack` if the work was misled.
     pub(crate) async fn lock_running(&self) -> Result<ProgressGuard, Error> {
         let progress = self.lock().await;
+        if progress.is_misled {
+            let message = "the connection of an earlier transaction has failed; retry with the same key";
+            return Err(Error::new(ErrorKind::RolledBack, message));
+        }
         if matches!(progress.stage, Stage::Running) {
             return Ok(progress);
         }

@@ -9,6 +9,7 @@ pub(crate) mod files;
 pub(crate) mod meta;
 pub(crate) mod pools;
 mod rewrite;
+pub(crate) mod thread;
 mod version;
 pub(crate) mod write;
 
@@ -99,7 +100,7 @@ impl Database {
         Ok(Self {
             checkpoints: checkpointer.start()?,
             job_commits: JobCommits::default(),
-            readers: pools::lazy(&options, 4),
+            readers: pools::of_size(4).connect_lazy_with(options.clone()),
             has_logged_wait: AtomicBool::new(false),
             files,
             pools,

@@ -17,6 +17,7 @@ use crate::{
     connection::{
         Database,
         error::{Failure, named},
+        thread,
     },
     records::group::Queue,
 };
@@ -118,6 +119,8 @@ impl SqliteStore {
                 (1..depth).for_each(|_| SqliteTransactionManager::start_rollback(&mut tx));
                 return Err(Failure::invalid("the transaction has ended, or a savepoint is still open"));
             }
+            // A commit that is sent to a dying thread would never end, and keep the write lock.
+            thread::verify(&mut tx).await.map_err(|error| Failure::from(error).at_commit())?;
             let committed = tx.commit().await.map_err(Failure::from);
             committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)?;
             self.database.job_commits.wake_if_added();

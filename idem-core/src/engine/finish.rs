@@ -38,6 +38,11 @@ pub(super) async fn finish<E: 'static>(
     let is_detached = was_held || run.is_held();
     // Other tasks may still write: a renewal, a result, or a commit whose caller was dropped.
     let mut progress = run.lock().await;
+    let has_failed =
+        matches!(returned.work_result(), WorkResult::Error | WorkResult::Panic | WorkResult::TryAgain);
+    if !has_failed && run.is_misled(&mut progress).await {
+        returned = Returned::Misled;
+    }
     let facts = returned.add_to(Facts { is_detached, ..run.facts(&progress) });
     let mut end = Conclusion { facts, result: returned.work_result(), cause: None };
     if matches!(progress.stage, Stage::Running) {

@@ -83,6 +83,8 @@ pub(crate) enum Returned<E> {
     Panicked,
     /// The engine dropped the work because the process stops.
     Dropped,
+    /// The work's response does not count, because a failing connection may have misled it.
+    Misled,
 }
 
 impl<E> Returned<E> {
@@ -104,6 +106,8 @@ impl<E> Returned<E> {
             Self::Failed(_) => WorkResult::Error,
             Self::Panicked => WorkResult::Panic,
             Self::Dropped => WorkResult::Dropped,
+            // The run has an objection, so nothing is stored, and the caller hears of the rollback.
+            Self::Misled => WorkResult::Refusal,
         }
     }
 

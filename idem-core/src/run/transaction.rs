@@ -2,6 +2,7 @@
 //!
 //! `Patience` decides how long a run keeps trying to begin its transaction.
 
+mod misled;
 mod outcome;
 mod step;
 
@@ -26,6 +27,7 @@ use crate::{
     store::{Claim, RecoveryPoint},
     verdict::Objection,
 };
+pub(crate) use misled::Confirmation;
 use outcome::Outcome;
 pub use step::{InStep, Step, StepTransaction, run_step};
 

@@ -13,6 +13,8 @@ const VIOLATED: &str = "a constraint is violated";
 const FULL: &str = "the disk is full";
 const BUSY: &str =
     "the database file is busy: another transaction held the write lock for longer than lock_timeout";
+const DEAD_THREAD: &str = "the thread of sqlx for this connection has panicked, as it does for the parameter $0, so a \
+    result may have lacked rows";
 const CORRUPT: &str = "SQLite could not read a page; `idem check` or `PRAGMA integrity_check` shows whether the file is damaged";
 
 /// An error that does not name its call yet. It is `Clone`, so that all calls of a group commit can share it.
@@ -115,6 +117,7 @@ impl From<sqlx::Error> for Failure {
             Some(26) => (Invalid, NO_DATABASE),
             Some(1) => (Invalid, "SQLite refused the statement"),
             _ if matches!(error, sqlx::Error::ColumnDecode { .. }) => (Corrupt, "a column does not decode"),
+            _ if matches!(error, sqlx::Error::WorkerCrashed) => (Unavailable, DEAD_THREAD),
             _ => (Unavailable, "SQLite has failed"),
         };
         Self { kind, reason: reason.into(), source: Some(Arc::new(error)) }

@@ -8,13 +8,22 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sqlx::{
-    SqlitePool,
+    AssertSqlSafe, Connection as _, SqliteConnection, SqlitePool,
     sqlite::{SqliteConnectOptions, SqlitePoolOptions},
 };
 use tokio::task::{self, Id};
 
+use super::thread;
+
 /// The size of each of the two pools.
 const CONNECTIONS: u32 = 10;
+
+/// Returns the version of the schema, and the one for which the connection has cached its statements. A pool
+/// keeps no state for a connection, so that number is in the connection's own temporary database.
+///
+/// Only the read of a table makes SQLite load a changed schema. It comes last, so that the loaded schema is
+/// never older than the returned version.
+const VERSIONS: &str = "PRAGMA schema_version; PRAGMA temp.user_version; SELECT 1 FROM sqlite_schema WHERE 0";
 
 pub(crate) struct Pools {
     /// The pool for all tasks that do not hold the write lock.
@@ -29,16 +38,36 @@ pub(crate) struct Pools {
 /// A guard that gives one task the reserved pool, until a handler's transaction ends and drops the guard.
 pub(crate) struct ReservationGuard(Arc<Pools>, Option<Id>);
 
-/// Returns a pool that opens its connections only when they are needed.
-pub(super) fn lazy(options: &SqliteConnectOptions, connections: u32) -> SqlitePool {
-    let pool = SqlitePoolOptions::new().test_before_acquire(false).max_connections(connections);
-    pool.connect_lazy_with(options.clone())
+pub(super) fn of_size(connections: u32) -> SqlitePoolOptions {
+    SqlitePoolOptions::new().test_before_acquire(false).max_connections(connections)
+}
+
+fn for_application(options: &SqliteConnectOptions) -> SqlitePool {
+    of_size(CONNECTIONS)
+        .before_acquire(|sqlite, _| Box::pin(async { adapt_to_schema(sqlite).await.map(|()| true) }))
+        // The pool's own ping may wait for ever for a thread that is dying, and so keep the write lock.
+        .after_release(|sqlite, _| Box::pin(async { thread::verify(sqlite).await.map(|()| true) }))
+        .connect_lazy_with(options.clone())
+}
+
+/// Forgets the cached statements if the schema has changed, since sqlx keeps their old columns.
+async fn adapt_to_schema(sqlite: &mut SqliteConnection) -> sqlx::Result<()> {
+    let versions: Vec<i64> = sqlx::query_scalar(VERSIONS).fetch_all(&mut *sqlite).await?;
+    let [current, cached] = versions[..] else { return Err(sqlx::Error::WorkerCrashed) };
+    if current != cached {
+        sqlite.clear_cached_statements().await?;
+        sqlx::raw_sql(AssertSqlSafe(format!("PRAGMA temp.user_version = {current}"))).execute(sqlite).await?;
+    }
+    Ok(())
 }
 
 impl Pools {
     pub(super) fn new(options: &SqliteConnectOptions) -> Self {
-        let pool = || lazy(options, CONNECTIONS);
-        Self { shared: pool(), reserved: pool(), lock_holder: Mutex::default() }
+        Self {
+            shared: for_application(options),
+            reserved: for_application(options),
+            lock_holder: Mutex::default(),
+        }
     }
 
     /// Returns the reserved pool if the current task holds the write lock, and else the shared pool.

@@ -3,21 +3,19 @@
 //! sqlx runs each connection on a thread of its own. A round trip to that thread takes longer than a
 //! statement, so several statements are sent together.
 
+mod connection;
+
 use std::{
     mem,
     ops::{Deref, DerefMut},
     pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
 use futures_util::TryStreamExt as _;
 use sqlx::{
-    AssertSqlSafe, ConnectOptions as _, Connection as _, Executor as _, Row as _, SqlSafeStr as _,
-    SqliteConnection,
+    AssertSqlSafe, Connection as _, Executor as _, Row as _, SqlSafeStr as _, SqliteConnection,
     sqlite::{SqliteRow, SqliteTransactionManager as Manager},
 };
 use sqlx_core::transaction::TransactionManager as _;
@@ -35,15 +33,17 @@ use super::{
     meta::Meta,
     pause,
 };
+use connection::Connection;
 
 /// While the application uses a connection, a busy store pauses after writing for this long. SQLite's waiting
 /// connections only poll for the lock, and would otherwise never find it free.
 const TIME_SLICE: Duration = Duration::from_millis(10);
 const LONG_WAIT: Duration = Duration::from_secs(2);
-const PING_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
-/// Counts the commit in the meta row, and returns that row.
-const COUNT: &str = "UPDATE idempotency_key_meta SET commits = commits + 1, written_at = $1 RETURNING *; ";
+/// Counts the commit in the meta row, and returns that row and the version of the schema. The update also
+/// makes SQLite load a changed schema, which the pragma alone does not.
+const COUNT: &str = "UPDATE idempotency_key_meta SET commits = commits + 1, written_at = $1 RETURNING *; \
+    PRAGMA schema_version; ";
 
 /// A query that is sent together with `BEGIN`, and the values of its `$2` and `$3`.
 #[derive(Clone, Copy)]
@@ -92,21 +92,8 @@ impl Default for Writer {
     }
 }
 
-struct Connection {
-    sqlite: SqliteConnection,
-    hooks: Arc<Hooks>,
-    is_reusable: bool,
-}
-
-/// The flags of SQLite's commit and rollback hooks, with which the store vetoes commits. Some errors make
-/// SQLite roll back, and a handler's later statements must not be committed on their own then.
-#[derive(Default)]
-struct Hooks {
-    may_commit: AtomicBool,
-    has_rolled_back: AtomicBool,
-}
-
-/// An open transaction that has the write lock. Dropping it rolls back.
+/// An open transaction that has the write lock. Dropping it interrupts its statement and rolls back,
+/// unless its commit has begun.
 pub(crate) struct Write {
     connection: Connection,
     writer: OwnedMutexGuard<Writer>,
@@ -171,7 +158,7 @@ impl Database {
         self.files.verify()?;
         let mut connection = match writer.idle.take() {
             Some(connection) => connection,
-            None => self.connection().await?,
+            None => Connection::open(&self.options).await?,
         };
         loop {
             let backoff = writer.fairness.remaining_backoff(clock::now());
@@ -182,7 +169,7 @@ impl Database {
             match opening.send(&mut connection.sqlite).await.map_err(Failure::from) {
                 Ok(rows) => {
                     self.has_logged_wait.store(false, Ordering::Relaxed);
-                    connection.hooks.has_rolled_back.store(false, Ordering::Release);
+                    connection.hooks().has_rolled_back.store(false, Ordering::Release);
                     return Ok((Write { connection, writer, next: None, has_corrected: false }, rows));
                 }
                 Err(failure) if failure.is_busy() && Instant::now() < until => {
@@ -196,8 +183,8 @@ impl Database {
         }
     }
 
-    /// Verifies the meta row, and corrects the stored times after a clock jump. The first of `rows` is the
-    /// meta row from [`COUNT`], unless its table has lost that row.
+    /// Verifies the meta row, and corrects the stored times after a clock jump. `rows` begin with the two of
+    /// [`COUNT`], unless the meta table has lost its row.
     async fn verified(&self, mut write: Write, rows: Vec<SqliteRow>) -> Result<(Write, FirstRows), Failure> {
         let (reading, known) = (Reading::take(), self.last_seen.latest());
         let mut rows = rows.into_iter();
@@ -205,6 +192,8 @@ impl Database {
         let mut found = next;
         found.commits -= 1;
         found.verify(known, &self.files)?;
+        let schema_version = rows.next().ok_or(sqlx::Error::WorkerCrashed)?.try_get(0)?;
+        write.connection.adapt_to_schema(schema_version).await?;
         // If the number of jumps has changed, another process has seen the jump first, and has corrected the
         // times.
         if known.map_or(0, |known| known.jumps) == found.jumps {
@@ -218,21 +207,6 @@ impl Database {
         self.last_seen.set(found);
         let rows = (!write.has_corrected).then(|| rows.collect());
         Ok((Write { next: Some((next, reading)), ..write }, rows))
-    }
-
-    async fn connection(&self) -> Result<Connection, Failure> {
-        let mut sqlite = self.options.clone().row_buffer_size(1024).connect().await?;
-        // SQLite's own wait sleeps for up to 100 ms at a time, and cannot be cancelled.
-        sqlx::raw_sql("PRAGMA busy_timeout = 0; PRAGMA cache_size = -16384").execute(&mut sqlite).await?;
-        let hooks = Arc::new(Hooks::default());
-        let (at_commit, at_rollback) = (Arc::clone(&hooks), Arc::clone(&hooks));
-        let mut handle = sqlite.lock_handle().await?;
-        handle.set_commit_hook(move || {
-            at_commit.may_commit.load(Ordering::Acquire) && !at_commit.has_rolled_back.load(Ordering::Acquire)
-        });
-        handle.set_rollback_hook(move || at_rollback.has_rolled_back.store(true, Ordering::Release));
-        drop(handle);
-        Ok(Connection { sqlite, hooks, is_reusable: true })
     }
 }
 
@@ -261,18 +235,27 @@ impl Write {
 
     /// Whether an error or the handler has ended the transaction.
     pub(crate) fn has_rolled_back(&self) -> bool {
-        self.connection.hooks.has_rolled_back.load(Ordering::Acquire)
+        self.connection.hooks().has_rolled_back.load(Ordering::Acquire)
     }
 
-    /// Fails if the connection's thread has panicked. After that failure, every command fails at once.
-    ///
-    /// A command that is queued while the thread unwinds never gets a reply, so the ping is repeated.
-    pub(crate) async fn verify_thread(&mut self) -> sqlx::Result<()> {
-        loop {
-            if let Ok(reply) = timeout(PING_AGAIN_AFTER, self.ping()).await {
-                return reply;
-            }
-        }
+    /// Returns the version of the schema at the beginning of the transaction, if the tables were verified.
+    pub(crate) fn schema_version(&self) -> Option<i64> {
+        self.connection.schema_version
+    }
+
+    /// See [`Connection::interrupt`].
+    pub(crate) async fn interrupt(&mut self) -> sqlx::Result<()> {
+        self.connection.interrupt().await
+    }
+
+    /// See [`Connection::death`].
+    pub(crate) fn death(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.connection.death()
+    }
+
+    /// Has the same effect as a drop. The returned future fails if the connection's thread had died.
+    pub(crate) fn close(self) -> impl Future<Output = sqlx::Result<()>> + Send + use<> {
+        self.connection.close()
     }
 
     /// Closes the connection after this transaction, so that the next one gets a new connection.
@@ -295,7 +278,7 @@ impl Write {
         if self.has_savepoint().await? {
             return Err(Failure::invalid("a savepoint is still open"));
         }
-        self.connection.hooks.may_commit.store(true, Ordering::Release);
+        self.connection.hooks().may_commit.store(true, Ordering::Release);
         let (mut results, mut done) = (self.connection.sqlite.execute_many(query), 0);
         let failed =
             |error, done| if done < before { Failure::from(error) } else { Failure::from(error).at_commit() };
@@ -307,7 +290,7 @@ impl Write {
         if done <= before {
             return Err(failed(sqlx::Error::WorkerCrashed, before));
         }
-        self.connection.hooks.may_commit.store(false, Ordering::Release);
+        self.connection.hooks().may_commit.store(false, Ordering::Release);
         database.files.verify().map_err(Failure::at_commit)?;
         if let Some((meta, reading)) = self.next {
             database.last_seen.set(meta);

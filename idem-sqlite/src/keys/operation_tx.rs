@@ -8,7 +8,9 @@ use std::{
 };
 
 use idem_core::{Error, Operation, StoredResponse, engine::Completed, store::transaction::InTransaction};
+use scopeguard::ScopeGuard;
 use sqlx::SqliteConnection;
+use tokio::task::JoinSet;
 
 use super::transaction::HandlerTx;
 use crate::{
@@ -23,13 +25,29 @@ use crate::{
 /// savepoints. A `COMMIT` of your own fails and rolls back. A dropped transaction is rolled back too; the
 /// handler can then end the operation with a refusal, but not with a success.
 ///
-/// sqlx can hang on a text with the parameter `$0` or with a NUL character, and the transaction then keeps
-/// the write lock. A bound value may contain NUL.
+/// A drop or a rollback interrupts a statement that is still running, as after a timeout of yours. Do not set
+/// a progress handler, since it would replace the one that does this.
+///
+/// If sqlx's thread for the connection panics, as for the parameter `$0`, a result looks empty. The run then
+/// fails with `RolledBack`, whatever the handler responds. sqlx hangs on a text with a NUL character, and the
+/// transaction then keeps the write lock. A bound value may contain NUL.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {
-    // This field is dropped before the operation, so that the rollback has started when the run goes on.
+    /// The task that makes the engine drop a handler which waits for a dead thread.
+    watch: JoinSet<()>,
+    open: ScopeGuard<Open, fn(Open)>,
+}
+
+struct Open {
     tx: HandlerTx,
     operation: InTransaction,
+}
+
+impl Open {
+    /// The rollback has started when the run goes on.
+    fn abandon(self) {
+        self.operation.abandon(self.tx.close());
+    }
 }
 
 impl SqliteStore {
@@ -45,10 +63,13 @@ impl SqliteStore {
     /// A dropped call has done nothing, but a success can no longer end the operation.
     pub async fn begin(&self, operation: Operation) -> Result<OperationTx, Error> {
         let operation = operation.join_transaction().await?;
-        match HandlerTx::begin(self, operation.claim(), "", operation.patience()).await {
-            Ok(tx) => Ok(OperationTx { tx, operation }),
-            Err(error) => Err(operation.failed(error)),
-        }
+        let tx = match HandlerTx::begin(self, operation.claim(), "", operation.patience()).await {
+            Ok(tx) => tx,
+            Err(error) => return Err(operation.failed(error)),
+        };
+        let mut watch = JoinSet::new();
+        watch.spawn(operation.stop_when(tx.lost()));
+        Ok(OperationTx { watch, open: scopeguard::guard(Open { tx, operation }, Open::abandon) })
     }
 }
 
@@ -62,7 +83,7 @@ impl OperationTx {
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.
     pub async fn emit(&mut self, message: Message) -> Result<MessageId, Error> {
-        self.tx.emit(message).await
+        self.open.tx.emit(message).await
     }
 
     /// Adds messages in the order given.
@@ -76,7 +97,7 @@ impl OperationTx {
         &mut self,
         messages: impl IntoIterator<Item = Message> + Send,
     ) -> Result<Vec<MessageId>, Error> {
-        self.tx.emit_all(Vec::from_iter(messages)).await
+        self.open.tx.emit_all(Vec::from_iter(messages)).await
     }
 
     /// Writes the response and commits. The client gets this response, even if the handler returns another
@@ -90,7 +111,8 @@ impl OperationTx {
     /// # Cancel safety
     /// After its first poll, a dropped call still commits, and the engine waits for it.
     pub async fn complete(self, response: StoredResponse) -> Result<Completed, Error> {
-        let Self { tx, operation } = self;
+        drop(self.watch);
+        let Open { tx, operation } = ScopeGuard::into_inner(self.open);
         let (claim, retention) = (owned(operation.claim()), operation.retention());
         operation
             .complete(response, |stored| Box::pin(tx.commit(Call::Complete(claim, stored, retention))))
@@ -113,9 +135,15 @@ impl OperationTx {
     ///
     /// # Cancel safety
     /// A dropped call rolls back too.
-    pub async fn rollback(self) -> Operation {
-        self.tx.write.roll_back().await;
-        self.operation.rolled_back()
+    pub async fn rollback(mut self) -> Operation {
+        drop(self.watch);
+        let confirmed = self.open.tx.confirm(false).await;
+        let Open { tx, mut operation } = ScopeGuard::into_inner(self.open);
+        match confirmed {
+            Ok(()) => tx.write.roll_back().await,
+            Err(error) => drop(operation.misled(error)),
+        }
+        operation.rolled_back()
     }
 }
 
@@ -123,13 +151,13 @@ impl Deref for OperationTx {
     type Target = SqliteConnection;
 
     fn deref(&self) -> &SqliteConnection {
-        &self.tx.write
+        &self.open.tx.write
     }
 }
 
 impl DerefMut for OperationTx {
     fn deref_mut(&mut self) -> &mut SqliteConnection {
-        &mut self.tx.write
+        &mut self.open.tx.write
     }
 }
 

@@ -60,6 +60,14 @@ impl SqliteStore {
 }
 
 impl StepTransaction for StepTx {
+    fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
+        self.tx.lost()
+    }
+
+    async fn confirm(&mut self, will_commit: bool) -> Result<(), StoreError> {
+        self.tx.confirm(will_commit).await
+    }
+
     async fn commit_step(
         self,
         claim: Arc<Claim>,

@@ -5,6 +5,7 @@
 
 use std::{future::pending, sync::Arc};
 
+use futures_util::FutureExt as _;
 use idem_core::{
     Error, KeyId,
     error::{StoreError, StoreErrorKind},
@@ -19,6 +20,7 @@ use crate::{
         Database,
         error::{Failure, named},
         pools::ReservationGuard,
+        thread,
         write::{FirstRows, Write},
     },
     records::{
@@ -88,7 +90,36 @@ impl HandlerTx {
         Ok(ids)
     }
 
+    /// Returns a future that ends if the connection's thread dies, while the handler may wait for it.
+    pub(super) fn lost(&self) -> impl Future<Output = StoreError> + Send + use<> {
+        self.write.death().map(|()| failed(sqlx::Error::WorkerCrashed))
+    }
+
+    /// Fails if the connection's thread has died, so that the handler may have seen too few rows. Before a
+    /// rollback, it interrupts the handler's statements in place of waiting for them.
+    pub(super) async fn confirm(&mut self, will_commit: bool) -> Result<(), StoreError> {
+        if will_commit {
+            thread::verify(&mut self.write).await.map_err(failed)
+        } else {
+            self.write.interrupt().await.map_err(failed)
+        }
+    }
+
+    /// Has the same effect as a drop. The returned future fails like [`confirm`](Self::confirm).
+    pub(super) fn close(self) -> impl Future<Output = Result<(), StoreError>> + Send + use<> {
+        self.write.close().map(|closed| closed.map_err(failed))
+    }
+
     pub(super) async fn commit(self, call: Call) -> Result<(), StoreError> {
+        let death = self.write.death();
+        tokio::select! {
+            biased;
+            committed = self.commit_unguarded(call) => committed,
+            () = death => Err(Failure::from(sqlx::Error::WorkerCrashed).at_commit().of("commit")),
+        }
+    }
+
+    async fn commit_unguarded(self, call: Call) -> Result<(), StoreError> {
         let Self { mut write, store, mut records, has_job, .. } = self;
         if write.has_rolled_back() {
             let ended = StoreError::new(StoreErrorKind::Unavailable, "commit");
@@ -102,6 +133,10 @@ impl HandlerTx {
         }
         Ok(())
     }
+}
+
+fn failed(error: sqlx::Error) -> StoreError {
+    Failure::from(error).of("transaction")
 }
 
 /// Waits for the write lock, and tries again after a timeout for as long as the run's `retry_policy` allows.

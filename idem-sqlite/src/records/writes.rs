@@ -9,10 +9,12 @@ use idem_core::{
 use sqlx::{Execute, Executor as _, SqlStr, Sqlite, sqlite::SqliteArguments};
 
 use super::messages;
-use crate::connection::write::Write;
+use crate::connection::{thread, write::Write};
 
 /// The first words of statements that change only rows.
 const SHARABLE: [&str; 5] = ["INSERT", "UPDATE", "DELETE", "REPLACE", "WITH"];
+/// The first words of statements for which SQLite certainly counts the changed rows.
+const COUNTED: [&str; 4] = ["INSERT", "UPDATE", "DELETE", "REPLACE"];
 
 /// What the end of an operation writes besides its record.
 pub(crate) struct Writes {
@@ -70,13 +72,13 @@ impl Statement {
         if sql.as_str().contains('\0') {
             return Err(refusal(StoreErrorKind::Invalid, number, "has a NUL character in its text"));
         }
-        let is_sharable = is_sharable(sql.as_str());
+        let is_sharable = is_one_statement(sql.as_str(), &SHARABLE);
         Ok(Self { number, sql, arguments, is_persistent, is_sharable, needs_one_row })
     }
 
     async fn run(&self, write: &mut Write) -> Result<(), StoreError> {
         let failed = |why: &str| refusal(StoreErrorKind::Unavailable, self.number, why);
-        let rows = self.execute(write).await.map_err(|error| {
+        let rows = self.count(write).await.map_err(|error| {
             let code = error.as_database_error().and_then(sqlx::error::DatabaseError::code);
             let why = code.map_or("failed".to_owned(), |code| format!("failed with code {code}"));
             failed(&why).with_source(error)
@@ -90,7 +92,19 @@ impl Statement {
         Ok(())
     }
 
-    /// Returns the number of changed rows.
+    /// Runs the text, and returns the number of its changed rows.
+    async fn count(&self, write: &mut Write) -> sqlx::Result<u64> {
+        if !self.needs_one_row || is_one_statement(self.sql.as_str(), &COUNTED) {
+            return self.execute(write).await;
+        }
+        // For another statement, SQLite reports the count of the last write again. The connection's total has
+        // no such repeats, but includes the rows of triggers.
+        let before = total_changes(write).await?;
+        let reported = self.execute(write).await?;
+        Ok(reported.min(total_changes(write).await?.saturating_sub(before)))
+    }
+
+    /// Returns the number of changed rows that sqlx reports.
     async fn execute(&self, write: &mut Write) -> sqlx::Result<u64> {
         let query = sqlx::query_with(self.sql.clone(), self.arguments.clone()).persistent(self.is_persistent);
         let results = write.execute_many(query).map_ok(|result| result.rows_affected());
@@ -98,18 +112,22 @@ impl Statement {
         // The results end without an error if the connection's thread dies. A sharable text is one
         // statement, so its result shows that it has run. Another text may have run only in part.
         if rows.is_empty() || !self.is_sharable {
-            write.verify_thread().await?;
+            thread::verify(write).await?;
         }
         Ok(rows.iter().sum())
     }
 }
 
-/// Returns whether a text is certainly one statement that changes only rows. It does not parse the text, so
-/// it also refuses a leading comment, and a semicolon in a string.
-fn is_sharable(sql: &str) -> bool {
+async fn total_changes(write: &mut Write) -> sqlx::Result<u64> {
+    sqlx::query_scalar("SELECT total_changes()").fetch_one(&mut **write).await
+}
+
+/// Returns whether a text is certainly one statement with one of these first words. It does not parse the
+/// text, so it also refuses a leading comment, and a semicolon in a string.
+fn is_one_statement(sql: &str, first_words: &[&str]) -> bool {
     let sql = sql.trim().trim_end_matches(';');
     let first_word = sql.split(|it: char| !it.is_ascii_alphabetic()).next().unwrap_or_default();
-    !sql.contains(';') && SHARABLE.iter().any(|word| word.eq_ignore_ascii_case(first_word))
+    !sql.contains(';') && first_words.iter().any(|word| word.eq_ignore_ascii_case(first_word))
 }
 
 fn refusal(kind: StoreErrorKind, number: usize, why: &str) -> StoreError {

@@ -15,6 +15,7 @@ mod locks;
 mod neighbours;
 mod remote;
 mod rig;
+mod statements;
 mod stored;
 mod suite;
 mod syncs;

@@ -1,6 +1,6 @@
 //! A store with a table of orders, and helpers for the tests.
 
-use std::{env, path::PathBuf, process::Stdio, time::Duration};
+use std::{env, path::PathBuf, process::Stdio, thread, time::Duration};
 
 use idem_conformance::SqliteHarness;
 use idem_core::{
@@ -12,6 +12,15 @@ use idem_sqlite::{Settings, SqliteStore};
 use idem_test_helpers::folder_in_memory;
 use sqlx::AssertSqlSafe;
 use tokio::process::Command;
+use tracing::{
+    info_span,
+    span::{EnteredSpan, Id},
+    subscriber::{DefaultGuard, set_default},
+};
+use tracing_subscriber::{
+    Layer, Registry,
+    layer::{Context, SubscriberExt as _},
+};
 
 pub(crate) const HOUR: Duration = Duration::from_hours(1);
 pub(crate) const ORDER: &str = "INSERT INTO orders VALUES (NULL, 'a book')";
@@ -63,7 +72,7 @@ impl Rig {
 /// The store of a process that [`Rig::process`] has started. The process ends with its parent.
 pub(crate) async fn inherited() -> SqliteStore {
     let url = env::var("IDEM_TEST_SQLITE").unwrap();
-    std::thread::spawn(|| std::process::exit(i32::from(std::io::read_to_string(std::io::stdin()).is_err())));
+    thread::spawn(|| std::process::exit(i32::from(std::io::read_to_string(std::io::stdin()).is_err())));
     SqliteStore::connect(&url).await.unwrap()
 }
 
@@ -101,4 +110,23 @@ where
     F: Future<Output = Result<Completed, BoxError>> + Send + 'static,
 {
     Engine::new(store).run(id(key), Fingerprint::of("test").finish(), &Policy::default(), work).await
+}
+
+/// A connection's thread leaves its caller's span after it has ended the statement's results, and before it closes its
+/// queue of commands. This layer holds it there.
+struct SlowUnwinding;
+
+impl Layer<Registry> for SlowUnwinding {
+    fn on_exit(&self, _: &Id, _: Context<'_, Registry>) {
+        if thread::panicking() {
+            thread::sleep(Duration::from_millis(300));
+        }
+    }
+}
+
+/// Until the guards are dropped, a thread that panics in a statement of this test unwinds slowly.
+pub(crate) fn slow_unwinding() -> (EnteredSpan, DefaultGuard) {
+    let subscriber = set_default(Registry::default().with(SlowUnwinding));
+    // All tasks run on this thread, so the store's own task is in the span too.
+    (info_span!("caller").entered(), subscriber)
 }

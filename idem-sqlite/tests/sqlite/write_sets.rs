@@ -97,6 +97,41 @@ async fn assert_whole(rig: &Rig, operations: u64) {
 }
 
 #[tokio::test]
+async fn an_added_column_fails_no_group() {
+    let rig = Rig::new().await;
+    rig.sql("CREATE TABLE carts (item); INSERT INTO carts VALUES ('a book')").await;
+    let texts = ["UPDATE carts SET item = item RETURNING *", SOUND];
+    assert_eq!(commits_of(&rig, &texts).await, 1);
+    rig.sql("ALTER TABLE carts ADD COLUMN coupon").await;
+    assert_eq!(commits_of(&rig, &texts).await, 1);
+}
+
+/// SQLite reports the count of the last write again for a statement that writes no rows. sqlx 0.9.1 hides
+/// that only for a `SELECT`.
+#[tokio::test]
+async fn execute_one_counts_only_its_own_rows() {
+    let rig = Rig::new().await;
+    rig.sql("CREATE TABLE carts (item); INSERT INTO carts VALUES ('a book'); CREATE TABLE notes (line)")
+        .await;
+    rig.sql("CREATE TRIGGER noted AFTER UPDATE ON carts BEGIN INSERT INTO notes VALUES (1); END").await;
+    for (sql, end) in [
+        ("SELECT 1 FROM orders WHERE id = 0", Err(RolledBack)),
+        ("WITH none AS (SELECT 1 WHERE false) SELECT * FROM none", Err(RolledBack)),
+        ("CREATE TABLE gifts (item)", Err(RolledBack)),
+        ("CREATE TABLE gifts (item); DELETE FROM gifts", Err(RolledBack)),
+        ("CREATE TABLE gifts (item); INSERT INTO gifts VALUES (1)", Ok(())),
+        ("INSERT INTO gifts VALUES (2); SELECT 1", Ok(())),
+        ("WITH one AS (SELECT 1) UPDATE carts SET item = item", Ok(())),
+        ("/* With a trigger. */ UPDATE carts SET item = item", Ok(())),
+        ("WITH one AS (SELECT 1) DELETE FROM gifts", Err(RolledBack)),
+    ] {
+        let (running, op) = Running::start(rig.store.clone(), sql).await;
+        let writes = rig.store.write_set(op).execute_one(sqlx::query(ORDER)).execute_one(sqlx::query(sql));
+        assert_eq!(running.end(writes.complete(answer()).await).await, end, "{sql}");
+    }
+}
+
+#[tokio::test]
 async fn only_single_statements_that_change_rows_share_a_commit() {
     let rig = Rig::new().await;
     rig.sql("CREATE TABLE notes (line)").await;

@@ -2,7 +2,11 @@
 //!
 //! `Patience` decides how long a run keeps trying to begin its transaction.
 
-use std::{fmt, future::pending, sync::Arc};
+use std::{
+    fmt,
+    future::{pending, ready},
+    sync::Arc,
+};
 
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -21,6 +25,11 @@ pub trait StepTransaction: Sized + Send {
     /// Returns when the transaction can no longer commit, while the work may wait for ever on its connection.
     fn lost(&self) -> impl Future<Output = StoreError> + Send + use<Self> {
         pending()
+    }
+
+    /// Fails if the connection may have given the work wrong results; see [`InTransaction::misled`].
+    fn confirm(&mut self, _will_commit: bool) -> impl Future<Output = Result<(), StoreError>> + Send {
+        ready(Ok(()))
     }
 
     /// Writes the checkpoint and commits, by the rules of [`InTransaction::complete`].
@@ -48,7 +57,7 @@ where
     X: StepTransaction,
     B: Future<Output = Result<X, StoreError>>,
 {
-    let step = match operation.join_step(name).await? {
+    let mut step = match operation.join_step(name).await? {
         Step::Recorded(value) => return Ok(value),
         Step::Begun(step) => step,
     };
@@ -60,17 +69,21 @@ where
     let lost = tx.lost();
     let worked = tokio::select! {
         biased;
-        worked = work(&mut tx) => worked,
-        error = lost => return Err(step.failed(error)),
+        worked = work(&mut tx) => Ok(worked),
+        error = lost => Err(error),
     };
+    if let Err(error) = tx.confirm(matches!(worked, Ok(Ok(_)))).await {
+        return Err(step.inner.misled(error).in_effect(name));
+    }
     match worked {
-        Ok(value) => {
+        Ok(Ok(value)) => {
             step.checkpoint(value, |point, repeat| Box::pin(tx.commit_step(claim, point, repeat))).await
         }
-        Err(error) => {
+        Ok(Err(error)) => {
             tx.roll_back_step().await;
             Err(step.not_done(error))
         }
+        Err(lost) => Err(step.failed(lost)),
     }
 }
 

@@ -1,38 +1,19 @@
 //! sqlx panics on the connection's thread for the parameter `$0`. A command that is queued while that thread
 //! unwinds never gets a reply.
 
-use std::{thread, time::Duration};
+use std::time::Duration;
 
 use idem_core::error::ErrorKind::RolledBack;
 use tokio::time::timeout;
-use tracing::{info_span, span::Id, subscriber::set_default};
-use tracing_subscriber::{
-    Layer, Registry,
-    layer::{Context, SubscriberExt as _},
-};
 
 use super::{SOUND, assert_whole, members, together};
-use crate::rig::Rig;
-
-/// The thread leaves its caller's span after it has ended the statement's results, and before it closes its
-/// queue of commands. This layer holds it there.
-struct SlowUnwinding;
-
-impl Layer<Registry> for SlowUnwinding {
-    fn on_exit(&self, _: &Id, _: Context<'_, Registry>) {
-        if thread::panicking() {
-            thread::sleep(Duration::from_millis(300));
-        }
-    }
-}
+use crate::rig::{Rig, slow_unwinding};
 
 #[expect(clippy::future_not_send, reason = "the span has to stay entered on this thread")]
 async fn fails_alone(sql: &str) {
     let rig = Rig::new().await;
     let members = members(&rig.store, &[SOUND, sql, SOUND]).await;
-    let _subscriber = set_default(Registry::default().with(SlowUnwinding));
-    // All tasks run on this thread, so the store's own task is in the span too.
-    let _span = info_span!("caller").entered();
+    let _unwinding = slow_unwinding();
     let ends = timeout(Duration::from_mins(2), together(members)).await;
     assert_eq!(ends, Ok(vec![Ok(()), Err(RolledBack), Ok(())]));
     assert_whole(&rig, 2).await;
