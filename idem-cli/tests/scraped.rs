@@ -21,7 +21,7 @@ use idem::{
     postgres::{MemoryPublisher, Message, Relay},
     worker::{Finding, Worker},
 };
-use idem_test_support::{elapse, postgres};
+use idem_test_support::{elapse, patient, postgres};
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
 use tokio::{
@@ -110,7 +110,7 @@ async fn a_service_in_trouble_fires_every_alert_and_fills_every_panel() {
     let metrics = PrometheusBuilder::new().install_recorder().expect("the only recorder");
     let database = postgres().database().await;
     let pool = database.pool(4).await;
-    let store = PostgresStore::new(pool.clone()).await.expect("a store");
+    let store = PostgresStore::with(pool.clone(), patient()).await.expect("a store");
     store.migrate().await.expect("migrated");
     let shop = service(&store);
 

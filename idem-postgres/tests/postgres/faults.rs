@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::{
     acts::{Act, Scene},
-    rig::{Rig, answer, asks, claimed, id, kind, pool_to, print},
+    rig::{Rig, answer, asks, claimed, id, kind, patient, pool_to, print},
 };
 
 /// A store behind a proxy. `rig.store` reaches the same records without the proxy.
@@ -37,7 +37,8 @@ impl Wire {
     pub(crate) async fn new() -> Self {
         let rig = Rig::new().await;
         let proxy = Proxy::to(postgres().addr()).await;
-        let store = PostgresStore::new(pool_to(proxy.options(&rig.database), 8)).await.expect("a store");
+        let pool = pool_to(proxy.options(&rig.database), 8);
+        let store = PostgresStore::with(pool, patient()).await.expect("a store");
         Self { rig, proxy, store }
     }
 

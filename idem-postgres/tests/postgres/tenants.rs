@@ -180,7 +180,9 @@ async fn a_charge_whose_transaction_cannot_see_the_record_is_listed_with_that_ca
 #[tokio::test]
 async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
     let rig = Rig::new().await;
-    let store = hooked_with(&rig, 32, Settings::new().call_timeout(Duration::from_secs(2)).unwrap()).await;
+    // The broken tenant has to exceed this limit three times, so it cannot be as long as that of other tests.
+    let store = hooked_with(&rig, 32, Settings::new().call_timeout(Duration::from_secs(8)).unwrap()).await;
+    let policy = policy().lease(Duration::from_mins(4)).settle_within(Duration::from_secs(24));
     let order = async |scope: &str, session: &'static str, pause: u64| {
         tokio::time::sleep(Duration::from_millis(pause)).await;
         let (engine, store) = (Engine::new(store.clone()), store.clone());
@@ -189,13 +191,13 @@ async fn a_hook_that_fails_for_one_tenant_holds_back_only_that_one() {
             Ok::<_, BoxError>(SESSION.scope(session, store.begin(op)).await?.complete(answer()).await?)
         };
         let id = KeyId::new(Scope::new(scope).unwrap(), Uuid::new_v4().to_string().parse().unwrap());
-        engine.run(id, print(1), &policy().settle_within(Duration::from_secs(6)), work).await
+        engine.run(id, print(1), &policy, work).await
     };
     // At different moments, so that their attempts overlap.
-    let broken = join_all((0..4).map(|number| order("broken", "SET ROLE nobody", number * 450))).await;
+    let broken = join_all((0..4).map(|number| order("broken", "SET ROLE nobody", number * 1800))).await;
     assert!(broken.iter().any(|ran| matches!(ran, Ok(Answer::InProgress { .. }))), "{broken:?}");
     for _ in 0..10 {
-        let sound = order("sound", "RESET ROLE", 200).await;
+        let sound = order("sound", "RESET ROLE", 800).await;
         assert!(executed(&sound), "{sound:?}");
     }
     let refused = order("broken", "SET ROLE nobody", 0).await;

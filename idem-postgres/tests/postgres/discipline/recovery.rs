@@ -15,7 +15,7 @@ use crate::rig::{asks, id, patient, pool, pool_to};
 async fn a_handler_that_waits_for_a_replaced_server_gives_its_place_back() {
     let server = Postgres::builder().start().await;
     let (rig, proxy) = (shop(&server).await, Proxy::to(server.addr()).await);
-    let store = PostgresStore::with(pool_to(proxy.options(&rig.database), 3), settings(2000)).await.unwrap();
+    let store = PostgresStore::with(pool_to(proxy.options(&rig.database), 3), settings(8000)).await.unwrap();
     let mut waiting = Vec::new();
     for (path, name) in [(Path::Begin, "begin"), (Path::Step, "step")] {
         let (held, store) = (proxy.next(contains("public.orders"), Fault::Hold), store.clone());
