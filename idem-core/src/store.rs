@@ -8,6 +8,9 @@ pub mod home {
 
     pub use super::runtime::Home;
 }
+#[cfg(not(all(test, idem_schedules)))]
+#[doc(hidden)]
+pub mod mounts;
 #[cfg(feature = "__probe")]
 #[doc(hidden)]
 pub mod probe;

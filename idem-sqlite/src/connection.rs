@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::outbox::JobCommits;
+use idem_core::{outbox::JobCommits, store::mounts::warn_of_mounted_file};
 use sqlx::{
     ConnectOptions as _, Sqlite, SqliteConnection, SqlitePool, Transaction,
     query::Query,
@@ -62,6 +62,7 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) async fn open(options: SqliteConnectOptions, settings: Settings) -> Result<Self, Failure> {
         let path = files::prepare(options.get_filename(), settings.must_exist)?;
+        warn_of_mounted_file(&path);
         let options = options
             .filename(&path)
             .create_if_missing(false)

@@ -10,6 +10,7 @@ use std::{
 use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
+    store::mounts::warn_of_mounted_file,
 };
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 
@@ -29,6 +30,7 @@ pub(super) fn open(path: &Path) -> Result<Connection, StoreError> {
             if fs::metadata(path).is_ok_and(|file| std::os::unix::fs::MetadataExt::mode(&file) & 0o004 != 0) {
                 tracing::warn!(?path, "every user can read the journal's keys and requests: chmod 600");
             }
+            warn_of_mounted_file(path);
             Ok(connection)
         }
         Ok(None) => Err(refused(
