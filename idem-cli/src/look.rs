@@ -43,6 +43,9 @@ pub(crate) fn none(text: Option<String>) -> String {
     text.unwrap_or_else(|| "-".to_owned())
 }
 
+/// A store counts the messages of its outbox up to this number.
+const MAX_DEPTH: u64 = 100_000;
+
 pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
@@ -111,7 +114,7 @@ pub(crate) async fn overview(
     let (jobs, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| is_job(&it.waiting));
     let (stored, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| it.stored);
     let clients = counted(abandoned.len() as u64, "waits for its client", "wait for their client");
-    let dead = counted(outbox.dead, "dead letter", "dead letters");
+    let dead = in_outbox(outbox.dead, "dead letter", "dead letters");
     let mut rows = vec![
         urgent(&in_doubt, "in doubt"),
         urgent(&failing, "blocked"),
@@ -121,7 +124,7 @@ pub(crate) async fn overview(
             format!(
                 "{} {}{oldest}",
                 mark(has_late_job),
-                counted(outbox.waiting, "message waits", "messages wait")
+                in_outbox(outbox.waiting, "message waits", "messages wait")
             ),
             if outbox.waiting > 0 { format!("{idem} jobs") } else { String::new() },
         ],
@@ -143,6 +146,11 @@ pub(crate) async fn overview(
         rows.insert(2, urgent(&stopped, "stopped"));
     }
     Ok((table([&place, ""], rows), code))
+}
+
+fn in_outbox(count: u64, one: &str, many: &str) -> String {
+    let least = if count == MAX_DEPTH { "at least " } else { "" };
+    format!("{least}{}", counted(count, one, many))
 }
 
 fn scheduled_row(count: usize, is_partial: bool, idem: &str) -> Option<[String; 2]> {
@@ -313,4 +321,15 @@ pub(crate) async fn log(desk: &Desk, json: bool) -> Output {
         ]
     });
     Ok((table(["TIME", "NAME", "DECISION", "BY", "WHY"], rows), exit::DONE))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::in_outbox;
+
+    #[test]
+    fn a_count_at_the_limit_of_the_store_is_a_lower_bound() {
+        assert_eq!(in_outbox(99_999, "waits", "wait"), "99999 wait");
+        assert_eq!(in_outbox(100_000, "waits", "wait"), "at least 100000 wait");
+    }
 }

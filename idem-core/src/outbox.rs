@@ -24,4 +24,4 @@ pub use relay::{Relay, RelayReport, event::measure};
 pub use request::BatchRequest;
 pub use store::{ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
 #[doc(hidden)]
-pub use watermarks::{DueTimes, Watermarks};
+pub use watermarks::{DueTimes, Walked, Watermarks};

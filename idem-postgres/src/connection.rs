@@ -24,7 +24,7 @@ pub use server::{citus::Distribution, hosts::Hosts};
 pub(crate) use statement::{
     bind::{Bind, Bound, Texts, column},
     columns::{Columns, bigint, counted, micros, stamp},
-    error::{Failure, after_sending, by_deadline, classify_sqlstate, code_of, connecting},
+    error::{Failure, after_sending, by_deadline, classify_sqlstate, code_of, connecting, took_too_long},
     kind::{Kind, Priority},
 };
 pub use transaction::adapter::{DriverError, Transaction};

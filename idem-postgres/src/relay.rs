@@ -7,6 +7,7 @@ mod claim;
 mod due_times;
 mod operators;
 mod wake;
+mod walk;
 
 use std::time::Duration;
 

@@ -75,6 +75,7 @@ statements! {
     ImportRecords ImportDecisions ImportEvents ImportMessages
     InboxOnce InboxSweep
     OutboxAdd OutboxClaim OutboxBacklog OutboxFirstDue OutboxCountDue OutboxMark OutboxRemove OutboxFail OutboxGiveBack
+    OutboxClaimWindow OutboxClaimInstant OutboxWindowEnd
     DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDelete OutboxDepth OutboxSweep
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
     ListNewest ListInScope ListInProgress ListWindow CountScope CountBegun CountStates MessagesOf

@@ -3,6 +3,7 @@
 mod commit;
 mod connect;
 mod schema;
+pub(crate) mod window_size;
 
 use std::{
     fmt,
@@ -23,6 +24,7 @@ use crate::{
     settings::Settings,
     sql::Catalogue,
 };
+use window_size::WindowSize;
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
@@ -39,6 +41,7 @@ pub struct PostgresStore {
     pub(crate) write_sets: Arc<WriteSets>,
     /// Counts the sweeps; selects the table that the next one begins with.
     pub(crate) next_table: Arc<AtomicUsize>,
+    pub(crate) window_size: Arc<WindowSize>,
     pub(crate) keyring: Option<Keyring>,
 }
 
@@ -84,6 +87,7 @@ impl PostgresStore {
             parts: Arc::default(),
             write_sets: Arc::new(WriteSets::new(&connections)),
             next_table: Arc::default(),
+            window_size: Arc::default(),
             keyring: None,
             connections,
         }

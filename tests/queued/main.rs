@@ -10,6 +10,7 @@
 mod bank;
 mod kills;
 mod ways;
+mod windows;
 
 #[path = "."]
 mod postgres {
@@ -39,8 +40,6 @@ mod postgres {
 
     async fn fill_outbox(store: &Store, messages: i64) {
         sqlx::query(FILL_OUTBOX).bind(messages).execute(store.pool()).await.unwrap();
-        // Without statistics, a claim looks up the first message of the order key again for each row.
-        sqlx::query("ANALYZE idempotency_key_outbox").execute(store.pool()).await.unwrap();
     }
 
     async fn elapse(store: &Store, by: Duration) {

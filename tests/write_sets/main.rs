@@ -15,6 +15,7 @@ mod postgres {
     use idem::{PostgresStore as Store, testing::PostgresHarness as Harness};
 
     mod portable;
+    mod protocol;
 
     async fn harness() -> Harness {
         Harness::connect(&idem_test_support::postgres().url()).await.unwrap()

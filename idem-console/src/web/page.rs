@@ -119,6 +119,12 @@ pub(super) fn number(value: &impl ToString) -> String {
     digits.rchunks(3).rev().map(String::from_iter).collect::<Vec<_>>().join(",")
 }
 
+/// A count of the messages in an outbox, which a store stops at 100,000.
+pub(super) fn depth(value: &impl ToString) -> String {
+    let number = number(value);
+    if number == "100,000" { format!("at least {number}") } else { number }
+}
+
 impl Frame {
     pub(super) fn may_decide(&self) -> Result<(), Failure> {
         if self.person.decides { Ok(()) } else { refused("You may only look.").or_page(self) }

@@ -100,7 +100,7 @@ impl ConsoleStore for Million {
     }
 
     async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        Ok(Depth { waiting: 0, dead: 0, oldest: Duration::ZERO })
+        Ok(Depth { waiting: 100_000, dead: 0, oldest: Duration::ZERO })
     }
 
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
@@ -177,6 +177,7 @@ async fn every_page_reads_a_bounded_part_and_says_so() {
     let app = store.console();
     for (path, form, words, most_pages, most_messages) in [
         ("", None, "at least 1,000", 1, 1_000),
+        ("", None, "at least 100,000", 1, 1_000),
         ("/jobs", None, "lower bounds", 4, 4_000),
         ("/jobs?state=failing", None, "lower bounds", 4, 5_000),
         ("/jobs?name=capture", None, "Further jobs may match", 7, 3_000),

@@ -8,6 +8,8 @@
 //! message of the order key, the watermark is lowered at once. Any other change, such as a late commit, is
 //! found when the watermark expires.
 
+mod walks;
+
 use std::{
     collections::{BTreeSet, HashMap},
     mem,
@@ -20,6 +22,8 @@ use tokio::time::Instant;
 
 use super::BatchRequest;
 use crate::error::StoreError;
+pub use walks::Walked;
+use walks::Walks;
 
 /// The smallest backlog that gets a watermark. A smaller backlog is read in every search.
 const MIN_BACKLOG: u32 = 2_000;
@@ -59,11 +63,14 @@ pub trait DueTimes: Sync {
     async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError>;
 }
 
-/// The watermarks of one sequence of claims. The default has none, and never gets any. Not a stable
+/// The watermarks and walks of one sequence of claims. The default never gets a watermark. Not a stable
 /// interface.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default)]
-pub struct Watermarks(Option<Arc<Mutex<State>>>);
+pub struct Watermarks {
+    state: Option<Arc<Mutex<State>>>,
+    walks: Walks,
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -106,11 +113,29 @@ impl Searches {
     fn has_valid_count(&self) -> bool {
         self.until.is_some_and(|until| Instant::now() < until)
     }
+
+    /// Notes that so many messages are due before `time`.
+    fn note_count(&mut self, time: i64, backlog: u32) {
+        let is_large = backlog >= MIN_BACKLOG;
+        let lifetime =
+            if is_large { LIFETIME_PER_MESSAGE * backlog.min(MAX_COUNTED) } else { RECOUNT_INTERVAL };
+        self.watermark = is_large.then_some(time);
+        self.until = Some(Instant::now() + lifetime);
+    }
+}
+
+impl State {
+    fn searches(&mut self, request: &BatchRequest) -> &mut Searches {
+        if self.filters.len() > MAX_FILTERS {
+            self.filters.clear();
+        }
+        self.filters.entry(Filter::of(request)).or_default()
+    }
 }
 
 impl Watermarks {
     pub(super) fn new() -> Self {
-        Self(Some(Arc::default()))
+        Self { state: Some(Arc::default()), walks: Walks::default() }
     }
 
     /// Notes order keys whose next message may be claimable. The relay calls this after it has written the
@@ -120,6 +145,7 @@ impl Watermarks {
         state.order_keys.extend(order_keys.iter().cloned());
         if state.order_keys.len() > MAX_ORDER_KEYS {
             *state = State::default();
+            self.walks.note_freed(0);
         }
     }
 
@@ -140,7 +166,12 @@ impl Watermarks {
         };
         let Some(mut state) = self.state() else { return Ok(None) };
         state.searching_since = Some(Instant::now());
-        if let Some(first) = first.inspect_err(|_| state.filters.clear())? {
+        if first.is_err() {
+            state.filters.clear();
+            self.walks.note_freed(0);
+        }
+        if let Some(first) = first? {
+            self.walks.note_freed(first);
             for watermark in state.filters.values_mut().filter_map(|it| it.watermark.as_mut()) {
                 *watermark = first.min(*watermark);
             }
@@ -179,35 +210,29 @@ impl Watermarks {
         if watermark.is_some() {
             searches.watermark = Some(time);
         } else {
-            searches.watermark = (backlog >= MIN_BACKLOG).then_some(time);
-            searches.until = Some(
-                Instant::now()
-                    + if backlog >= MIN_BACKLOG { LIFETIME_PER_MESSAGE * backlog } else { RECOUNT_INTERVAL },
-            );
+            searches.note_count(time, backlog);
         }
     }
 
     /// Notes a search from the start, and returns whether the backlog should be counted.
     fn needs_count(&self, request: &BatchRequest) -> bool {
         let Some(mut state) = self.state() else { return false };
-        if state.filters.len() > MAX_FILTERS {
-            state.filters.clear();
-        }
-        let searches = state.filters.entry(Filter::of(request)).or_default();
+        let searches = state.searches(request);
         searches.from_start = searches.from_start.saturating_add(1);
         searches.from_start >= SEARCHES_BEFORE_COUNT && !searches.has_valid_count()
     }
 
-    /// Takes the noted order keys. Returns none if there is no watermark that they could lower.
+    /// Takes the noted order keys. Returns none if there is no watermark that they could lower, and no walk
+    /// that will leave one.
     fn take_order_keys(&self) -> Vec<String> {
         let Some(mut state) = self.state() else { return Vec::new() };
         let order_keys = mem::take(&mut state.order_keys);
         let has_watermark = state.filters.values().any(|it| it.watermark.is_some() && it.has_valid_count());
-        if has_watermark { Vec::from_iter(order_keys) } else { Vec::new() }
+        if has_watermark || !self.walks.is_empty() { Vec::from_iter(order_keys) } else { Vec::new() }
     }
 
     fn state(&self) -> Option<MutexGuard<'_, State>> {
-        self.0.as_ref().map(|state| state.lock().unwrap_or_else(PoisonError::into_inner))
+        self.state.as_ref().map(|state| state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -218,10 +243,10 @@ mod tests {
     use super::*;
 
     const NOW: i64 = 1000;
-    const FOLLOWER: i64 = 7;
+    pub(super) const FOLLOWER: i64 = 7;
 
     /// A store with this many messages that cannot be claimed.
-    struct Backlog(u32);
+    pub(super) struct Backlog(pub(super) u32);
 
     #[async_trait]
     impl DueTimes for Backlog {

@@ -63,7 +63,7 @@ impl Writes {
                 let is_transient = matches!(
                     failure,
                     Failure::Conflict(_) | Failure::Locked(_) | Failure::Other(StoreErrorKind::Unknown, _)
-                );
+                ) && !failure.has_wrong_values();
                 let error = failed(&why).with_source(failure.not_done().into_error(COMMITTING));
                 if is_transient { WriteError::Transient(error) } else { WriteError::Permanent(error) }
             })?;

@@ -6,12 +6,18 @@ use idem_core::{
     error::StoreError,
     outbox::{BatchRequest, ClaimedMessage, OutboxStore as _, Watermarks},
 };
+use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::{RELAY, backlog::Backlogs, due_times::StoreDueTimes};
+use super::{
+    RELAY,
+    backlog::Backlogs,
+    due_times::StoreDueTimes,
+    walk::{self, Walk, Window},
+};
 use crate::{
     Outgoing, PostgresStore,
-    connection::{Bound, Columns, Kind, micros},
+    connection::{Bound, Columns, Kind, micros, took_too_long},
     sql::Statement,
 };
 
@@ -43,6 +49,16 @@ struct Batch {
     /// The earliest and the latest due time of these messages before the claim, in microseconds since 1970.
     due_from: Option<i64>,
     due_until: Option<i64>,
+    /// The search needs another call, even if this one has found nothing.
+    is_unfinished: bool,
+}
+
+/// The due messages that one claim reads.
+#[derive(Clone, Copy)]
+enum Range {
+    /// All from this due time on, in microseconds since 1970.
+    From(i64),
+    Window(Window),
 }
 
 impl PassCursor {
@@ -58,12 +74,12 @@ impl PassCursor {
         self.backlogs.list_busy_keys(store, request.limit).await?;
         let mut batch = self.search(store, request, watermarks).await?;
         // A message that was committed late may lie before the cursor, and block its order key.
-        if batch.due_until.is_none() && self.has_claimed {
+        if batch.due_until.is_none() && !batch.is_unfinished && self.has_claimed {
             *self = Self::default();
             batch = self.search(store, request, watermarks).await?;
         }
         if batch.due_until.is_none() {
-            return Ok(None);
+            return Ok(batch.is_unfinished.then(Vec::new));
         }
         self.batches = (self.batches + 1) % BATCHES_PER_RESCAN;
         self.from = batch.due_until.filter(|_| self.batches > 0);
@@ -80,20 +96,69 @@ impl PassCursor {
         Ok(Some(batch.messages))
     }
 
-    /// Claims from the cursor on. Without a cursor, the search begins at the *watermark*, if there is one: a
-    /// due time before which an earlier search found only messages that this relay cannot take, such as those
-    /// of a paused topic.
+    /// Searches with one statement, or takes one step of a [walk].
     async fn search(
         &self,
         store: &PostgresStore,
         request: &BatchRequest,
         watermarks: &Watermarks,
     ) -> Result<Batch, StoreError> {
+        let walk = watermarks.walk(request);
+        let searched = if walk.is_none() && store.window_size.get().is_none() {
+            self.search_at_once(store, request, watermarks).await
+        } else {
+            Box::pin(self.search_window(store, request, watermarks, walk)).await
+        };
+        match searched {
+            Err(error) if took_too_long(&error) => {
+                walk::after_timeout(store, request, watermarks, error)?;
+                Ok(Batch { is_unfinished: true, ..Batch::default() })
+            }
+            searched => searched,
+        }
+    }
+
+    /// Claims from the next window of a walk, or from the first one of a new walk.
+    async fn search_window(
+        &self,
+        store: &PostgresStore,
+        request: &BatchRequest,
+        watermarks: &Watermarks,
+        walk: Option<Walk>,
+    ) -> Result<Batch, StoreError> {
+        // In each step, this call also notes the messages that the relay has freed.
+        let watermark = watermarks.watermark(request, &StoreDueTimes(store)).await?;
+        let mut walk = walk.unwrap_or_else(|| Walk::new(store, watermark));
+        if !self.blocked_keys.is_empty() {
+            walk.note_left_out_keys();
+        }
+        watermarks.keep_walk(request, walk);
+        let began = Instant::now();
+        let window = walk.window(store).await?;
+        let batch = self.claim_in(store, request, Range::Window(window)).await?;
+        let is_unfinished = walk.advance(store, window, batch.due_from, began.elapsed());
+        if is_unfinished {
+            watermarks.keep_walk(request, walk);
+        } else {
+            watermarks.end_walk(request, walk.walked());
+        }
+        Ok(Batch { is_unfinished, ..batch })
+    }
+
+    /// Claims from the cursor on. Without a cursor, the search begins at the *watermark*, if there is one: a
+    /// due time before which an earlier search found only messages that this relay cannot take, such as those
+    /// of a paused topic.
+    async fn search_at_once(
+        &self,
+        store: &PostgresStore,
+        request: &BatchRequest,
+        watermarks: &Watermarks,
+    ) -> Result<Batch, StoreError> {
         if let Some(from) = self.from {
-            return self.claim_from(store, request, from).await;
+            return self.claim_in(store, request, Range::From(from)).await;
         }
         let watermark = watermarks.watermark(request, &StoreDueTimes(store)).await?;
-        let batch = self.claim_from(store, request, watermark.unwrap_or_default()).await?;
+        let batch = self.claim_in(store, request, Range::From(watermark.unwrap_or_default())).await?;
         // A search that left blocked keys out must not raise the watermark, since these keys may be free
         // again.
         if self.blocked_keys.is_empty() {
@@ -102,19 +167,26 @@ impl PassCursor {
         Ok(batch)
     }
 
-    /// Sends one claim for the messages that are due at or after `from`, in microseconds since 1970.
-    async fn claim_from(
+    /// Sends one claim.
+    async fn claim_in(
         &self,
         store: &PostgresStore,
         request: &BatchRequest,
-        from: i64,
+        range: Range,
     ) -> Result<Batch, StoreError> {
+        let (statement, from) = match range {
+            Range::From(from) => (Statement::OutboxClaim, from),
+            Range::Window(window) if window.is_one_instant() => {
+                (Statement::OutboxClaimInstant, window.after.due_at)
+            }
+            Range::Window(window) => (Statement::OutboxClaimWindow, window.after.due_at),
+        };
         let blocked_keys: Vec<_> = self.blocked_keys.iter().cloned().collect();
         // The *floor* of an order key is the sequence number at which the search for its first unpublished
         // message begins.
         let (keys_with_floor, floors) = self.backlogs.floors();
         let bind = |query: Bound<'static>| {
-            query
+            let query = query
                 .bind(request.token)
                 .bind(micros(request.lease))
                 .bind(i64::from(request.limit))
@@ -125,10 +197,17 @@ impl PassCursor {
                 .bind(&keys_with_floor)
                 .bind(&floors)
                 .bind(&request.first_tries)
-                .bind(&request.only_topics)
+                .bind(&request.only_topics);
+            let Range::Window(window) = range else { return query };
+            let query = query.bind(window.after.seq).bind(window.after.id);
+            if window.is_one_instant() {
+                query.bind(window.until.seq).bind(window.until.id)
+            } else {
+                query.bind(window.until.due_at)
+            }
         };
         let mut batch = Batch::default();
-        for row in store.call(Kind::Relay).fetch(Statement::OutboxClaim, bind).await? {
+        for row in store.call(Kind::Relay).fetch(statement, bind).await? {
             let columns = Columns::of(&row, RELAY);
             let due_at: i64 = columns.value("due_at")?;
             batch.due_from = Some(batch.due_from.map_or(due_at, |from| from.min(due_at)));

@@ -36,7 +36,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         // Their functions take the form.
         S::Look | S::CheckpointParts | S::Resolve | S::ResolveParts | S::Sweep | S::SearchAny | S::SearchContent
         | S::SearchContentParts | S::SearchEffect | S::SearchEffectParts | S::ListInProgress | S::CountStates
-        | S::OutboxClaim
+        | S::OutboxClaim | S::OutboxClaimWindow | S::OutboxClaimInstant
         // Each names one key, or needs nothing that Citus lacks.
         | S::Take | S::Wipe | S::Reissue | S::Renew | S::Checkpoint | S::Complete | S::Release | S::Decisions
         | S::Find | S::FindParts | S::SearchSameRequest | S::LatestDecisions | S::KeyStatus | S::Cancel
@@ -49,6 +49,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep | S::ExportEvents | S::ExportQueues
         | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf | S::OutboxDelete | S::WaitingJobs
         | S::DeadJobs | S::FindMessages | S::OutboxFirstDue | S::OutboxCountDue | S::EmittedMessages
+        | S::OutboxWindowEnd
         // These are not sent there.
         | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.

@@ -48,7 +48,18 @@ ORDER BY m.place
 ON CONFLICT (id) DO NOTHING")
 }
 
-/// Claims a batch of due messages.
+/// The range of an ordinary [`claim`], which begins at the due time `$6`.
+pub(super) const FROM_TIME: &str = "message.due_at >= 'epoch'::timestamptz + $6 * interval '1 microsecond'";
+/// A window that begins after the position `$6`, `$12` and `$13`, and ends with the due time `$14`.
+pub(super) const IN_WINDOW: &str =
+    "(message.due_at, message.seq, message.id) > ('epoch'::timestamptz + $6 * interval '1 microsecond', $12, $13)
+    AND message.due_at <= 'epoch'::timestamptz + $14 * interval '1 microsecond'";
+/// A window within the due time `$6`, after `$12` and `$13`, and up to `$14` and `$15`. A comparison of all
+/// three columns would read the whole due time, because only its first column ends an index scan.
+pub(super) const IN_INSTANT: &str = "message.due_at = 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (message.seq, message.id) > ($12, $13) AND (message.seq, message.id) <= ($14, $15)";
+
+/// Claims a batch of the due messages in a range.
 ///
 /// Atomic because the picked rows are locked and judged on their newest version, and locked rows are skipped.
 /// `picked` is materialized, since it locks.
@@ -64,14 +75,13 @@ ON CONFLICT (id) DO NOTHING")
 ///
 /// The result identifies the server, so that a standby can confirm the first claim after a restart behind a
 /// pooler. On Citus it does not, since a Citus worker would identify itself.
-pub(super) fn claim(outbox: &str, form: Form) -> String {
+pub(super) fn claim(outbox: &str, form: Form, is_in_range: &str) -> String {
     let token = "$1";
     let lease = "$2 * interval '1 microsecond'";
     let batch_size = "$3";
     // The subquery hides the value from the planner, which could otherwise read all waiting messages.
     let skips_dead_letters = "(SELECT $4::bool)";
     let left_out_keys = "$5::text[]";
-    let earliest_due = "'epoch'::timestamptz + $6 * interval '1 microsecond'";
     let paused_topics = "$7::text[]";
     // A floor is the sequence number at which the search within an order key begins; see `relay/backlog.rs`.
     let floor_of =
@@ -108,7 +118,7 @@ picked AS MATERIALIZED (SELECT *, {FAST_START} FROM (
     ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
   WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
     AND {message_is_wanted}
-    AND message.due_at >= {earliest_due}
+    AND {is_in_range}
     AND (message.order_key IS NULL OR message.order_key <> ALL ({left_out_keys}) AND message.due_at >= first_of_key.due_at)
   ORDER BY message.due_at, message.seq, message.id LIMIT {batch_size} FOR UPDATE OF message SKIP LOCKED) due {NO_LIMIT}),
 first_unpicked AS MATERIALIZED (
@@ -188,6 +198,16 @@ SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (SELECT {FAST_S
   SELECT FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL
     AND due_at < 'epoch'::timestamptz + (SELECT until FROM t) * interval '1 microsecond'
   ORDER BY due_at LIMIT $3) due {NO_LIMIT}) m"
+
+    /// Returns the message number `$5` after the position `$1` to `$3`, if it is due by `$4`. The inner limit
+    /// bounds what each shard of Citus reads.
+    window_end(outbox) "
+SELECT (extract(epoch FROM due_at) * 1000000)::bigint AS micros, seq, id FROM (SELECT *, {FAST_START} FROM (
+  SELECT due_at, seq, id FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL
+    AND (due_at, seq, id) > ('epoch'::timestamptz + $1 * interval '1 microsecond', $2, $3)
+    AND due_at <= 'epoch'::timestamptz + $4 * interval '1 microsecond'
+  ORDER BY due_at, seq, id LIMIT $5) due {NO_LIMIT}) m
+ORDER BY m.due_at, m.seq, m.id OFFSET $5 - 1"
 
     /// Releases the messages `$2`, which were claimed but not tried. Fenced like [`mark`]. All of them are
     /// due at the same time, so they keep their order.

@@ -28,8 +28,8 @@ use crate::{
 /// A drop or a rollback interrupts a statement that is still running, as after a timeout of yours. Do not set
 /// a progress handler, since it would replace the one that does this.
 ///
-/// If sqlx's thread for the connection panics, as for the parameter `$0`, a result looks empty. The run then
-/// fails with `RolledBack`, whatever the handler responds. sqlx hangs on a text with a NUL character, and the
+/// If sqlx's thread for the connection panics, as for the parameter `$0`, a result looks empty. A success or
+/// a refusal of the handler then becomes `RolledBack`. sqlx hangs on a text with a NUL character, and the
 /// transaction then keeps the write lock. A bound value may contain NUL.
 #[must_use = "a dropped transaction is rolled back"]
 pub struct OperationTx {

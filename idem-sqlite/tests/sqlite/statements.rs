@@ -1,6 +1,7 @@
 //! A statement of a handler that goes wrong costs its own request a retry, and nothing else.
 
 mod dying_thread;
+mod migrations;
 mod runaway;
 mod schema_changes;
 

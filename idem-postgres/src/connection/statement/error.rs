@@ -67,6 +67,18 @@ impl Failure {
         self.has_code(READ_ONLY)
     }
 
+    /// Whether the server has refused the values of a statement, as for their number. A pooler reports a
+    /// broken connection with the same code, but names no function of Postgres.
+    pub(crate) fn has_wrong_values(&self) -> bool {
+        let reply = self.source().as_database_error().and_then(|it| it.try_downcast_ref::<PgDatabaseError>());
+        let reads_values = |routine: &str| routine == "exec_bind_message" || routine.starts_with("pq_");
+        reply.is_some_and(|it| {
+            it.code() == PROTOCOL_VIOLATION
+                && is_error(it.severity())
+                && it.routine().is_some_and(reads_values)
+        })
+    }
+
     pub(crate) fn is_timeout(&self) -> bool {
         matches!(self.source(), sqlx::Error::PoolTimedOut) || timeout_of(self.source()).is_some()
     }
@@ -131,6 +143,14 @@ pub(crate) async fn by_deadline<T>(
     reply: impl Future<Output = Result<T, sqlx::Error>> + Send,
 ) -> Result<T, Failure> {
     timeout_at(deadline, reply).await.map_err(|_| Failure::timed_out())?.map_err(after_sending)
+}
+
+/// Whether the server has cancelled the statement, or has not replied to it in time.
+pub(crate) fn took_too_long(error: &StoreError) -> bool {
+    let Some(source) = std::error::Error::source(error) else { return false };
+    let is_cancelled = source.downcast_ref::<Refusal>().is_some_and(|it| it.code == CANCELLED);
+    let is_late = source.downcast_ref::<Arc<sqlx::Error>>().is_some_and(|it| timeout_of(it).is_some());
+    is_cancelled || is_late && error.kind() == StoreErrorKind::Unknown
 }
 
 fn timeout_of(error: &sqlx::Error) -> Option<&io::Error> {
@@ -279,6 +299,9 @@ const CACHED_PLAN: &str = "RevalidateCachedQuery";
 
 /// The server is a standby or a demoted primary, or the session is read-only.
 const READ_ONLY: &str = "25006";
+/// The statement has exceeded the server's timeout, or an operator has cancelled it.
+const CANCELLED: &str = "57014";
+const PROTOCOL_VIOLATION: &str = "08P01";
 
 fn is_error(severity: PgSeverity) -> bool {
     !matches!(severity, PgSeverity::Panic | PgSeverity::Fatal)
@@ -296,7 +319,7 @@ pub(crate) fn classify_sqlstate(code: &str, is_error: bool, error: Arc<sqlx::Err
     match (code, code.get(..2)) {
         _ if !is_error => Failure::Other(Unknown, error),
         // A pooler or proxy sends these when its own connection broke during the statement. The server itself
-        // sends them as FATAL.
+        // sends them as FATAL, except for wrong values, which only the application's statements can have.
         (_, Some("08")) | ("40003" | "57P01" | "57P02" | "57P03" | "57P04" | "57P05", _) => {
             Failure::Other(Unknown, error)
         }

@@ -476,6 +476,92 @@ SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM pi
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
+-- citus_outbox_claim_instant
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND message.due_at = 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (message.seq, message.id) > ($12, $13) AND (message.seq, message.id) <= ($14, $15)
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
+;
+
+-- citus_outbox_claim_window
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND (message.due_at, message.seq, message.id) > ('epoch'::timestamptz + $6 * interval '1 microsecond', $12, $13)
+    AND message.due_at <= 'epoch'::timestamptz + $14 * interval '1 microsecond'
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
+;
+
 -- citus_resolve
 WITH c AS MATERIALIZED (
 WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $5, true) AS lock_timeout),
@@ -1504,6 +1590,94 @@ SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM pi
 FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
 ;
 
+-- outbox_claim_instant
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND message.due_at = 'epoch'::timestamptz + $6 * interval '1 microsecond'
+    AND (message.seq, message.id) > ($12, $13) AND (message.seq, message.id) <= ($14, $15)
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
+;
+
+-- outbox_claim_window
+WITH clock AS MATERIALIZED (SELECT now, now + $2 * interval '1 microsecond' AS lease_until FROM clock_timestamp() AS now),
+picked AS MATERIALIZED (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT message.id, message.order_key, message.seq, message.due_at, message.token IS NOT NULL AS was_abandoned
+  FROM "public"."idempotency_key_outbox" message LEFT JOIN LATERAL (
+    SELECT CASE WHEN sibling.dead_at IS NULL AND (sibling.topic <> ALL ($7::text[]) OR sibling.error IS NULL AND sibling.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR sibling.topic = ANY ($11::text[]))
+      THEN sibling.due_at ELSE 'infinity' END AS due_at FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = message.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], message.order_key)], 0)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) first_of_key ON message.order_key IS NOT NULL
+  WHERE message.published_at IS NULL AND message.dead_at IS NULL AND message.due_at <= (SELECT now FROM clock)
+    AND (message.topic <> ALL ($7::text[]) OR message.error IS NULL AND message.topic = ANY ($10::text[]))
+        AND ($11::text[] IS NULL OR message.topic = ANY ($11::text[]))
+    AND (message.due_at, message.seq, message.id) > ('epoch'::timestamptz + $6 * interval '1 microsecond', $12, $13)
+    AND message.due_at <= 'epoch'::timestamptz + $14 * interval '1 microsecond'
+    AND (message.order_key IS NULL OR message.order_key <> ALL ($5::text[]) AND message.due_at >= first_of_key.due_at)
+  ORDER BY message.due_at, message.seq, message.id LIMIT $3 FOR UPDATE OF message SKIP LOCKED) due LIMIT (SELECT NULL::bigint)),
+first_unpicked AS MATERIALIZED (
+  SELECT picked_key.order_key, sibling.seq, sibling.id
+  FROM (SELECT DISTINCT order_key FROM picked WHERE order_key IS NOT NULL) picked_key, LATERAL (
+    SELECT sibling.seq, sibling.id FROM "public"."idempotency_key_outbox" sibling
+    WHERE sibling.order_key = picked_key.order_key AND sibling.published_at IS NULL
+      AND (sibling.dead_at IS NULL OR NOT (SELECT $4::bool))
+      AND sibling.seq >= coalesce(($9::bigint[])[array_position($8::text[], picked_key.order_key)], 0)
+      AND sibling.id NOT IN (SELECT id FROM picked)
+    ORDER BY sibling.seq, sibling.id LIMIT 1) sibling),
+claimable AS MATERIALIZED (
+  SELECT picked.id FROM picked LEFT JOIN first_unpicked ON first_unpicked.order_key = picked.order_key
+  WHERE first_unpicked.id IS NULL OR (picked.seq, picked.id) < (first_unpicked.seq, first_unpicked.id)),
+claimed AS (
+  UPDATE "public"."idempotency_key_outbox" message
+  SET token = $1, tries = message.tries + 1, due_at = clock.lease_until
+  FROM claimable, clock WHERE message.id = claimable.id
+  RETURNING message.id, message.topic, message.content_type, message.headers, message.payload, message.tries,
+    (extract(epoch FROM message.created_at - clock.now) * 1000000)::bigint AS delay)
+SELECT picked.id, picked.order_key, picked.was_abandoned, (extract(epoch FROM picked.due_at) * 1000000)::bigint AS due_at,
+  claimed.id IS NOT NULL AS claimed, claimed.topic, claimed.content_type, claimed.headers, claimed.payload, claimed.tries,
+  claimed.delay,
+  pg_backend_pid() AS pid, timestamptz_send(pg_postmaster_start_time()) AS started
+FROM picked LEFT JOIN claimed ON claimed.id = picked.id ORDER BY picked.seq, picked.id
+;
+
 -- outbox_count_due
 WITH t AS MATERIALIZED (SELECT least($1::bigint, (extract(epoch FROM clock_timestamp()) * 1000000)::bigint - $2::bigint) AS until)
 SELECT (SELECT until FROM t) AS until, count(*) AS messages FROM (SELECT unnest((SELECT ARRAY[0])) AS fast_start FROM (
@@ -1595,6 +1769,15 @@ d AS (
   WHERE m.id = p.id AND m.published_at IS NOT NULL AND m.expires_at <= t.now
   RETURNING 1)
 SELECT count(*) AS swept FROM d
+;
+
+-- outbox_window_end
+SELECT (extract(epoch FROM due_at) * 1000000)::bigint AS micros, seq, id FROM (SELECT *, unnest((SELECT ARRAY[0])) AS fast_start FROM (
+  SELECT due_at, seq, id FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL
+    AND (due_at, seq, id) > ('epoch'::timestamptz + $1 * interval '1 microsecond', $2, $3)
+    AND due_at <= 'epoch'::timestamptz + $4 * interval '1 microsecond'
+  ORDER BY due_at, seq, id LIMIT $5) due LIMIT (SELECT NULL::bigint)) m
+ORDER BY m.due_at, m.seq, m.id OFFSET $5 - 1
 ;
 
 -- outcome

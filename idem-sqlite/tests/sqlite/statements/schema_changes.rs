@@ -85,14 +85,14 @@ async fn statements_stay_cached_while_the_schema_stays() {
         assert!(round < 2 || connection.cached_statements_size() == before && before > 0);
         connection.return_to_pool().await;
     }
-    for round in 0..2 {
-        let status = shop.request(READS[round], async move |store, op| {
+    for (key, is_cached) in [("first", false), ("second", true)] {
+        let status = shop.request(key, async move |store, op| {
             let mut tx = store.begin(op).await?;
             tx.ping().await?;
             let before = tx.cached_statements_size();
             has_book(&mut tx, READS[0]).await?;
             tx.ping().await?;
-            assert_eq!(tx.cached_statements_size() == before, round == 1);
+            assert_eq!(tx.cached_statements_size() == before, is_cached);
             Ok(tx.complete(answer()).await?.into())
         });
         assert_eq!(status.await, Ok(201));

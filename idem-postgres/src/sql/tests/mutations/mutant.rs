@@ -22,6 +22,11 @@ use crate::{
 
 /// The statement that is built by the same function as this one, which then gets only the further mutants.
 fn base_of(name: &str) -> Option<&str> {
+    if let Some(claim) = name.strip_suffix("_window").or_else(|| name.strip_suffix("_instant"))
+        && claim.ends_with("outbox_claim")
+    {
+        return Some(claim);
+    }
     let shared = ["look", "resolve", "checkpoint", "find", "search_content", "search_effect", "entomb"];
     let base = name.strip_prefix("citus_").or_else(|| name.strip_suffix("_parts"));
     let base = if name == "citus_claim" { Some("look") } else { base };

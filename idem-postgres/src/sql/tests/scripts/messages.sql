@@ -232,6 +232,45 @@ EXECUTE it ('{a, dead}', false); EXECUTE it ('{a, dead}', true);
 --> 7000000
 --> 5000000
 
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[], bigint, uuid, bigint) AS outbox_claim_window | citus_outbox_claim_window;
+-- A window begins after a position, and ends with a due time. A message before it still holds its key back.
+INSERT INTO outbox (id, seq, order_key, payload, due_at) VALUES
+  (id(1), 9, NULL, 'earlier', to_timestamp(1)), (id(2), 2, NULL, 'before', to_timestamp(2)),
+  (id(3), 2, NULL, 'first', to_timestamp(2)), (id(4), 3, 'free', 'last', to_timestamp(3)),
+  (id(5), 4, NULL, 'later', to_timestamp(4)), (id(6), 5, 'left out', 'held', to_timestamp(3)),
+  (id(7), 6, 'waits', 'waits', in_hours(1)), (id(8), 7, 'waits', 'held', to_timestamp(3)),
+  (id(10), 1, 'passed', 'passed', to_timestamp(1)), (id(11), 8, 'passed', 'held', to_timestamp(3));
+EXECUTE it (id(9), span(2), 10, false, '{left out}', 2000000, '{}', '{}', '{}', '{}', NULL, 2, id(2), 3000000);
+--> claimed | payload
+--> t       | first
+--> t       | last
+--> f       | null
+
+PREPARE it (uuid, bigint, bigint, bool, text[], bigint, text[], text[], bigint[], text[], text[], bigint, uuid, bigint, uuid) AS outbox_claim_instant | citus_outbox_claim_instant;
+-- A window within one due time begins after a position, and ends with another.
+INSERT INTO outbox (id, seq, order_key, payload, due_at) VALUES
+  (id(1), 3, NULL, 'earlier', to_timestamp(1)), (id(2), 2, NULL, 'before', to_timestamp(2)),
+  (id(3), 2, NULL, 'first', to_timestamp(2)), (id(4), 5, 'free', 'last', to_timestamp(2)),
+  (id(5), 5, NULL, 'behind', to_timestamp(2)), (id(6), 3, 'left out', 'held', to_timestamp(2)),
+  (id(7), 3, 'waits', 'waits', in_hours(1)), (id(8), 4, 'waits', 'held', to_timestamp(2)),
+  (id(10), 3, NULL, 'later', to_timestamp(3));
+EXECUTE it (id(9), span(2), 10, false, '{left out}', 2000000, '{}', '{}', '{}', '{}', NULL, 2, id(2), 5, id(4));
+--> claimed | payload
+--> t       | first
+--> t       | last
+
+PREPARE it (bigint, bigint, uuid, bigint, bigint) AS outbox_window_end;
+CALL without_indexes();
+INSERT INTO outbox (id, seq, due_at, dead_at, published_at, expires_at) VALUES
+  (id(1), 1, to_timestamp(3), NULL, NULL, NULL), (id(2), 1, to_timestamp(2), NULL, NULL, NULL),
+  (id(3), 3, to_timestamp(1), NULL, NULL, NULL), (id(4), 2, to_timestamp(1), NULL, NULL, NULL),
+  (id(5), 1, to_timestamp(1), NULL, NULL, NULL), (id(6), 2, to_timestamp(1), now(), NULL, NULL),
+  (id(7), 2, to_timestamp(1), NULL, now(), now()), (id(8), 1, to_timestamp(9), NULL, NULL, NULL);
+EXECUTE it (1000000, 1, id(5), 3000000, 2); EXECUTE it (1000000, 1, id(5), 3000000, 4); EXECUTE it (1000000, 1, id(5), 3000000, 5);
+--> micros  | seq
+--> 1000000 | 3
+--> 3000000 | 1
+
 PREPARE it (bigint, bigint, bigint) AS outbox_count_due;
 INSERT INTO outbox (id, due_at, dead_at, published_at, expires_at) VALUES
   (id(1), to_timestamp(1), NULL, NULL, NULL), (id(2), to_timestamp(2), NULL, NULL, NULL), (id(3), in_hours(-1), NULL, NULL, NULL),
