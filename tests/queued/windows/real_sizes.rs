@@ -80,6 +80,12 @@ async fn two_relays_run_ordered_payouts_inside_a_backlog() {
     site.fill(Backlog::DeadLetter, 250_000).await;
     site.sql("ANALYZE idempotency_key_outbox").await;
     site.scatter_ordered_payouts().await;
+    // So a payout ends, and frees the next one of its key, while a walk is already past that one.
+    site.sql(
+        "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.5); RETURN NULL; END';
+         CREATE TRIGGER slow AFTER INSERT ON payouts EXECUTE FUNCTION slow()",
+    )
+    .await;
     let pooler = Pooler::to(&site.database).await;
     let stores = stores(&site, &pooler).await.map(|(_, store)| store);
     let began = Instant::now();
