@@ -1,5 +1,6 @@
 //! Made-up trouble, to try the tool without a database.
 
+mod audit;
 mod jobs;
 mod stories;
 

@@ -18,9 +18,13 @@ pub(crate) fn is_formatted_number(text: &str) -> bool {
 
 /// Whether a cell in a column that is called id has one, however it is spelled.
 pub(crate) fn can_be_id(text: &str) -> bool {
+    !is_nothing(text) && !is_formatted_number(text) && !text.contains(' ')
+}
+
+/// Whether a text stands for an empty cell.
+pub(crate) fn is_nothing(text: &str) -> bool {
     let is_blank = text.trim_matches('0').is_empty() || !text.contains(char::is_alphanumeric);
-    let is_nothing = is_blank || NOTHING.iter().any(|it| text.eq_ignore_ascii_case(it));
-    !is_nothing && !is_formatted_number(text) && !text.contains(' ')
+    is_blank || NOTHING.iter().any(|it| text.eq_ignore_ascii_case(it))
 }
 
 /// Whether a text by itself looks like the id of a provider's object. A random one may have no digit.

@@ -18,6 +18,7 @@
 //! ```
 
 mod activity;
+mod audit;
 mod backlog;
 mod batch;
 mod case;
@@ -66,6 +67,7 @@ pub use web::{Console, Person};
 #[doc(hidden)]
 pub mod __command {
     pub use crate::{
+        audit::{Audit, AuditFiles, AuditFinding},
         batch::Proposal,
         found::Found,
         jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},

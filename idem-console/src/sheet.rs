@@ -1,10 +1,13 @@
 //! Reads a CSV file as spreadsheets and providers write it.
 
+mod widths;
+
 use std::{cmp::Reverse, collections::HashMap};
 
 use encoding_rs::WINDOWS_1252;
 
 use crate::{Refused, pasted::visible, refused::refused};
+pub(crate) use widths::Widths;
 
 /// The header is among so many of the first rows.
 const HEAD: usize = 30;
@@ -146,6 +149,23 @@ fn rows(text: &str, separator: u8) -> impl Iterator<Item = (Row, bool)> {
 fn plain(cell: &str) -> String {
     let cell = cell.trim();
     cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')).unwrap_or(cell).to_owned()
+}
+
+/// Finds the only column of this name.
+pub(crate) fn column(header: &Row, name: &str) -> Result<usize, String> {
+    let all = |fits: &dyn Fn(&str) -> bool| -> Vec<_> {
+        (0..header.cells.len()).filter(|at| fits(header.cell(*at))).collect()
+    };
+    match (&all(&|cell| cell == name)[..], &all(&|cell| is_named(cell, name))[..]) {
+        ([only], _) | ([], [only]) => Ok(*only),
+        (_, []) => {
+            Err(format!("the header in row {} has no column {name:?}; check the spelling", header.number))
+        }
+        _ => Err(format!(
+            "the header in row {} has several columns {name:?}; rename one in the file",
+            header.number
+        )),
+    }
 }
 
 /// Compares names without their letter case, spaces and punctuation.

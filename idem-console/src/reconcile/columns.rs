@@ -1,6 +1,6 @@
 //! Finds the columns of a file that say which call a row is about, and how it ended.
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::cmp::Reverse;
 
 use super::{
     Reading,
@@ -9,7 +9,7 @@ use super::{
 use crate::{
     Refused,
     label::label,
-    sheet::{Row, Sheet, is_named},
+    sheet::{Row, Sheet, Widths, column},
 };
 
 const KEYS: [&str; 4] = ["provider key", "idempotency key", "key", "operation"];
@@ -18,33 +18,14 @@ const RESULTS: [&str; 2] = ["result", "id"];
 
 pub(super) struct Columns<'a> {
     pub(super) header: &'a Row,
-    /// The rows below the header, and the number of cells that most of them have.
+    /// The rows below the header.
     pub(super) rows: &'a [Row],
-    pub(super) usual_width: usize,
-    /// The number of the last row, if its line has no end.
-    pub(super) cut: Option<usize>,
+    pub(super) widths: Widths,
     pub(super) filter: Option<(usize, String)>,
     pub(super) key: Option<usize>,
     pub(super) status: Option<usize>,
     pub(super) result: Option<usize>,
     pub(super) version: Option<usize>,
-}
-
-/// Finds the only column of this name.
-pub(super) fn column(header: &Row, name: &str) -> Result<usize, String> {
-    let all = |fits: &dyn Fn(&str) -> bool| -> Vec<_> {
-        (0..header.cells.len()).filter(|at| fits(header.cell(*at))).collect()
-    };
-    match (&all(&|cell| cell == name)[..], &all(&|cell| is_named(cell, name))[..]) {
-        ([only], _) | ([], [only]) => Ok(*only),
-        (_, []) => {
-            Err(format!("the header in row {} has no column {name:?}; check the spelling", header.number))
-        }
-        _ => Err(format!(
-            "the header in row {} has several columns {name:?}; rename one in the file",
-            header.number
-        )),
-    }
 }
 
 /// Returns the header, and the rows below it.
@@ -89,23 +70,15 @@ impl<'a> Columns<'a> {
             .filter
             .as_ref()
             .map(|(name, value)| given(name).map(|at| (at, value.trim().to_lowercase())));
-        let mut widths: HashMap<usize, usize> = HashMap::new();
-        for row in rows {
-            *widths.entry(row.cells.len()).or_default() += 1;
-        }
-        let usual = widths.into_iter().max_by_key(|(width, rows)| (*rows, Reverse(*width)));
-        let (usual_width, version) = (usual.map_or(0, |(width, _)| width), first_of(&[VERSION]));
-        let cut = rows.last().map(|row| row.number).filter(|_| !sheet.text.ends_with('\n'));
         let columns = Self {
             header,
             rows,
-            usual_width,
-            cut,
+            widths: Widths::of(sheet, header, rows),
             filter: filter.transpose()?,
             key,
             status,
             result,
-            version,
+            version: first_of(&[VERSION]),
         };
         match &reading.filter {
             Some((name, value)) if !rows.iter().any(|row| columns.is_kept(row)) => Err(sheet.refusal(

@@ -91,7 +91,7 @@ impl Earlier {
         }
         if !self.ids.is_empty() && !is_known && !any_shape {
             if !columns.is_whole(said.row) && !is_vouched {
-                return Err(format!("its result is unlike the earlier ids, and {}", columns.ragged()));
+                return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
             }
             if let Some(other) = filled.ids.iter().find(|it| !filled.takes_for_id(it)) {
                 return Err(if is_formatted_number(other) { ROUNDED } else { NO_ID }.to_owned());

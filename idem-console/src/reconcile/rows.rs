@@ -61,26 +61,9 @@ impl Columns<'_> {
         meaning.unwrap_or(Meaning::Unknown)
     }
 
-    /// Whether no cell can have moved. Some exports end each row with a separator, and others drop empty cells.
-    pub(super) fn fits(&self, row: &Row) -> bool {
-        let width = self.header.cells.len();
-        // A download that has broken off ends in a short row.
-        let is_cut = self.cut == Some(row.number) && row.cells.len() < width;
-        !is_cut
-            && row.cells.len() <= width.max(self.usual_width)
-            && row.cells.iter().skip(width).all(String::is_empty)
-    }
-
     /// Whether the row has as many cells as the header. Otherwise a separator may have moved them.
     pub(super) fn is_whole(&self, row: &Row) -> bool {
         row.cells.len() == self.header.cells.len()
-    }
-
-    pub(super) fn ragged(&self) -> String {
-        format!(
-            "it does not have the {} cells of the header; repair the row, or export the file again",
-            self.header.cells.len()
-        )
     }
 
     /// Whether the filter shows that the row is about another call than those that it keeps.

@@ -38,8 +38,9 @@ impl Plan {
             let refused = |why: &str| Said::refused(row, why);
             let matched = calls.named_by(row.cell(key));
             // A row whose cells have moved holds up each call that a cell names. A footer names none.
-            if !columns.fits(row) || matched.is_empty() && row.cells.len() < columns.header.cells.len() {
-                let why = columns.ragged();
+            if !columns.widths.fits(row) || matched.is_empty() && row.cells.len() < columns.header.cells.len()
+            {
+                let why = columns.widths.ragged();
                 let named: Vec<_> = row.cells.iter().flat_map(|cell| calls.named_by(cell)).collect();
                 unmatched.extend(named.is_empty().then_some(row));
                 for call in named {

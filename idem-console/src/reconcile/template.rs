@@ -4,10 +4,9 @@ use std::iter::successors;
 
 use serde_json::Value;
 
-use super::columns::column;
 use crate::{
     ids::{RANDOM, can_be_id, ids_in, is_formatted_number, is_id, names_an_id},
-    sheet::Row,
+    sheet::{Row, column},
 };
 
 pub(super) const ROUNDED: &str = "a spreadsheet has rounded or reformatted the number; use the file as it was \

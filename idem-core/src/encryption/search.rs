@@ -55,7 +55,7 @@ impl<S: Search> Encrypted<S> {
     ) -> Result<(), StoreError> {
         let mut filter = Filter { state: Some("completed"), route, limit: 100, ..Filter::default() };
         for _ in 0..MAX_PAGES {
-            let Listing { records, next } = match self.store.list_records(&filter).await {
+            let Listing { records, next, .. } = match self.store.list_records(&filter).await {
                 // A store need not have lists.
                 Err(error) if error.kind() == StoreErrorKind::Invalid => break,
                 listing => listing?,
@@ -111,11 +111,9 @@ impl<S: Search> Search for Encrypted<S> {
     }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
-        let Listing { records, next } = self.store.list_records(filter).await?;
-        Ok(Listing {
-            records: records.into_iter().map(|record| self.open_for_operator(record)).collect(),
-            next,
-        })
+        let listing = self.store.list_records(filter).await?;
+        let records = listing.records.into_iter().map(|record| self.open_for_operator(record)).collect();
+        Ok(Listing { records, ..listing })
     }
 
     async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {

@@ -49,8 +49,17 @@ impl PostgresStore {
             Some(last) => Some((columns(last).time("created_at")?, columns(last).operation_id()?)),
             None => window.map(Filter::at),
         };
-        let report = |error: &StoreError| error!(%error, "a record cannot be read; correct it in SQL");
-        let records = rows.iter().filter_map(|row| columns(row).record().inspect_err(report).ok()).collect();
+        let mut records = Vec::new();
+        for row in rows.iter().map(columns) {
+            match row.record() {
+                Ok(record) => records.push(record),
+                Err(error) => {
+                    error!(%error, "a record cannot be read; correct it in SQL");
+                    let name = row.id().map(|id| id.name());
+                    listing.unreadable.push(name.unwrap_or(row.operation_id()?.to_string()));
+                }
+            }
+        }
         listing.records = self.with_parts(records).await?;
         listing.records.retain(|record| filter.matches(record));
         Ok(listing)

@@ -90,6 +90,7 @@ impl SqliteStore {
                 Ok(stored) => listing.records.push(self.as_shown(stored, &mut snapshot).await?),
                 Err(failure) => {
                     error!(error = %failure.of("search"), "a record cannot be read; correct it in SQL");
+                    listing.unreadable.push(row.try_get("name").unwrap_or_default());
                 }
             }
         }

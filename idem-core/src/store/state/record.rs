@@ -154,12 +154,20 @@ impl Record {
     /// interface.
     #[doc(hidden)]
     pub fn provider_keys(&self) -> Vec<ProviderKey> {
+        self.keys_of_effects().into_iter().map(|(_, key)| key).collect()
+    }
+
+    /// Returns each of the [`provider_keys`](Self::provider_keys) with the name of its effect. Not a stable
+    /// interface.
+    #[doc(hidden)]
+    pub fn keys_of_effects(&self) -> Vec<(String, ProviderKey)> {
         let journal = self.journal().unwrap_or_default();
         // The limit of 1,000 guards against a count of renewals that somebody has edited.
         let keys = journal
             .entries()
             .flat_map(|it| (it.key.saturating_sub(1000)..=it.key).map(|nth| (&it.name, nth)));
-        keys.map(|(name, nth)| ProviderKey::new(&self.id, self.fingerprint, name, nth)).collect()
+        keys.map(|(name, nth)| (name.clone(), ProviderKey::new(&self.id, self.fingerprint, name, nth)))
+            .collect()
     }
 
     /// Returns a span that is at least the retention that the route has chosen. The record does not store
