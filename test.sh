@@ -46,7 +46,7 @@ initdb=(initdb /usr/lib/postgresql/*/bin/initdb /opt/homebrew/opt/postgresql@*/b
     || missing+=(nats-server)
 there_is "${IDEM_TEST_PGBOUNCER_PROGRAM:-}" pgbouncer /usr/sbin/pgbouncer || missing+=(pgbouncer)
 # The tests send signals with `kill`, run the manual's scripts, and give the command a terminal with `script`.
-for program in kill=procps python3=python3 script=bsdutils; do
+for program in kill=procps python3=python3 script=bsdutils curl=curl jq=jq sqlite3=sqlite3; do
     type -P "${program%=*}" >/dev/null || missing+=("${program#*=}")
 done
 if [ ${#missing[@]} -gt 0 ]; then

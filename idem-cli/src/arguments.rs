@@ -14,7 +14,7 @@ use idem_postgres::Distribution;
 ///
 /// Without a command, it says what waits and which command comes next.
 ///
-/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, erase, reconcile, stop, retry, jobs).
+/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, audit, erase, reconcile, stop, retry, jobs).
 #[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
@@ -31,6 +31,9 @@ pub(crate) struct Arguments {
     /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, or a queued job is not done so long after its time, such as 1h
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) waiting: Option<humantime::Duration>,
+    /// With --check, also exit with 5 if any message, an event too, has been due for so long, such as 1h
+    #[arg(long, value_name = "TIME", requires = "check")]
+    pub(crate) oldest_message: Option<humantime::Duration>,
 }
 
 #[derive(Clone, Args)]
@@ -100,6 +103,17 @@ pub(crate) enum Command {
     /// If a result has several ids, such as a customer's too, put the call's own first, in a field named
     /// `id`. Otherwise a row counts as another call's only if all its ids do.
     Reconcile(Reconcile),
+    /// Compare a provider's export with your books, and say why they differ; it only reads
+    ///
+    /// It finds what was paid but not booked, paid twice, or booked but not paid, and then exits with 5. It
+    /// also does so if it could not read a record. Take the export first, and then query the booked ids, over
+    /// a wider period. Audit charges and refunds separately.
+    ///
+    /// `idem --demo audit` needs no files.
+    #[command(
+        override_usage = "idem audit <EXPORT> --id-column <NAME> --effect <NAME> --booked <FILE> [OPTIONS]"
+    )]
+    Audit(Audit),
     /// End an operation with the answer that every retry gets
     Answer(Answer),
     /// Keep the worker and the relay from running an operation, or all open ones of an account; nothing is undone
@@ -339,6 +353,33 @@ pub(crate) struct Reconcile {
     pub(crate) any_shape: bool,
     #[command(flatten)]
     pub(crate) decided: Decision,
+}
+
+#[derive(Args)]
+pub(crate) struct Audit {
+    /// The provider's export, as CSV with a header
+    pub(crate) export: Option<PathBuf>,
+    /// The column with the provider's ids
+    #[arg(long, value_name = "NAME")]
+    pub(crate) id_column: Option<String>,
+    /// The column with provider keys, by which a call without a result is recognised
+    #[arg(long, value_name = "NAME")]
+    pub(crate) key_column: Option<String>,
+    /// Rows with this value in this column have moved money, as in `Status=succeeded`. Repeat it for each such
+    /// status, also for that of a charge which was refunded later. A row needs one of the values of each named
+    /// column. Without it, every row has moved money
+    #[arg(long = "where", value_name = "NAME=VALUE")]
+    pub(crate) filters: Vec<String>,
+    /// An effect whose calls the export lists; `pay *` means each name with that beginning, and `handler` a
+    /// handler that runs at most once. It can be repeated
+    #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub(crate) effect: Vec<String>,
+    /// The ids that you have booked as paid, one on each line, or `-` for standard input
+    #[arg(long, value_name = "FILE")]
+    pub(crate) booked: Option<PathBuf>,
+    /// The ids that a person has reviewed, one on each line; they are only counted
+    #[arg(long, value_name = "FILE")]
+    pub(crate) accept: Option<PathBuf>,
 }
 
 #[derive(Args)]

@@ -22,6 +22,9 @@ const WHOLE_REFERENCE: &str =
 const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
     300,000 newest records, and in those that wait.\nEncrypted ones are searched only with their keyring.\n";
 
+const LATE_MESSAGE: &str = "The list of jobs has no events. An event waits while its broker is down, or if no \
+    process has a publisher.\n";
+
 /// Writes warnings to the standard error, for an output that has no place for them, such as a JSON array.
 pub(crate) fn log_warnings(warnings: &[String]) {
     for warning in warnings {
@@ -50,18 +53,22 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { many })
 }
 
-/// `idem` is the start of each suggested command. A stored request or a job may wait for `patience`.
-pub(crate) async fn overview(
-    desk: &Desk,
-    idem: &str,
-    json: bool,
-    check: bool,
-    patience: Option<Duration>,
-) -> Output {
+/// How long work may wait before `--check` fails.
+pub(crate) struct Limits {
+    /// For a stored request or a job.
+    pub(crate) waiting: Option<Duration>,
+    /// For any message that is due.
+    pub(crate) oldest_message: Option<Duration>,
+}
+
+/// `idem` is the start of each suggested command.
+pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, limits: Limits) -> Output {
+    let Limits { waiting: patience, oldest_message } = limits;
     let Backlog { place, in_doubt, blocked, abandoned, outbox, .. } = desk.backlog().await?;
     let is_late =
         |it: &Listed| it.stored && patience.is_some_and(|most| it.waiting.for_seconds >= most.as_secs());
-    let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0;
+    let has_late_message = outbox.waiting > 0 && oldest_message.is_some_and(|most| outbox.oldest >= most);
+    let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0 || has_late_message;
     // No job is older than the oldest message.
     let has_late_job = match patience.filter(|most| outbox.waiting > 0 && outbox.oldest >= *most) {
         Some(most) => JobLine::is_any_overdue(desk, most).await?,
@@ -123,7 +130,7 @@ pub(crate) async fn overview(
         [
             format!(
                 "{} {}{oldest}",
-                mark(has_late_job),
+                mark(has_late_job || has_late_message),
                 in_outbox(outbox.waiting, "message waits", "messages wait")
             ),
             if outbox.waiting > 0 { format!("{idem} jobs") } else { String::new() },
@@ -145,7 +152,8 @@ pub(crate) async fn overview(
     if !stopped.is_empty() {
         rows.insert(2, urgent(&stopped, "stopped"));
     }
-    Ok((table([&place, ""], rows), code))
+    let advice = if has_late_message { LATE_MESSAGE } else { "" };
+    Ok((table([&place, ""], rows) + advice, code))
 }
 
 fn in_outbox(count: u64, one: &str, many: &str) -> String {

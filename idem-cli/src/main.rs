@@ -1,8 +1,9 @@
 //! The command `idem`, for people on call. `idem --help` describes it.
 //!
-//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem erase`, `idem reconcile`, `idem stop`, `idem retry`, `idem jobs`).
+//! Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (`idem --check`, `idem audit`, `idem erase`, `idem reconcile`, `idem stop`, `idem retry`, `idem jobs`).
 
 mod arguments;
+mod audit;
 mod copy;
 mod decide;
 mod erase;
@@ -119,7 +120,7 @@ fn say(text: &str) -> Result<(), BoxError> {
 }
 
 async fn run(arguments: Arguments) -> Output {
-    let Arguments { command, database, json, check, waiting } = arguments;
+    let Arguments { command, database, json, check, waiting, oldest_message } = arguments;
     if check && command.is_some() {
         return Err(Invalid::new("--check", "used without a command").into());
     }
@@ -151,7 +152,17 @@ async fn run(arguments: Arguments) -> Output {
     };
     let idem = shell::idem(&database);
     match command {
-        None => look::overview(&desk().await?, &idem, json, check, waiting.map(Into::into)).await,
+        None => {
+            let limits = look::Limits {
+                waiting: waiting.map(Into::into),
+                oldest_message: oldest_message.map(Into::into),
+            };
+            look::overview(&desk().await?, &idem, json, check, limits).await
+        }
+        Some(Command::Audit(arguments)) => {
+            let files = audit::files(arguments, database.demo)?;
+            audit::run(&desk().await?, &idem, files, json).await
+        }
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
         Some(Command::Show(arguments)) => show::show(&desk().await?, &idem, &arguments, json).await,
         Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,

@@ -82,3 +82,31 @@ async fn the_service_pays_refunds_receives_publishes_and_stops() {
     let counts = "SELECT (SELECT count(*) FROM payments), count(*) FROM refunds";
     assert_eq!(sqlx::query_as::<_, (u8, u8)>(counts).fetch_one(store.pool()).await.unwrap(), (2, 1));
 }
+
+#[tokio::test]
+async fn the_export_of_the_mock_has_the_current_status_of_each_charge() {
+    let webhook = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_mock-provider"));
+    command
+        .env("WEBHOOK_SECRET", "demo")
+        .env("WEBHOOK_URL", format!("http://{}", webhook.local_addr().unwrap()));
+    let (_mock, _ledger, url) = start(&mut command).await;
+    let post = async |path: &str, key: &str, body: Value| {
+        let request = reqwest::Client::new().post(format!("{url}{path}")).header("idempotency-key", key);
+        request.json(&body).send().await.unwrap().json::<Value>().await.unwrap()["status"].clone()
+    };
+    for (card, status) in [("visa", "succeeded"), ("pending", "pending"), ("late", "failed")] {
+        assert_eq!(post("/charges", card, json!({ "card": card, "cents": 5 })).await, status);
+    }
+    post("/charges", "left", json!({ "card": "abandoned", "cents": 5 })).await;
+    post("/charges/ch_left/cancel", "", json!({})).await;
+    post("/refunds", "back", json!({ "charge": "ch_visa", "cents": 2 })).await;
+    let export =
+        async |what| reqwest::get(format!("{url}/export/{what}")).await.unwrap().text().await.unwrap();
+    assert_eq!(
+        export("charges").await,
+        "id,status,cents,key\nch_visa,refunded,5,visa\nch_pending,succeeded,5,pending\n\
+         ch_late,succeeded,5,late\nch_left,canceled,5,left\n"
+    );
+    assert_eq!(export("refunds").await, "id,status,cents,key\nre_back,succeeded,2,back\n");
+}

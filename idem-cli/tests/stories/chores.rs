@@ -74,3 +74,28 @@ async fn a_person_can_create_the_tables_from_printed_sql() {
     let refused = idem(&["doubts"]).await;
     assert!(refused.code == 1 && refused.error.contains("newer version"), "{refused:?}");
 }
+
+#[tokio::test]
+async fn an_event_that_nobody_publishes_fails_only_the_check_that_asks_for_it() {
+    let world = World::new().await;
+    let check = async |flags: &[&str]| world.idem(&[&["--check"], flags].concat()).await;
+    assert_eq!(check(&["--oldest-message", "0s"]).await.code, 0);
+    let delayed: idem::JobName<(), (), idem::Delayed> =
+        idem::JobName::new("renewal").longest_delay(Duration::from_hours(1000));
+    let now = idem::admin::Search::place(&world.store).await.expect("the time").1;
+    let job = delayed.message_at("next month", (), now + Duration::from_hours(720)).expect("a job");
+    for (message, code) in [(job, 0), (Message::json("order.charged", &1).expect("an event"), 5)] {
+        let mut tx = world.pool.begin().await.expect("a transaction");
+        world.store.outbox().add(&mut tx, message).await.expect("added");
+        tx.commit().await.expect("committed");
+        assert_eq!(check(&["--oldest-message", "1h"]).await.code, 0);
+        idem_test_support::elapse_all(&world.pool, "idempotency_key", Duration::from_hours(2)).await;
+        assert_eq!(check(&["--oldest-message", "1h", "--json"]).await.code, code);
+    }
+    let said = check(&["--oldest-message", "1h"]).await;
+    assert!(said.text.contains("! 1 message waits") && said.text.contains("publisher"), "{said:?}");
+    for flags in [&[][..], &["--waiting", "1h"], &["--oldest-message", "1d"]] {
+        assert_eq!(check(flags).await.code, 0, "{flags:?}");
+    }
+    assert_eq!(world.idem(&["--oldest-message", "1h"]).await.code, 2);
+}

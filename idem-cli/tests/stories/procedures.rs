@@ -1,10 +1,12 @@
 //! The manual's procedures for operators, with the commands that its pages print.
 
 mod by_hand;
+mod daily_audit;
 mod moving;
 mod program;
 mod renewals;
 mod restoring;
+mod reviewing;
 mod tutorial;
 
 use std::{env, path::Path, process::Stdio};

@@ -3,8 +3,11 @@
 //! It declines the card `declined`. For an amount of 13 cents it does the work, and then returns 504 once.
 //! A charge of the card `pending` succeeds later, if `WEBHOOK_SECRET` is set: the event goes to `WEBHOOK_URL`.
 //! So does one of the card `late`, which fails at first. One of the card `abandoned` stays pending until it is cancelled.
+//!
+//! `GET /export/charges` and `GET /export/refunds` list each call with its current status, as CSV.
 
 use std::{
+    collections::HashSet,
     env,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -20,8 +23,22 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde_json::{Value, json};
 
-/// The key and the response of each charge and refund.
-type Ledger = State<Arc<Mutex<Vec<(String, Value)>>>>;
+/// A charge or a refund.
+struct Entry {
+    what: String,
+    key: String,
+    request: Value,
+    id: String,
+    status: &'static str,
+}
+
+impl Entry {
+    fn response(&self) -> Value {
+        json!({ "id": self.id, "status": self.status })
+    }
+}
+
+type Ledger = State<Arc<Mutex<Vec<Entry>>>>;
 
 async fn create(
     Path(what): Path<String>,
@@ -33,8 +50,8 @@ async fn create(
         headers.get("idempotency-key").and_then(|key| key.to_str().ok()).ok_or(StatusCode::BAD_REQUEST)?;
     let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     // Only charges are recognised by their key.
-    if let Some((_, created)) = ledger.iter().find(|(known, _)| known == key && what == "charges") {
-        return Ok(Json(created.clone()));
+    if let Some(known) = ledger.iter().find(|it| it.key == key && what == "charges") {
+        return Ok(Json(known.response()));
     }
     if body["card"] == "declined" {
         return Err(StatusCode::PAYMENT_REQUIRED);
@@ -47,19 +64,21 @@ async fn create(
         Some("late") => "failed",
         _ => "succeeded",
     };
-    let created = json!({ "id": id, "status": status });
-    if matches!(body["card"].as_str(), Some("pending" | "late")) {
-        tokio::spawn(notify(id));
+    let mut entry = Entry { what, key: key.to_owned(), request: body.clone(), id, status };
+    let created = entry.response();
+    if let (Some("pending" | "late"), Ok(secret)) = (body["card"].as_str(), env::var("WEBHOOK_SECRET")) {
+        entry.status = "succeeded";
+        tokio::spawn(notify(entry.id.clone(), secret));
     }
-    ledger.push((key.to_owned(), created.clone()));
+    ledger.push(entry);
     if body["cents"] == 13 { Err(StatusCode::GATEWAY_TIMEOUT) } else { Ok(Json(created)) }
 }
 
 /// Sends the event at once, and then each second until it is acknowledged, for ten minutes.
-async fn notify(charge: String) -> Option<()> {
+async fn notify(charge: String, secret: String) -> Option<()> {
     let event =
         json!({ "id": format!("evt_{charge}"), "type": "charge.succeeded", "charge": charge }).to_string();
-    let mac = Hmac::<sha2::Sha256>::new_from_slice(env::var("WEBHOOK_SECRET").ok()?.as_bytes()).ok()?;
+    let mac = Hmac::<sha2::Sha256>::new_from_slice(secret.as_bytes()).ok()?;
     let signature = BASE64_STANDARD.encode(mac.chain_update(&event).finalize().into_bytes());
     let url = env::var("WEBHOOK_URL").unwrap_or_else(|_| "http://127.0.0.1:3000/webhook".to_owned());
     let request = reqwest::Client::new().post(url).header("signature", signature).body(event);
@@ -74,22 +93,33 @@ async fn notify(charge: String) -> Option<()> {
 
 async fn cancel(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, StatusCode> {
     let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
-    let (_, charge) = ledger.iter_mut().find(|(_, it)| it["id"] == *id).ok_or(StatusCode::NOT_FOUND)?;
-    if charge["status"] == "pending" {
+    let charge = ledger.iter_mut().find(|it| it.id == id).ok_or(StatusCode::NOT_FOUND)?;
+    if charge.status == "pending" {
         println!("{id}: cancelled");
-        charge["status"] = "canceled".into();
+        charge.status = "canceled";
     }
-    Ok(Json(charge.clone()))
+    Ok(Json(charge.response()))
 }
 
 async fn find(Path((_, key)): Path<(String, String)>, ledger: Ledger) -> Json<Value> {
     let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
-    Json(ledger.iter().filter(|(known, _)| *known == key).map(|(_, created)| created.clone()).collect())
+    Json(ledger.iter().filter(|it| it.key == key).map(Entry::response).collect())
 }
 
-#[tokio::main]
-async fn main() -> std::io::Result<()> {
-    let app = Router::new()
+async fn export(Path(what): Path<String>, ledger: Ledger) -> String {
+    let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
+    let refunded: HashSet<_> = ledger.iter().filter_map(|it| it.request["charge"].as_str()).collect();
+    let row = |entry: &Entry| {
+        let status = if refunded.contains(&*entry.id) { "refunded" } else { entry.status };
+        format!("{},{status},{},{}\n", entry.id, entry.request["cents"], entry.key)
+    };
+    let rows: String = ledger.iter().filter(|it| it.what == what).map(row).collect();
+    format!("id,status,cents,key\n{rows}")
+}
+
+pub(crate) fn router() -> Router {
+    Router::new()
+        .route("/export/{what}", get(export))
         .route("/{what}", post(create))
         .route("/{what}/{key}", get(find))
         .route("/charges/{id}/cancel", post(cancel))
@@ -97,9 +127,13 @@ async fn main() -> std::io::Result<()> {
             "/events/{topic}",
             post(async |Path(topic): Path<String>, body: String| println!("{topic}: {body}")),
         )
-        .with_state(Arc::default());
+        .with_state(Arc::default())
+}
+
+#[tokio::main]
+async fn main() -> std::io::Result<()> {
     let address = env::var("LISTEN").unwrap_or_else(|_| "127.0.0.1:3001".to_owned());
     let listener = tokio::net::TcpListener::bind(address).await?;
     println!("listening on {}", listener.local_addr()?);
-    axum::serve(listener, app).await
+    axum::serve(listener, router()).await
 }

@@ -23,7 +23,7 @@ pub(super) async fn pay_out(mut op: Operation, bank: Arc<Bank>, (): ()) -> Resul
     Ok(op.effect("payout", Effect::at_most_once(), call).await?)
 }
 
-fn restore_commands() -> &'static str {
+pub(super) fn restore_commands() -> &'static str {
     SQLITE.split("```").filter_map(|code| code.strip_prefix("sh\n")).nth(1).expect("the second block")
 }
 

@@ -7,8 +7,9 @@ use std::{
 };
 
 use axum::{
-    Json, Router,
+    Json, Router, extract,
     http::{HeaderMap, Request, StatusCode, Uri},
+    routing::get,
 };
 use idem::{Engine, service::Running};
 use payments::{App, Store, TABLES, provider::Provider, wire};
@@ -62,6 +63,7 @@ impl Bank {
 pub(super) struct Tutorial {
     pub(super) store: Store,
     pub(super) engine: Engine,
+    pub(super) app: App,
     pub(super) bank: Arc<Bank>,
     router: Router,
     running: Running,
@@ -70,25 +72,37 @@ pub(super) struct Tutorial {
 
 impl Tutorial {
     pub(super) async fn start(folder: &Path, bank: Arc<Bank>, settings: fn(Engine) -> Engine) -> Self {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let url = format!("http://{}", listener.local_addr().expect("an address"));
         let shared = Arc::clone(&bank);
         let answer = async move |uri: Uri, headers: HeaderMap, _body: String| {
             shared.call(uri.path(), headers.get("idempotency-key").expect("a key").to_str().expect("text"))
         };
-        let mut server = JoinSet::new();
-        server.spawn(axum::serve(listener, Router::new().fallback(answer)).into_future());
+        let shared = Arc::clone(&bank);
+        let find = async move |extract::Path((what, key)): extract::Path<(String, String)>| {
+            let is_known = shared.keys(&format!("/{what}")).contains(&key);
+            Json(Value::from_iter(is_known.then(|| json!({ "id": key, "status": "succeeded" }))))
+        };
+        let provider = Router::new().route("/{what}/{key}", get(find)).fallback(answer);
+        Self { bank, ..Self::with_provider(&folder.join("shop.db"), provider, settings).await }
+    }
 
-        let store = Store::connect(&format!("sqlite://{}/shop.db", folder.display())).await.expect("a store");
+    /// Starts a service whose calls go to this router, and not to its `bank`.
+    pub(super) async fn with_provider(file: &Path, provider: Router, settings: fn(Engine) -> Engine) -> Self {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let mut server = JoinSet::new();
+        server.spawn(axum::serve(listener, provider).into_future());
+
+        let store = Store::connect(&format!("sqlite://{}", file.display())).await.expect("a store");
         store.migrate().await.expect("migrated");
         for sql in [TABLES, "INSERT OR IGNORE INTO accounts VALUES ('acct_1', 'token')"] {
             sqlx::raw_sql(sql).execute(store.pool()).await.expect("the tables");
         }
         let provider = Provider { http: reqwest::Client::new(), url, webhook_secret: "secret".into() };
         let engine = settings(Engine::new(store.clone()));
-        let (router, service) = wire(engine.clone(), App { store: store.clone(), provider });
+        let app = App { store: store.clone(), provider };
+        let (router, service) = wire(engine.clone(), app.clone());
         let running = service.without_worker().without_relay().start();
-        Self { store, engine, bank, router, running, _provider: server }
+        Self { store, engine, app, bank: Arc::default(), router, running, _provider: server }
     }
 
     /// Starts a service in which the order `first` is paid.
@@ -116,7 +130,7 @@ impl Tutorial {
         self.post(&format!("/payments/{payment}/refunds"), key, json!(500)).await
     }
 
-    async fn post(&self, path: &str, key: &str, body: Value) -> StatusCode {
+    pub(super) async fn post(&self, path: &str, key: &str, body: Value) -> StatusCode {
         let request = Request::post(path).header("idempotency-key", key);
         let request = request.header("authorization", "Bearer token");
         let request = request.header("content-type", "application/json").body(body.to_string());
@@ -126,6 +140,15 @@ impl Tutorial {
     /// Lets so much time pass that no call can be in flight.
     pub(super) async fn wait(&self) {
         self.store.__elapse(Duration::from_mins(2)).await.expect("later");
+    }
+
+    /// Lets the worker go as far as it can: a run may end in doubt, and go on after a finding.
+    pub(super) async fn run_worker(&self) {
+        for _ in 0..4 {
+            self.store.__elapse(Duration::from_mins(10)).await.expect("later");
+            let (_, worker, _) = wire(self.engine.clone(), self.app.clone()).1.start_in_trial();
+            worker.pass().await.expect("a pass");
+        }
     }
 
     pub(super) async fn count(&self, sql: &'static str) -> usize {

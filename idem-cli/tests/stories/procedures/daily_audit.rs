@@ -1,0 +1,86 @@
+//! The guide's script audits the tutorial's service, with the export of the tutorial's mock provider.
+
+use std::{fs, path::Path};
+
+use serde_json::json;
+
+use super::{block, paste, tutorial::Tutorial};
+use crate::Said;
+
+#[path = "../../../../examples/payments/src/bin/mock-provider.rs"]
+#[expect(
+    dead_code,
+    clippy::disallowed_methods,
+    clippy::indexing_slicing,
+    reason = "an application, of which only the routes are used"
+)]
+mod mock;
+
+const PAGE: &str = include_str!("../../../../docs/guides/audit.md");
+
+async fn start(folder: &Path) -> Tutorial {
+    fs::write(folder.join("audit.sh"), block(PAGE, "The script", "sh")).expect("the script");
+    Tutorial::with_provider(&folder.join("payments.db"), mock::router(), |engine| engine).await
+}
+
+async fn audit(folder: &Path, provider: &str) -> Said {
+    paste(folder, &format!("no_proxy=127.0.0.1 PROVIDER_URL={provider} sh audit.sh")).await
+}
+
+#[tokio::test]
+async fn a_healthy_day_passes_and_each_loss_fails_until_it_is_reviewed() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    let provider = &service.app.provider;
+    let audit = || audit(folder.path(), &provider.url);
+    let said = audit().await;
+    assert!(said.code == 0 && said.text.matches("a header and no rows").count() == 2, "{said:?}");
+
+    for (key, card, cents, status) in [
+        ("refunded", "visa", 500, 201),
+        ("paid", "visa", 500, 201),
+        ("declined", "declined", 500, 402),
+        ("pending", "abandoned", 500, 202),
+        ("timeout", "visa", 13, 503),
+    ] {
+        let body = json!({ "order": key, "card": card, "cents": cents });
+        assert_eq!(service.post("/payments", key, body).await, status);
+    }
+    let charge = sqlx::query_scalar("SELECT id FROM payments WHERE order_id = 'refunded'");
+    let charge: String = charge.fetch_one(service.store.pool()).await.unwrap();
+    assert_eq!(service.post(&format!("/payments/{charge}/refunds"), "refund", json!(200)).await, 201);
+    let said = audit().await;
+    assert!(said.code == 0 && said.text.starts_with("open: "), "{said:?}");
+    assert!(
+        said.text.contains("Paid ids: 3, of which booked: 2")
+            && said.text.contains("Paid ids: 1, of which booked: 1")
+    );
+
+    let by_hand =
+        provider.http.post(format!("{}/refunds", provider.url)).header("idempotency-key", "by-hand");
+    by_hand.json(&json!({ "charge": charge, "cents": 300 })).send().await.unwrap();
+    let said = audit().await;
+    assert!(said.code == 5 && said.text.contains("unbooked: re_by-hand in row 3\n"), "{said:?}");
+    fs::write(folder.path().join("reviewed.txt"), "re_by-hand\n").unwrap();
+    assert_eq!(audit().await.code, 0);
+
+    let wrong_rows = "UPDATE payments SET state = CASE order_id WHEN 'paid' THEN 'pending' ELSE 'paid' END";
+    sqlx::raw_sql(wrong_rows).execute(service.store.pool()).await.unwrap();
+    let said = audit().await;
+    assert!(
+        said.code == 5 && said.text.starts_with("unbooked: ") && said.text.contains("\nunpaid: "),
+        "{said:?}"
+    );
+}
+
+#[tokio::test]
+async fn an_export_or_a_query_that_fails_ends_the_script_with_an_error() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    let url = &service.app.provider.url;
+    let said = audit(folder.path(), &format!("{url}/no/such")).await;
+    assert!(said.code != 0 && said.text.is_empty(), "{said:?}");
+    sqlx::raw_sql("DROP TABLE refunds").execute(service.store.pool()).await.unwrap();
+    let said = audit(folder.path(), url).await;
+    assert!(said.code != 0 && said.error.contains("no such table"), "{said:?}");
+}
