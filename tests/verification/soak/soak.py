@@ -13,6 +13,7 @@ from random import Random
 
 from client import Answer, request
 from fees import BILLED, FEE, audit_fees, billing
+from losses import audit, check_nothing_is_lost, plant_losses
 from servers import Server
 from stores import PAGE, TABLES, TOUCH, Chore, Postgres, Sqlite
 from system import HOST, PATIENCE, now, until
@@ -78,6 +79,7 @@ class Soak:
                 await self.audit(provider.port)
                 for consumer in consumers:
                     consumer.cancel()
+            await self.find_losses()
         finally:
             for server in *self.servers, provider:
                 await server.stop(signal.SIGKILL)
@@ -390,6 +392,16 @@ class Soak:
         writer.write(b"ledger\n")
         with closing(writer):
             return json.loads(await reader.read())
+
+    async def find_losses(self) -> None:
+        server = self.servers[0]
+        ledger = await self.ledger(self.provider_port)
+        self.counts["audited"] = await check_nothing_is_lost(self.store, server, ledger)
+        booked, causes = await plant_losses(self.servers)
+        report = await audit(self.store, server, await self.ledger(self.provider_port), "charge", booked)
+        if {finding["id"]: finding["cause"] for finding in report["findings"]} != causes:
+            raise RuntimeError(f"the losses {causes} were planted, and the audit has found {report}")
+        self.counts["planted losses"] = len(causes)
 
     async def audit(self, provider: int) -> None:
         self.note("the audit begins")
