@@ -440,3 +440,39 @@ async fn a_webhook_commits_only_once_its_row_exists() {
         assert_eq!(state.unwrap(), expected);
     }
 }
+
+#[tokio::test]
+async fn an_old_request_does_not_override_a_newer_date() {
+    async fn choose(op: Operation, shop: Shop, version: i64, day: i64) -> Answer {
+        let id = "trip";
+        let mut tx = shop.store.begin(op).await?;
+        let changed = if shop.is_wrong {
+            let update = sqlx::query("UPDATE bookings SET day = $1 WHERE id = $2").bind(day).bind(id);
+            update.execute(&mut *tx).await?
+        } else {
+            let sql = "UPDATE bookings SET day = $1, version = version + 1 WHERE id = $2 AND version = $3";
+            let update = sqlx::query(sql).bind(day).bind(id).bind(version);
+            update.execute(&mut *tx).await?
+        };
+        let status = if changed.rows_affected() == 0 { 409 } else { 200 };
+        Ok(tx.complete(StoredResponse::new(status, "")?).await?.into())
+    }
+
+    exhibit(SqliteHarness::start, "…the confirmed day", async |trial, is_wrong| {
+        let shop = Shop::open(trial, trial.provider("bank"), is_wrong).await;
+        let number = async |sql| sqlx::query_scalar::<_, i64>(sql).fetch_one(shop.store.pool()).await;
+        let booking = "CREATE TABLE bookings AS SELECT 'trip' AS id, 0 AS version, 0 AS day";
+        sqlx::raw_sql(booking).execute(shop.store.pool()).await?;
+        let old = app(trial, &shop, |op, shop| choose(op, shop, 0, 10));
+        trial.send_once(&old, &request("{}")).await;
+        let seen = number("SELECT version FROM bookings").await?;
+        let mut newer = request("{}");
+        newer.headers_mut().insert("idempotency-key", "newer".parse()?);
+        let response = app(trial, &shop, move |op, shop| choose(op, shop, seen, 90)).oneshot(newer).await?;
+        assert_eq!(response.status(), 200);
+        trial.send(&old, &request("{}")).await;
+        assert_eq!(number("SELECT day FROM bookings").await?, 90, "the confirmed day");
+        Ok(())
+    })
+    .await;
+}

@@ -5,8 +5,8 @@ use std::{env, sync::Arc, time::Duration};
 use axum::Extension;
 use idem::{BoxError, Engine};
 use subscriptions::app::{Account, App};
-use subscriptions::repair::{BOOK_BY_HAND, book_by_hand, overdue, repair};
-use subscriptions::subscription::{Due, TABLES};
+use subscriptions::repair::{BOOK_BY_HAND, Left, book_by_hand, overdue, repair};
+use subscriptions::subscription::{Due, create_tables};
 use subscriptions::{Store, provider::MockProvider, wiring::wire};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
@@ -20,7 +20,7 @@ async fn main() -> Result<(), BoxError> {
     let store = Store::connect(&setting("DATABASE_URL", "sqlite://subscriptions.db")).await?;
     store.migrate().await?;
     store.check().await?;
-    sqlx::raw_sql(TABLES).execute(store.pool()).await?;
+    create_tables(&store).await?;
     let app = App { engine: Engine::new(store.clone()), store, provider: Arc::new(MockProvider::default()) };
 
     let arguments: Vec<String> = env::args().skip(1).collect();
@@ -28,7 +28,16 @@ async fn main() -> Result<(), BoxError> {
     match arguments[..] {
         [] => serve(app).await,
         ["overdue"] => report(&overdue(&app).await?, "these renewals are overdue"),
-        ["repair"] => report(&repair(&app).await?, "ask the provider about these renewals, and book them"),
+        ["repair"] => {
+            let Left { unclear, stopped } = repair(&app).await?;
+            for ((id, period, version), name) in &stopped {
+                eprintln!(
+                    "{id} {period} {version} is stopped; remove the cause, and run `idem retry {name}`"
+                );
+            }
+            report(&unclear, "ask the provider about these renewals, and book them")?;
+            if stopped.is_empty() { Ok(()) } else { Err("some renewals are stopped".into()) }
+        }
         ["book", id, period, version, charge] => {
             let due = (id.to_owned(), period.parse()?, version.parse()?);
             let outcome = (charge != "unpaid").then(|| charge.to_owned());

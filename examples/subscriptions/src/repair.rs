@@ -1,7 +1,7 @@
 //! Finds and repairs the rows whose job an operator has discarded, cancelled or answered.
 
 use chrono::{TimeDelta, Utc};
-use idem::prelude::*;
+use idem::{KeyId, prelude::*};
 
 use crate::renewal::{RENEWAL, Renewal, book, renew, renewal_at};
 use crate::subscription::{Due, Subscription};
@@ -26,26 +26,38 @@ pub async fn overdue(app: &App) -> sqlx::Result<Vec<Due>> {
     sqlx::query_as(OVERDUE).bind(cutoff.timestamp()).fetch_all(app.store.pool()).await
 }
 
-/// Queues the jobs of overdue rows again. Returns the renewals about which a person has to ask the provider.
-pub async fn repair(app: &App) -> Result<Vec<Due>, BoxError> {
+/// The renewals that a repair leaves to a person.
+#[derive(Debug, Default, PartialEq)]
+pub struct Left {
+    /// A person has to ask the provider about these.
+    pub unclear: Vec<Due>,
+    /// These are open, but stopped. Each has the name that `idem retry` takes.
+    pub stopped: Vec<(Due, String)>,
+}
+
+/// Queues the jobs of overdue rows again.
+pub async fn repair(app: &App) -> Result<Left, BoxError> {
     let cutoff = Utc::now() - OVERDUE_AFTER;
     let suspects = sqlx::query_scalar::<_, String>(SUSPECTS).bind(cutoff.timestamp());
-    let mut unclear = Vec::new();
+    let mut left = Left::default();
     for id in suspects.fetch_all(app.store.pool()).await? {
         let row = Subscription::load(&app.store, &id).await?;
         match job_status(app, &row.due()).await? {
             KeyStatus::Unknown if !row.charging => queue_again(app, &row).await?,
             KeyStatus::Cancelled if !row.charging => queue_next_version(app, &row).await?,
+            KeyStatus::NeedsRetry if row.due_at < cutoff => {
+                left.stopped.push((row.due(), job_id(app, &row.due())?.name()));
+            }
             status if is_open(&status) => {}
             _ => {
                 // The job may have ended in the normal way since the row was read.
                 if Subscription::load(&app.store, &id).await?.due() == row.due() {
-                    unclear.push(row.due());
+                    left.unclear.push(row.due());
                 }
             }
         }
     }
-    Ok(unclear)
+    Ok(left)
 }
 
 /// Books what a person has found at the provider, and lets the renewals go on.
@@ -55,7 +67,11 @@ pub async fn book_by_hand(op: Operation, app: App, found: (Due, Outcome)) -> Res
     // The row is read first, so that `book` fails if a job takes it after the check below.
     let row = Subscription::load(&app.store, id).await?;
     if is_open(&job_status(&app, &due).await?) {
-        return Err("the renewal is still open, and books its own outcome".into());
+        return Err(
+            "the renewal is still open, and books its own outcome; if `repair` lists it as stopped, \
+            run `idem retry`"
+                .into(),
+        );
     }
     book(op, &app, &due, &row, outcome).await
 }
@@ -77,9 +93,12 @@ async fn queue_next_version(app: &App, row: &Subscription) -> Result<(), BoxErro
     Ok(app.store.commit(tx).await?)
 }
 
+fn job_id(app: &App, due: &Due) -> Result<KeyId, BoxError> {
+    Ok(RENEWAL.job(&app.engine, app.clone(), renew).id(due)?)
+}
+
 async fn job_status(app: &App, due: &Due) -> Result<KeyStatus, BoxError> {
-    let job = RENEWAL.job(&app.engine, app.clone(), renew);
-    Ok(app.engine.status(&job.id(due)?).await?)
+    Ok(app.engine.status(&job_id(app, due)?).await?)
 }
 
 fn is_open(status: &KeyStatus) -> bool {

@@ -1,6 +1,6 @@
 //! What a customer can do. No route calls the provider or cancels a job.
 
-use axum::{Extension, Json, extract::State, http::StatusCode};
+use axum::{Extension, Json, body::Bytes, extract::State, http::StatusCode};
 use chrono::{DateTime, Utc};
 use idem::prelude::*;
 use serde::Deserialize;
@@ -16,15 +16,19 @@ const MONTHLY_CENTS: i64 = 900;
 /// Two browser tabs send two keys, so the unique account has to refuse the second row.
 const SUBSCRIBE: &str = "INSERT INTO subscriptions (id, account, cents, due_at) VALUES ($1, $2, $3, $4)
     ON CONFLICT (account) DO NOTHING RETURNING id, period, version";
-/// It keeps the version, so that an open charge is still booked.
-const PAUSE: &str = "UPDATE subscriptions SET active = false WHERE account = $1";
+/// The new version outdates a revive that is still open. During a charge the version stays, so that the charge
+/// is still booked, and the booking outdates the revive.
+const PAUSE: &str = "UPDATE subscriptions
+    SET active = false, version = CASE WHEN charging THEN version ELSE version + 1 END
+    WHERE account = $1 AND revivals = coalesce($2, revivals) RETURNING period, version";
+const FIND_ID: &str = "SELECT id FROM subscriptions WHERE account = $1";
 
 const MOVE: &str = "UPDATE subscriptions SET version = version + 1, due_at = $4
     WHERE (account, period, version) = ($1, $2, $3) AND NOT charging AND active
     RETURNING id, period, version, due_at";
 /// The job of the old version may have found nothing due, which is final for its key.
 const REVIVE: &str = "UPDATE subscriptions SET version = version + 1, active = true, declines = 0,
-        due_at = CASE WHEN due_at > $4 THEN due_at ELSE $4 END
+        revivals = revivals + 1, due_at = CASE WHEN due_at > $4 THEN due_at ELSE $4 END
     WHERE (account, period, version) = ($1, $2, $3) AND NOT charging AND NOT active
     RETURNING id, period, version, due_at";
 /// It keeps `due_at`. Only one period can be paid ahead, or its successor would exceed the longest delay.
@@ -41,6 +45,13 @@ pub struct Change {
     action: Action,
 }
 
+/// It names the revivals that the customer saw, so that the worker or a late retry cannot undo a newer revive.
+/// A period or a version would also refuse the pause after a renewal.
+#[derive(Deserialize)]
+struct Pause {
+    revivals: Option<i64>,
+}
+
 #[derive(Deserialize, PartialEq)]
 #[serde(rename_all = "snake_case")]
 enum Action {
@@ -53,7 +64,7 @@ pub async fn show(
     State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
 ) -> Result<Json<Subscription>, Problem> {
-    let find = sqlx::query_scalar("SELECT id FROM subscriptions WHERE account = $1").bind(account);
+    let find = sqlx::query_scalar(FIND_ID).bind(account);
     let id: String = find.fetch_optional(app.store.pool()).await?.ok_or_else(no_subscription)?;
     Ok(Json(Subscription::load(&app.store, &id).await?))
 }
@@ -75,17 +86,29 @@ pub async fn subscribe(
     Ok(tx.complete(StoredResponse::json(201, &json!({ "id": id }))?).await?.into())
 }
 
-/// Pauses or ends the subscription. It works during a charge too, so a customer can leave in an outage.
+/// Pauses the subscription. It works during a charge too, so a customer can leave in an outage. Without a
+/// body it is never refused, so use that to end a subscription.
 pub async fn pause(
     op: Operation,
     State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
+    body: Bytes,
 ) -> Result<Reply, Problem> {
+    let seen = if body.is_empty() { Ok(None) } else { serde_json::from_slice::<Option<Pause>>(&body) };
+    let Ok(seen) = seen else {
+        return Err(
+            Problem::new(StatusCode::BAD_REQUEST, "The body has to name the revivals").leave_key_free()
+        );
+    };
+    let update = sqlx::query_as::<_, (i64, i64)>(PAUSE).bind(&account).bind(seen.and_then(|it| it.revivals));
+
     let mut tx = app.store.begin(op).await?;
-    if sqlx::query(PAUSE).bind(account).execute(&mut *tx).await?.rows_affected() == 0 {
-        return Err(no_subscription());
-    }
-    Ok(tx.complete(StoredResponse::json(200, &json!({ "active": false }))?).await?.into())
+    let Some((period, version)) = update.fetch_optional(&mut *tx).await? else {
+        sqlx::query(FIND_ID).bind(&account).fetch_optional(&mut *tx).await?.ok_or_else(no_subscription)?;
+        return Err(Problem::new(StatusCode::CONFLICT, "The subscription was revived meanwhile"));
+    };
+    let paused = json!({ "active": false, "period": period, "version": version });
+    Ok(tx.complete(StoredResponse::json(200, &paused)?).await?.into())
 }
 
 /// The new version and its job are committed together. After any failure, the old job still counts.

@@ -16,12 +16,15 @@ CREATE TABLE IF NOT EXISTS subscriptions (
     version bigint NOT NULL DEFAULT 0,
     declines bigint NOT NULL DEFAULT 0,
     active boolean NOT NULL DEFAULT true,
-    charging boolean NOT NULL DEFAULT false
+    charging boolean NOT NULL DEFAULT false,
+    revivals bigint NOT NULL DEFAULT 0
 );
 CREATE TABLE IF NOT EXISTS invoices
     (subscription text NOT NULL, period bigint NOT NULL, charge text NOT NULL UNIQUE)";
 
-const FIND: &str = "SELECT account, cents, due_at, period, version, declines, active, charging
+const ADD_REVIVALS: &str = "ALTER TABLE subscriptions ADD revivals bigint NOT NULL DEFAULT 0";
+
+const FIND: &str = "SELECT account, cents, due_at, period, version, declines, active, charging, revivals
     FROM subscriptions WHERE id = $1";
 
 const RETRY_AFTER: TimeDelta = TimeDelta::days(3);
@@ -47,6 +50,8 @@ pub struct Subscription {
     pub active: bool,
     /// A job has taken the row, and has not booked its outcome yet.
     pub charging: bool,
+    /// How often the customer has ended a pause. A pause that names an older count is refused.
+    pub revivals: i64,
 }
 
 impl Subscription {
@@ -62,6 +67,7 @@ impl Subscription {
             declines: row.try_get("declines")?,
             active: row.try_get("active")?,
             charging: row.try_get("charging")?,
+            revivals: row.try_get("revivals")?,
         })
     }
 
@@ -93,6 +99,21 @@ impl Subscription {
 
     pub fn has_tries_left(&self) -> bool {
         self.declines < MAX_DECLINES
+    }
+}
+
+/// Creates the tables, and adds the column that an older database lacks.
+pub async fn create_tables(store: &Store) -> sqlx::Result<()> {
+    let execute = async |sql: &'static str| sqlx::raw_sql(sql).execute(store.pool()).await;
+    let has_revivals = async || execute("SELECT revivals FROM subscriptions LIMIT 0").await.is_ok();
+    execute(TABLES).await?;
+    if has_revivals().await {
+        return Ok(());
+    }
+    match execute(ADD_REVIVALS).await {
+        // Another process may have added it first.
+        Err(error) if !has_revivals().await => Err(error),
+        _ => Ok(()),
     }
 }
 

@@ -34,7 +34,7 @@ impl Provider for Fake {
     }
 }
 
-async fn start(trial: &Trial<StoreHarness>, bank: testing::Provider) -> (Store, Customer, Running) {
+pub async fn start(trial: &Trial<StoreHarness>, bank: testing::Provider) -> (Store, Customer, Running) {
     let store = store_of(trial.harness());
     execute(&store, TABLES).await;
     let app = App { engine: trial.engine(), store: store.clone(), provider: Arc::new(Fake(bank)) };
@@ -42,7 +42,7 @@ async fn start(trial: &Trial<StoreHarness>, bank: testing::Provider) -> (Store, 
     (store, Customer::new(&router, "ann"), trial.start(service))
 }
 
-async fn assert_paid(trial: &Trial<StoreHarness>, periods: &[i64]) {
+pub async fn assert_paid(trial: &Trial<StoreHarness>, periods: &[i64]) {
     let charges: Vec<_> = periods.iter().map(|period| format!("900 for period {period}")).collect();
     assert_eq!(trial.provider("bank").ledger(), charges);
     assert_eq!(invoiced_periods(&store_of(trial.harness())).await, periods);

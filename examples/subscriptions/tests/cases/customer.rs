@@ -40,6 +40,10 @@ impl Customer {
         self.post("/subscription/pause", Value::Null).await
     }
 
+    pub async fn pause_as_seen(&self, seen: &Value) -> u16 {
+        self.post("/subscription/pause", json!({ "revivals": seen["revivals"] })).await
+    }
+
     pub async fn change(&self, action: impl Into<Value>) -> u16 {
         self.change_as_seen(&self.look().await, action).await
     }

@@ -5,6 +5,7 @@ mod changes;
 mod charges;
 mod crashes;
 mod customer;
+mod old_requests;
 mod repairs;
 mod shop;
 mod year;

@@ -1,12 +1,12 @@
 //! Operators cancel, discard and answer jobs, and restore backups.
 
-use idem::admin::{Admin as _, Decided, Decision};
+use idem::admin::{self, Admin as _, Decided, Decision};
 use idem::prelude::*;
 
 use super::shop::{A_MONTH, A_WHILE, Shop, days, elapse, execute, first_due};
 use super::{bank::Mode, charges::shop_with_open_charge, customer::move_to_day};
 use crate::renewal::{RENEWAL, Renewal, renew};
-use crate::repair::{BOOK_BY_HAND, book_by_hand, overdue, repair};
+use crate::repair::{BOOK_BY_HAND, Left, book_by_hand, overdue, repair};
 use crate::subscription::Due;
 
 fn renewal(shop: &Shop) -> Job<Due, Renewal> {
@@ -34,7 +34,7 @@ async fn assert_that_two_repairs_restart_the_chain(shop: &Shop) {
     assert_eq!(overdue(&shop.app).await.unwrap(), []);
     shop.wait(days(21)).await;
     assert_eq!(overdue(&shop.app).await.unwrap(), [first_due()]);
-    assert_eq!(tokio::try_join!(repair(&shop.app), repair(&shop.app)).unwrap(), (vec![], vec![]));
+    assert_eq!(tokio::try_join!(repair(&shop.app), repair(&shop.app)).unwrap(), Default::default());
     shop.wait(A_WHILE).await;
     shop.wait(A_MONTH).await;
     assert_eq!(shop.paid().await, [1, 2]);
@@ -59,16 +59,17 @@ async fn the_repair_leaves_an_inactive_row_alone() {
     let shop = Shop::open().await;
     assert_eq!(RENEWAL.cancel(&shop.app.engine, first_due()).await.unwrap(), KeyStatus::Cancelled);
     assert_eq!(shop.ann.pause().await, 200);
+    let paused = shop.row().await.due();
     shop.wait(days(21)).await;
     assert_eq!(overdue(&shop.app).await.unwrap(), []);
-    assert_eq!(repair(&shop.app).await.unwrap(), []);
-    assert_eq!(shop.row().await.due(), first_due());
+    assert_eq!(repair(&shop.app).await.unwrap(), Left::default());
+    assert_eq!(shop.row().await.due(), paused);
 }
 
 #[tokio::test]
 async fn an_open_charge_is_neither_listed_nor_booked_by_hand() {
     let shop = shop_with_open_charge(Mode::LosesRequests).await;
-    assert_eq!(repair(&shop.app).await.unwrap(), []);
+    assert_eq!(repair(&shop.app).await.unwrap(), Left::default());
     assert!(book_what_the_bank_has(&shop).await.is_err());
     shop.wait(A_WHILE).await;
     shop.wait(days(3)).await;
@@ -76,15 +77,32 @@ async fn an_open_charge_is_neither_listed_nor_booked_by_hand() {
 }
 
 #[tokio::test]
+async fn a_stopped_renewal_is_listed_apart_and_not_booked_by_hand() {
+    let shop = shop_with_open_charge(Mode::RateLimits).await;
+    let id = renewal(&shop).id(first_due()).unwrap();
+    let record = async || shop.app.store.find(&id).await.unwrap().unwrap();
+    let decided = Decided::new("on-call", "a test").unwrap();
+    admin::stop(&shop.app.store, &record().await, &decided).await.unwrap();
+    shop.wait(days(11)).await;
+    let stopped = vec![(first_due(), id.name())];
+    assert_eq!(repair(&shop.app).await.unwrap(), Left { unclear: vec![], stopped });
+    assert!(book_what_the_bank_has(&shop).await.unwrap_err().to_string().contains("idem retry"));
+
+    admin::retry(&shop.app.store, &record().await, &decided).await.unwrap();
+    shop.wait(A_WHILE).await;
+    assert_eq!((shop.paid().await, repair(&shop.app).await.unwrap()), (vec![1], Left::default()));
+}
+
+#[tokio::test]
 async fn an_answered_job_is_listed_until_it_is_booked_by_hand() {
     for (mode, result) in [(Mode::LosesReplies, Renewal::Paid), (Mode::LosesRequests, Renewal::Declined)] {
         let shop = shop_with_open_charge(mode).await;
         answer(&shop).await;
-        assert_eq!(repair(&shop.app).await.unwrap(), [first_due()]);
+        assert_eq!(repair(&shop.app).await.unwrap().unclear, [first_due()]);
         for _ in 0..2 {
             assert_eq!(book_what_the_bank_has(&shop).await.unwrap(), result);
         }
-        assert_eq!(repair(&shop.app).await.unwrap(), []);
+        assert_eq!(repair(&shop.app).await.unwrap(), Left::default());
         shop.wait(days(3)).await;
         shop.wait(A_MONTH).await;
         assert_eq!(shop.paid().await, [1, 2]);
@@ -100,7 +118,7 @@ async fn an_answered_early_payment_is_found_although_the_customer_has_left() {
     answer(&shop).await;
     assert_eq!(shop.ann.pause().await, 200);
     let stuck = [shop.row().await.due()];
-    assert_eq!(repair(&shop.app).await.unwrap(), stuck);
+    assert_eq!(repair(&shop.app).await.unwrap().unclear, stuck);
     shop.wait(days(20)).await;
     assert_eq!(overdue(&shop.app).await.unwrap(), stuck);
 }
@@ -110,7 +128,7 @@ async fn an_answered_key_does_not_take_its_row_again_after_it_has_expired() {
     let shop = shop_with_open_charge(Mode::LosesReplies).await;
     answer(&shop).await;
     shop.wait(days(200)).await;
-    assert_eq!(repair(&shop.app).await.unwrap(), [first_due()]);
+    assert_eq!(repair(&shop.app).await.unwrap().unclear, [first_due()]);
     assert_eq!(renewal(&shop).run(first_due(), first_due()).await.unwrap(), Renewal::NotDue);
 }
 
@@ -120,7 +138,7 @@ async fn a_repair_after_a_restore_repeats_the_provider_keys() {
     shop.wait(days(20)).await;
     let restored = shop.restored().await;
     elapse(&restored.database, days(21)).await;
-    assert_eq!(repair(&restored.app).await.unwrap(), []);
+    assert_eq!(repair(&restored.app).await.unwrap(), Left::default());
     restored.wait(A_WHILE).await;
     restored.wait(A_MONTH).await;
     assert_eq!(restored.paid().await, [1, 2]);

@@ -34,6 +34,7 @@ async fn renew_after_the_switch(mut op: Operation, app: App, due: Due) -> Result
 const MIGRATION: &str = "
     ALTER TABLE subscriptions ADD charging boolean NOT NULL DEFAULT false;
     ALTER TABLE subscriptions ADD declines bigint NOT NULL DEFAULT 0;
+    ALTER TABLE subscriptions ADD revivals bigint NOT NULL DEFAULT 0;
     ALTER TABLE subscriptions ADD account text NOT NULL DEFAULT 'sub';
     ALTER TABLE subscriptions RENAME attempt TO version";
 
@@ -65,7 +66,8 @@ async fn the_repair_restores_a_chain_that_an_old_move_has_ended() {
     shop.move_renewal(0, 50).await.unwrap_err();
     shop.wait(21 * DAY, Works).await;
     let app = switch(&mut shop).await;
-    assert_eq!(repair(&app).await.unwrap(), []);
+    let left = repair(&app).await.unwrap();
+    assert!(left.unclear.is_empty() && left.stopped.is_empty());
     shop.wait(HOUR, Works).await;
     assert_eq!(shop.charges_and_invoices().await, (1, 1));
 }
