@@ -4,7 +4,7 @@
 //! ```
 //! # #[cfg(all(feature = "axum", feature = "memory"))] {
 //! use std::time::Duration;
-//! use axum::{Json, Router, body::Body, http::Request};
+//! use axum::{Extension, Json, Router, body::Body, http::Request};
 //! use idem::{prelude::*, service::Service};
 //! use tower::ServiceExt as _;
 //!
@@ -13,6 +13,10 @@
 //!     println!("charging the card for {item}");
 //!     Ok(format!("ch_{key}"))
 //! }
+//!
+//! /// Holds only the account's stable id. If its value changed, a retry would be charged again.
+//! #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+//! struct Account(u64);
 //!
 //! async fn charge(mut op: Operation, Json(item): Json<String>) -> Result<Reply, Problem> {
 //!     // After a crash the call is repeated with the same provider key, within the provider's window.
@@ -24,11 +28,11 @@
 //!
 //! # tokio::runtime::Builder::new_current_thread().enable_time().build()?.block_on(async {
 //! let store = MemoryStore::new(); // a service uses `SqliteStore` or `PostgresStore`
-//! let account = 42; // your authentication finds it in the request
 //! let engine = Engine::new(store.clone());
 //! let mut service = Service::without_outbox(&engine, &store, ()); // with those, `Service::new`
-//! let idem = Idempotency::recommended(engine, move |_request| Scope::new(account).ok());
+//! let idem = Idempotency::for_account::<Account>(engine);
 //! let app: Router = service.route("POST /charges", idem.resumable(charge));
+//! let app = app.layer(Extension(Account(42))); // stands for your authentication
 //! service.start(); // its worker finishes abandoned requests
 //!
 //! let request = || {

@@ -10,6 +10,7 @@ macro_rules! handlers_of {
     };
 }
 
+mod app_error;
 mod balance;
 mod effects;
 mod jobs;

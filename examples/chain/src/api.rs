@@ -2,10 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use axum::{Json, Router, extract::State, routing::post};
+use axum::{Json, extract::State};
 use idem::{
     BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, Scope,
-    StoredResponse, postgres::Message,
+    StoredResponse, postgres::Message, service::Service,
 };
 use tokio::net::TcpListener;
 
@@ -34,17 +34,22 @@ pub(crate) async fn serve(
     ready: fn(SocketAddr),
 ) -> Result<(), BoxError> {
     let store = PostgresStore::connect(database).await?;
-    let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new("the only shop").ok())
-        .policy(Policy::default().lease(LEASE));
-    let routes = Router::new()
-        .route("/charges", post(idem.resumable(charge)))
-        .with_state(Shop { store, gateway: Gateway { address: gateway } });
+    store.check().await?;
+    let engine = Engine::new(store.clone());
+    let shop = Shop { store: store.clone(), gateway: Gateway { address: gateway } };
+    let mut service = Service::new(&engine, &store, shop.clone());
+    let idem = Idempotency::new(engine, |_| Scope::new("the only shop").ok())
+        .policy(Policy::default().lease(LEASE))
+        .store_requests();
+    let routes = service.route("POST /charges", idem.resumable(charge)).with_state(shop);
+    // The relay is a process of its own.
+    service.without_relay().start();
     let listener = TcpListener::bind(listen).await?;
     ready(listener.local_addr()?);
     Ok(axum::serve(listener, routes).await?)
 }
 
-/// After a kill at any point, the next request with the key continues after the last commit.
+/// After a kill at any point, the next request with the key, or else the worker, continues after the last commit.
 async fn charge(
     mut op: Operation,
     State(shop): State<Shop>,

@@ -18,6 +18,7 @@ use super::{
 /// The database is not available.
 pub(crate) async fn run(database: &str, broker: &str, ready: fn(SocketAddr)) -> Result<(), BoxError> {
     let store = PostgresStore::connect(database).await?;
+    store.check().await?;
     let context = broker::connect(broker).await?;
     ready(NOWHERE);
     loop {

@@ -2,11 +2,7 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use idem::{
-    BoxError, PostgresStore,
-    postgres::{JetStream, Relay},
-    worker::Worker,
-};
+use idem::{BoxError, Engine, PostgresStore, postgres::JetStream, service::Service};
 
 use super::broker::{self, NOWHERE};
 
@@ -16,13 +12,14 @@ use super::broker::{self, NOWHERE};
 /// The database is not available.
 pub(crate) async fn run(database: &str, broker: &str, ready: fn(SocketAddr)) -> Result<(), BoxError> {
     let store = PostgresStore::connect(database).await?;
-    let publisher = JetStream::new(broker::connect(broker).await?);
-    let relay = Relay::new(store.clone(), publisher)
-        .batch(20)
-        .concurrency(4)
-        .every(Duration::from_millis(20))
-        .lease(Duration::from_secs(2));
+    store.check().await?;
+    let mut service = Service::new(&Engine::new(store.clone()), &store, ());
+    service.publisher(JetStream::new(broker::connect(broker).await?));
+    service.relay(|relay| {
+        relay.batch(20).concurrency(4).every(Duration::from_millis(20)).lease(Duration::from_secs(2))
+    });
     ready(NOWHERE);
-    Worker::new(&store).with(relay).spawn();
+    // The API has the worker, since that needs its routes.
+    service.without_worker().start();
     std::future::pending().await
 }

@@ -9,20 +9,24 @@ use std::{
 };
 
 use axum::{
-    Router,
     body::Body,
     extract::{Path, Request, State},
     http::StatusCode,
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
-    routing::post,
 };
 use futures_util::stream;
-use idem::{Engine, Idempotency, KeyStore, Policy, Scope};
+use idem::{
+    Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse, admin::Admin,
+    engine::EffectName, service::Service, worker::Finding,
+};
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 
 /// How long a key stays claimed after a server has died. A client is also told to wait this long while a server works.
 const LEASE: Duration = Duration::from_secs(2);
+
+/// The shop's provider has no keys, so a reconciliation looks for the order.
+const CHARGE: EffectName<()> = EffectName::new("charge");
 
 /// The failure of one request.
 #[derive(Clone, Copy, Debug)]
@@ -35,13 +39,16 @@ pub(crate) enum Fault {
     AnswersLate,
     /// The shop charges at once, and the request stays in progress for longer than the client waits.
     WorksSlowly,
+    /// The shop charges, and gets no reply from its provider.
+    #[cfg(test)]
+    MissesTheReply,
     /// The shop does the work, and the answer never comes.
     HoldsTheAnswer,
     /// The shop gives this answer and does nothing.
     Says(u16, &'static [(&'static str, &'static str)], &'static str),
 }
 
-/// A shop on a free loopback port. It stops when it is dropped.
+/// A shop on a free loopback port. It stops serving when it is dropped.
 pub(crate) struct Shop {
     pub(crate) address: SocketAddr,
     desk: SharedBooks,
@@ -58,20 +65,28 @@ struct Books {
     charges: Vec<String>,
     held: BTreeSet<String>,
     slow: BTreeSet<String>,
+    unanswered: BTreeSet<String>,
 }
 
 impl Shop {
     /// Starts the shop with this store for its keys.
-    pub(crate) async fn open(store: impl KeyStore) -> io::Result<Self> {
+    pub(crate) async fn open(store: impl Admin + Clone) -> io::Result<Self> {
         let desk = SharedBooks::default();
-        let idem = Idempotency::new(Engine::new(store), |_| Scope::new("the only buyer").ok())
+        let engine = Engine::new(store.clone());
+        let mut service = Service::without_outbox(&engine, &store, Arc::clone(&desk));
+        service.reconcile(CHARGE, async |open, desk: SharedBooks| {
+            let is_charged = open.reference.is_some_and(|order| desk.borrow().charges.contains(&order));
+            Ok(if is_charged { Finding::Happened(()) } else { Finding::DidNotHappen })
+        });
+        let idem = Idempotency::new(engine, |_| Scope::new("the only buyer").ok())
             .policy(Policy::default().lease(LEASE))
             .wait(Duration::ZERO)
-            .required();
-        let app = Router::new()
-            .route("/charges/{reference}", post(idem.at_most_once(charge)))
+            .store_requests();
+        let app = service
+            .route("POST /charges/{reference}", idem.resumable(charge))
             .layer(middleware::from_fn_with_state(Arc::clone(&desk), front))
             .with_state(Arc::clone(&desk));
+        service.start();
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?;
         let mut server = JoinSet::new();
@@ -110,16 +125,26 @@ impl Shop {
 }
 
 #[expect(clippy::disallowed_methods, reason = "a shop that is slow")]
-async fn charge(State(desk): State<SharedBooks>, Path(reference): Path<String>) -> (StatusCode, String) {
-    let mut is_slow = false;
-    desk.send_modify(|books| {
-        books.charges.push(reference.clone());
-        is_slow = books.slow.remove(&reference);
-    });
-    if is_slow {
-        sleep(Duration::from_millis(1200)).await;
-    }
-    (StatusCode::CREATED, format!("charged {reference}"))
+async fn charge(
+    mut op: Operation,
+    State(desk): State<SharedBooks>,
+    Path(reference): Path<String>,
+) -> Result<Reply, Problem> {
+    let call = async |_| {
+        let mut is_slow = false;
+        let mut is_unanswered = false;
+        desk.send_modify(|books| {
+            books.charges.push(reference.clone());
+            is_slow = books.slow.remove(&reference);
+            is_unanswered = books.unanswered.remove(&reference);
+        });
+        if is_slow {
+            sleep(Duration::from_millis(1200)).await;
+        }
+        if is_unanswered { Err(idem::Fault::unknown("the provider has not replied")) } else { Ok(()) }
+    };
+    op.effect(CHARGE.reference(&reference), Effect::at_most_once(), call).await?;
+    Ok(op.complete(StoredResponse::new(201, format!("charged {reference}"))?).await?.into())
 }
 
 #[expect(clippy::disallowed_methods, reason = "a shop that is late")]
@@ -136,6 +161,11 @@ async fn front(State(desk): State<SharedBooks>, request: Request, next: Next) ->
     });
     match fault {
         None | Some(Fault::WorksSlowly) => next.run(request).await,
+        #[cfg(test)]
+        Some(Fault::MissesTheReply) => {
+            desk.send_modify(|books| _ = books.unanswered.insert(reference));
+            next.run(request).await
+        }
         Some(Fault::Reset) => broken(),
         Some(Fault::LosesTheAnswer) => {
             next.run(request).await;

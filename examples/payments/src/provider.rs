@@ -65,7 +65,11 @@ impl Provider {
 
     /// Returns `false` if the charge has succeeded first.
     pub async fn cancel(&self, charge: &str) -> Result<bool, Fault> {
-        let response = self.http.post(format!("{}/charges/{charge}/cancel", self.url)).send().await?;
+        let mut response = self.http.post(format!("{}/charges/{charge}/cancel", self.url)).send().await?;
+        // A provider may refuse to cancel a charge that has ended. The charge then says how it has ended.
+        if response.status().is_client_error() {
+            response = self.http.get(format!("{}/charges/{charge}/status", self.url)).send().await?;
+        }
         match response.error_for_status()?.json::<Created>().await?.outcome("charges") {
             Some(Outcome::Failed { .. }) => Ok(true),
             Some(Outcome::Done { .. }) => Ok(false),

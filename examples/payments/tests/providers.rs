@@ -245,6 +245,16 @@ async fn a_payment_that_succeeds_before_its_deadline_is_booked_once_with_or_with
     assert_eq!(shop.booked().await, ["paid", "payment.paid", "payment.pending"]);
 }
 
+#[tokio::test]
+async fn a_refused_cancel_books_what_the_charge_has_become() {
+    for (status, state) in [("succeeded", "paid"), ("canceled", "failed"), ("pending", "pending")] {
+        let shop = Shop::with(&[(200, "requires_action"), (400, ""), (200, status)]).await;
+        assert_eq!(shop.pay().await, 202);
+        shop.wait(61).await;
+        assert!(shop.booked().await.iter().any(|it| it == state), "{status}");
+    }
+}
+
 /// The payment is pending, and a run of its deadline has failed after recording this result.
 async fn shop_with_recorded_cancellation(recorded: Value) -> Shop {
     let shop = Shop::with(&[(200, "requires_action"), (200, "ch_2: succeeded")]).await;

@@ -100,6 +100,15 @@ async fn the_export_of_the_mock_has_the_current_status_of_each_charge() {
     }
     post("/charges", "left", json!({ "card": "abandoned", "cents": 5 })).await;
     post("/charges/ch_left/cancel", "", json!({})).await;
+    let client = payments::provider::Provider {
+        http: reqwest::Client::new(),
+        url: url.clone(),
+        webhook_secret: String::new(),
+    };
+    assert_eq!(
+        [client.cancel("ch_left").await.unwrap(), client.cancel("ch_pending").await.unwrap()],
+        [true, false]
+    );
     post("/refunds", "back", json!({ "charge": "ch_visa", "cents": 2 })).await;
     let export =
         async |what| reqwest::get(format!("{url}/export/{what}")).await.unwrap().text().await.unwrap();

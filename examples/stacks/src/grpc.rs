@@ -6,7 +6,8 @@ use idem::{
     BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, Completed, RunError},
     error::{ErrorKind, Invalid},
-    store::Key,
+    store::{Key, StoredRequest},
+    worker::Handler,
 };
 use prost::Message;
 use tonic::{
@@ -44,8 +45,14 @@ where
     let id = KeyId::new(scope, key(request.metadata())?);
     let message = request.into_inner();
     // Map fields have to be `BTreeMap`s, since a `HashMap` is encoded in another order each time.
-    let same = Fingerprint::of(method).body(&message.encode_to_vec()).finish();
-    let prepared = engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT).replay_tombstones();
+    let encoded = message.encode_to_vec();
+    let same = Fingerprint::of(method).body(&encoded).finish();
+    let mut prepared =
+        engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT).replay_tombstones();
+    // A message of over 256 KiB is not stored, so only its client can resume it.
+    if let Ok(stored) = StoredRequest::new(method, encoded) {
+        prepared = prepared.store_request(stored);
+    }
     match prepared.run(|op| work(op, message)).await {
         Ok(Answer::Executed(stored)) => answer(&stored, "false"),
         Ok(Answer::Replayed(stored)) => answer(&stored, "true"),
@@ -61,6 +68,19 @@ where
         Err(RunError::Work(error)) => Err(failed(error.downcast_ref())),
         Ok(Answer::Unfinished) | Err(RunError::Panicked) => Err(failed(None)),
     }
+}
+
+/// Returns what `Worker::finish` needs to finish the calls of one method whose clients have left.
+pub fn finisher<In, Fut>(
+    engine: &Engine,
+    policy: Policy,
+    work: impl Fn(Operation, In) -> Fut + Send + Sync + 'static,
+) -> Handler
+where
+    In: Message + Default + 'static,
+    Fut: Future<Output = Result<Completed, BoxError>> + Send + 'static,
+{
+    Handler::new(engine, policy, |stored| Ok(In::decode(stored)?), work)
 }
 
 fn key(metadata: &MetadataMap) -> Result<Key, Status> {

@@ -24,6 +24,7 @@ async fn main() -> Result<(), BoxError> {
     tracer::init()?;
     let store = PostgresStore::connect(&url).await?;
     store.migrate().await?;
+    store.check().await?;
     let orders = "CREATE TABLE IF NOT EXISTS orders (id bigserial PRIMARY KEY, item text, charge text)";
     sqlx::raw_sql(orders).execute(&sqlx::PgPool::connect(&url).await?).await?;
 

@@ -2,7 +2,7 @@
 
 use std::{io, pin::pin, time::Duration};
 
-use idem::{Engine, worker::Running};
+use idem::service::Running;
 use tokio::{
     signal::unix::{SignalKind, signal},
     time::{Instant, timeout_at},
@@ -15,21 +15,14 @@ pub fn terminated() -> io::Result<impl Future<Output = ()>> {
 }
 
 /// Runs a server that begins its graceful shutdown at `terminated`, and then stops idem.
-pub async fn run(
-    server: impl IntoFuture<Output = io::Result<()>>,
-    engine: Engine,
-    worker: Running,
-) -> io::Result<()> {
+pub async fn run(server: impl IntoFuture<Output = io::Result<()>>, running: Running) -> io::Result<()> {
     let (mut server, patience) = (pin!(server.into_future()), Duration::from_secs(20));
     let ended = tokio::select! { ended = &mut server => Some(ended), () = terminated()? => None };
     let until = Instant::now() + patience;
-    let finishing = async {
-        match ended {
-            Some(ended) => ended,
-            None => timeout_at(until, server).await.unwrap_or(Ok(())),
-        }
+    let ended = match ended {
+        Some(ended) => ended,
+        None => timeout_at(until, server).await.unwrap_or(Ok(())),
     };
-    let (ended, ()) = tokio::join!(finishing, worker.stop(patience / 4));
-    engine.drain(until - Instant::now()).await;
+    running.stop(until - Instant::now()).await;
     ended
 }

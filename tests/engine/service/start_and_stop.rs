@@ -70,6 +70,26 @@ async fn a_process_runs_only_the_parts_that_it_has_not_turned_off() {
     assert_eq!(club.booked().await, ["ann", "first job"]);
 }
 
+/// `.ci/docs` checks that the runbook quotes these lines.
+#[tokio::test]
+async fn a_paused_job_is_finished_if_it_has_begun_and_waits_otherwise() {
+    let app = Club::open().await;
+    let engine = app.engine.clone();
+    app.lose_next_reply();
+    RENEWAL.job(&engine, app.clone(), renew).run(1, "begun".to_owned()).await.unwrap_err();
+    app.emit(RENEWAL.message(2, "queued".to_owned()).unwrap()).await;
+    app.harness.elapse(Duration::from_mins(10)).await;
+
+    let mut service = Service::new(&engine, &app.store, app.clone());
+    let renewal = RENEWAL.job(&engine, app.clone(), renew);
+    service.worker(|worker| worker.job(&renewal));
+    let (_, worker, relay) = service.start_in_trial();
+    assert_eq!(relay.unwrap().pass().await.unwrap().given_back, 1);
+    worker.pass().await.unwrap();
+    assert_eq!(app.booked().await, ["begun"]);
+    assert_eq!(app.store.outbox_depth().await.unwrap().waiting, 1);
+}
+
 #[tokio::test]
 async fn a_stop_waits_for_a_run_whose_client_has_left_even_in_another_engine() {
     let club = Club::open().await;

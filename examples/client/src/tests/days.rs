@@ -15,7 +15,7 @@ use tokio::time::{advance, pause, resume};
 use crate::{
     buyer::Buyer,
     shop::{
-        Fault::{LosesTheAnswer, Says, WorksSlowly},
+        Fault::{LosesTheAnswer, MissesTheReply, Says, WorksSlowly},
         Shop,
     },
 };
@@ -131,4 +131,19 @@ async fn after_23_hours_the_answer_is_still_there_and_after_25_nothing_is_sent()
         .body("{}");
     assert_eq!(by_hand.send().await.unwrap().status(), 201);
     assert_eq!(world.shop.charges("too-late"), 2);
+}
+
+#[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "the test waits for the shop's worker")]
+async fn the_shop_finishes_a_charge_whose_client_has_left() {
+    let world = World::new().await;
+    world.shop.makes("left", &[MissesTheReply]);
+    let client = world.client().await.retry(Retry::default().failures(1));
+    assert!(matches!(client.send(world.intent(&client, "left").await).await.unwrap(), Sent::Unknown(_)));
+    elapse(&world.records, "idempotency_key", HOUR).await;
+    let completed = "SELECT 1 FROM idempotency_key WHERE status = 'completed'";
+    while sqlx::query(completed).fetch_optional(&world.records).await.unwrap().is_none() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert_eq!((world.shop.requests("left"), world.shop.charges("left")), (1, 1));
 }

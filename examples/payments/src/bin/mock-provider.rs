@@ -94,11 +94,17 @@ async fn notify(charge: String, secret: String) -> Option<()> {
 async fn cancel(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, StatusCode> {
     let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     let charge = ledger.iter_mut().find(|it| it.id == id).ok_or(StatusCode::NOT_FOUND)?;
-    if charge.status == "pending" {
-        println!("{id}: cancelled");
-        charge.status = "canceled";
+    if charge.status != "pending" {
+        return Err(StatusCode::BAD_REQUEST);
     }
+    println!("{id}: cancelled");
+    charge.status = "canceled";
     Ok(Json(charge.response()))
+}
+
+async fn fetch(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, StatusCode> {
+    let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
+    Ok(Json(ledger.iter().find(|it| it.id == id).ok_or(StatusCode::NOT_FOUND)?.response()))
 }
 
 async fn find(Path((_, key)): Path<(String, String)>, ledger: Ledger) -> Json<Value> {
@@ -123,6 +129,7 @@ pub(crate) fn router() -> Router {
         .route("/{what}", post(create))
         .route("/{what}/{key}", get(find))
         .route("/charges/{id}/cancel", post(cancel))
+        .route("/charges/{id}/status", get(fetch))
         .route(
             "/events/{topic}",
             post(async |Path(topic): Path<String>, body: String| println!("{topic}: {body}")),

@@ -2,7 +2,7 @@
 
 use actix_web::{
     App, HttpServer,
-    web::{self, Data, Json},
+    web::{Data, Json},
 };
 use diesel::ExpressionMethods as _;
 use diesel_async::{
@@ -11,7 +11,7 @@ use diesel_async::{
 };
 use idem::{
     BoxError, Operation, Problem, Reply, Scope, StoredResponse, actix::Idempotency, outbox::Message,
-    worker::Worker,
+    service::Service,
 };
 use stacks::{drivers::diesel::Diesel, stop};
 use tokio::net::TcpListener;
@@ -26,12 +26,12 @@ diesel::table! {
 
 async fn charge(
     mut op: Operation,
-    shop: Data<Shop>,
-    pool: Data<Pool>,
+    state: Data<(Shop, Pool)>,
     Json(item): Json<String>,
 ) -> Result<Reply, Problem> {
+    let (shop, pool) = state.get_ref();
     let charge = shop.charge_card(&mut op).await?;
-    let mut tx = shop.store.begin_with(Diesel::begin(&pool), op).await?;
+    let mut tx = shop.store.begin_with(Diesel::begin(pool), op).await?;
     let order = (orders::item.eq(&item), orders::charge.eq(&charge));
     diesel::insert_into(orders::table).values(order).execute(&mut tx.0).await?;
     tx.emit(Message::json("order.charged", &charge)?).await?;
@@ -39,16 +39,16 @@ async fn charge(
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
-    let pool = Data::new(Pool::builder(AsyncDieselConnectionManager::new(url)).build()?);
+    let pool = Pool::builder(AsyncDieselConnectionManager::new(url)).build()?;
     // Refuses a pool of another database before a request has charged.
     drop(shop.store.transaction_with(Diesel::begin(&pool)).await?);
-    let (engine, shop) = (shop.engine.clone(), Data::new(shop));
-    let idem = Idempotency::new(engine.clone(), |_request| Scope::new(ACCOUNT).ok());
-    let worker = Worker::new(&shop.store).spawn();
-    let server = HttpServer::new(move || {
-        let app = App::new().app_data(shop.clone()).app_data(pool.clone());
-        app.route("/charges", web::post().to(idem.resumable(charge).first_effect("charge", KEYED)))
-    });
+    let mut service = Service::new(&shop.engine, &shop.store, (shop.clone(), pool));
+    let idem = Idempotency::new(shop.engine, |_request| Scope::new(ACCOUNT).ok());
+    let idem = idem.settings(|settings| settings.store_requests());
+    let charges = service.route("POST /charges", idem.resumable(charge).first_effect("charge", KEYED));
+    // Another program publishes the events.
+    let running = service.without_relay().start();
+    let server = HttpServer::new(move || App::new().service(charges.clone()));
     let server = server.shutdown_signal(stop::terminated()?).listen(listener.into_std()?)?.run();
-    Ok(stop::run(server, engine, worker).await?)
+    Ok(stop::run(server, running).await?)
 }

@@ -1,6 +1,6 @@
 //! axum and SeaORM, with an OpenAPI document from utoipa-axum.
 
-use axum::{Json, extract::State, routing::get};
+use axum::{Json, body::Body, extract::State, handler::Handler as _, routing::get};
 use idem::{
     BoxError, Idempotency, Problem, Reply, Scope, StoredResponse, http::OperationSlot, outbox::Message,
     worker::Worker,
@@ -55,11 +55,16 @@ async fn charge(
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
     let idem = Idempotency::new(shop.engine.clone(), |_request| Scope::new(ACCOUNT).ok()).required();
-    Worker::new(&shop.store).spawn();
+    let idem = idem.completable("POST /charges");
+    let state = (shop.clone(), Database::connect(url).await?);
+    // `Service::route` cannot take a layer. The worker gets this one handler, since a router could lead its
+    // request to a handler that is not wrapped.
+    let wrapped = charge.layer(idem.layer().resumable()).with_state(state.clone());
+    Worker::new(&shop.store).finish("POST /charges", idem.finisher::<Body, _>(wrapped)).spawn();
     let charges = routes!(charge).layer(idem.layer().resumable());
     let (app, api) = OpenApiRouter::new().routes(charges).split_for_parts();
     let mut api = serde_json::to_value(api)?;
     idem.describe(&mut api, "post", "/charges")?;
-    let app = app.route("/openapi.json", get(Json(api))).with_state((shop, Database::connect(url).await?));
+    let app = app.route("/openapi.json", get(Json(api))).with_state(state);
     Ok(axum::serve(listener, app).await?)
 }

@@ -16,6 +16,8 @@ use crate::shop::{ACCOUNT, Shop};
 
 include!(concat!(env!("OUT_DIR"), "/shop.Shop.rs"));
 
+const CHARGE: &str = "shop.Shop/Charge";
+
 #[derive(prost::Message)]
 pub struct Order {
     #[prost(string, tag = "1")]
@@ -54,13 +56,17 @@ impl shop_server::Shop for Service {
         let scope = Scope::new(ACCOUNT).map_err(|_| Status::unauthenticated("no account"))?;
         let service = self.clone();
         let work = |op, order| service.sell(op, order);
-        grpc::unary(&self.shop.engine, &Policy::default(), scope, "shop.Shop/Charge", request, work).await
+        grpc::unary(&self.shop.engine, &Policy::default(), scope, CHARGE, request, work).await
     }
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
     let pool = Pool::builder(Manager::new(url.parse()?, tokio_postgres::NoTls)).build()?;
-    Worker::new(&shop.store).spawn();
-    let service = shop_server::ShopServer::new(Service { shop, pool });
+    let service = Service { shop: shop.clone(), pool };
+    let own = service.clone();
+    let finisher =
+        grpc::finisher(&shop.engine, Policy::default(), move |op, order| own.clone().sell(op, order));
+    Worker::new(&shop.store).finish(CHARGE, finisher).spawn();
+    let service = shop_server::ShopServer::new(service);
     Ok(Server::builder().serve_with_incoming(service, TcpIncoming::from(listener)).await?)
 }

@@ -50,10 +50,17 @@ async fn sigkill_in_the_provider_call(world: &mut World) {
     assert!(answers(client).await[0].ends_with(" ch_1"));
 }
 
+async fn a_client_that_never_returns(world: &mut World) {
+    world.crash(PAST_LEASE).await;
+    world.call().await.answer().await;
+    world.until_ordered().await;
+}
+
 macro_rules! trials {
     ($($module:ident $stack:literal)*) => {$(
         mod $module {
-            trials!($stack: a_retry fifty_at_once a_hang_up a_lost_commit_reply sigkill_in_the_provider_call);
+            trials!($stack: a_retry fifty_at_once a_hang_up a_lost_commit_reply sigkill_in_the_provider_call
+                a_client_that_never_returns);
         }
     )*};
     ($stack:literal: $($trial:ident)*) => {$(
