@@ -232,6 +232,10 @@ impl Engine {
         !self.admission.is_open()
     }
 
+    pub(crate) fn identity_of_store(&self) -> Option<String> {
+        self.store.identity()
+    }
+
     /// Returns whether a drain of this engine also drains the other.
     pub(crate) fn drains_with(&self, other: &Self) -> bool {
         self.admission.drains_with(&other.admission)

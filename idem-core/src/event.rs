@@ -244,15 +244,16 @@ pub(crate) fn left_to_person(claim: &Claim, cause: &str) {
 pub(crate) fn unfinishable(id: &KeyId, route: Option<&str>, worker_routes: &[&str]) {
     let remedy = match route {
         Some(route) if route.starts_with(JOB) => {
-            "give the worker this job with `Worker::job`, unless another service on this table has it"
+            "register this job with `Service::job`, or by hand with `Worker::job`, unless another service on this table has it"
         }
         Some(_) => {
-            "give the worker the handler of this route with `Worker::route`, or with `Worker::finish` without HTTP, \
+            "register this route with `Service::route`, or by hand with `Worker::route` or `Worker::finish`, \
              unless another service on this table has it"
         }
         None => {
-            "for a route, add `Idempotency::store_requests` and `Worker::route`; without HTTP, run the work as \
-             a `Job`, and add `Worker::job`; its request was not stored, or has over 256 KiB"
+            "for a route, use `Idempotency::for_account` and `Service::route`, or by hand add \
+             `Idempotency::store_requests` and `Worker::route`; without HTTP, use `Service::job` or `Worker::job`; its \
+             request was not stored, or has over 256 KiB"
         }
     };
     warn!(key = ?id, route, ?worker_routes, remedy, "a client has abandoned an operation that this worker cannot finish, and that may have charged; further ones of this route are only listed");

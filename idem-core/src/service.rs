@@ -7,6 +7,7 @@ mod running;
 mod trial;
 
 use std::{
+    collections::BTreeSet,
     fmt, mem,
     sync::{
         Arc,
@@ -15,6 +16,7 @@ use std::{
 };
 
 use serde::{Serialize, de::DeserializeOwned};
+use tracing::warn;
 
 use crate::{
     BoxError, Engine, JobName, Operation,
@@ -73,11 +75,14 @@ pub struct Service<S> {
     runs_relay: bool,
     /// The routes refuse requests until this is set.
     is_started: Arc<AtomicBool>,
+    /// The identities of other stores than its own, of which it has warned.
+    other_stores: BTreeSet<String>,
 }
 
 impl<S: Clone + Send + Sync + 'static> Service<S> {
     /// Creates a service whose worker and relay have their default settings. `engine` runs its jobs, and has
-    /// to keep its records in `store`, with or without a cache in front.
+    /// to keep its records in `store`, with or without a cache in front. So does the engine of each route:
+    /// create one service for each store.
     pub fn new(engine: &Engine, store: &(impl Admin + OutboxStore + Clone), state: S) -> Self {
         let relay = Relay::without_publisher(store.clone());
         Self { relay: Some(relay), ..Self::without_outbox(engine, store, state) }
@@ -97,6 +102,7 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
             runs_worker: true,
             runs_relay: true,
             is_started: Arc::default(),
+            other_stores: BTreeSet::new(),
         }
     }
 
@@ -121,6 +127,7 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
             !self.jobs.contains_key(&name.to_string()),
             "two jobs have the name `{name}`; register each job once, under a name of its own"
         );
+        self.warn_of_other_store(self.engine.identity_of_store(), &name.to_string());
         let job = name.job(&self.engine, self.state.clone(), work);
         self.worker = self.take_worker().job(&job);
         self.relay = self.relay.take().map(|relay| relay.job(&job));
@@ -217,9 +224,25 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     /// Outside a tokio runtime.
     pub fn start(self) -> Running {
         let worker = self.runs_worker.then(|| self.worker.spawn());
-        let relay = self.relay.filter(|_| self.runs_relay).map(worker::Running::of_task);
+        let relay = self.relay.filter(|_| self.runs_relay).map(worker::Running::of_relay);
         self.is_started.store(true, Ordering::Release);
-        Running { tasks: worker.into_iter().chain(relay).collect(), engines: self.engines, jobs: self.jobs }
+        Running::new(worker.into_iter().chain(relay).collect(), self.engines, self.jobs)
+    }
+
+    /// It cannot refuse, since two identities may be two addresses of one database.
+    fn warn_of_other_store(&mut self, other: Option<String>, name: &str) {
+        if let (Some(own), Some(other)) = (self.store.identity(), other)
+            && own != other
+            && self.other_stores.insert(other.clone())
+        {
+            warn!(
+                name,
+                its_store = other,
+                store_of_service = own,
+                "a route or job keeps its records in another store than its service, whose worker will not finish \
+                 them; create one `Service` for each store. Two addresses of one database are harmless"
+            );
+        }
     }
 
     /// Takes the worker out, since its methods consume it. The caller puts it back.

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::{sync::watch, time::timeout};
+use tokio::time::timeout;
 
 use crate::{BoxError, admin::Admin};
 pub use finish::Handler;
@@ -28,7 +28,6 @@ use lane::Lane;
 use reconciliation::Findings;
 pub use reconciliation::{Case, Finding, OpenEffect};
 pub use route::Wrapped;
-use running::spawn;
 pub use running::{Running, Stop, Task};
 use waits_for::WaitsFor;
 
@@ -218,21 +217,20 @@ impl Worker {
     /// # Panics
     /// Outside a tokio runtime.
     pub fn spawn(mut self) -> Running {
-        let (stop, asked) = watch::channel(false);
+        let mut running = Running::new();
         let tasks = std::mem::take(&mut self.tasks);
         let worker = Arc::new(self);
         let sweeping = Arc::clone(&worker);
-        let (mut passes_stop, mut sweeping_stop) = (Stop(asked.clone()), Stop(asked.clone()));
-        let mut parts = vec![
-            spawn(async move {
-                tokio::select! { () = sweeping.keep_sweeping() => {}, () = sweeping_stop.asked() => {} }
-            }),
-            spawn(async move {
-                tokio::select! { () = worker.run_passes() => {}, () = passes_stop.asked() => {} }
-            }),
-        ];
-        parts.extend(tasks.into_iter().map(|task| spawn(task.run(Stop(asked.clone())))));
-        Running { stop, parts }
+        running.spawn("sweep", async move |mut stop| {
+            tokio::select! { () = sweeping.keep_sweeping() => {}, () = stop.asked() => {} }
+        });
+        running.spawn("worker", async move |mut stop| {
+            tokio::select! { () = worker.run_passes() => {}, () = stop.asked() => {} }
+        });
+        for task in tasks {
+            running.spawn("task", |stop| task.run(stop));
+        }
+        running
     }
 }
 

@@ -38,6 +38,7 @@ use actix_web::{
     web::ServiceConfig,
 };
 use futures_util::future::LocalBoxFuture;
+use http::request::Parts;
 use idem_core::{Engine, Scope};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -49,6 +50,10 @@ type ScopeOf = Arc<dyn Fn(&HttpRequest) -> Option<Scope> + Send + Sync>;
 type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 type WorkerData = Arc<dyn Fn(&mut ServiceConfig) + Send + Sync>;
 
+/// Marks a converted request whose account has given no scope, since that request lacks the account itself.
+#[derive(Clone)]
+struct HasAccount;
+
 /// Wraps handlers of actix-web, so that each request with a key is carried out once.
 ///
 /// Create it outside the closure of `HttpServer::new`, so that all workers share its limits. Cloning is
@@ -59,6 +64,8 @@ pub struct Idempotency {
     /// The wrapper that all frameworks share. It holds the settings, and handles the converted requests.
     rules: crate::Idempotency,
     scope: ScopeOf,
+    /// Whether a request has the account of `for_account`.
+    has_account: fn(&HttpRequest) -> bool,
     restore: Option<Restore>,
     /// Rebuilds the account of `for_account`. It is separate, so that `restore` does not replace it.
     restore_account: Option<Restore>,
@@ -78,6 +85,7 @@ impl Idempotency {
         Self {
             rules,
             scope: Arc::new(scope),
+            has_account: |_| false,
             restore: None,
             restore_account: None,
             worker_data: Arc::new(|_| {}),
@@ -107,8 +115,10 @@ impl Idempotency {
             }
         });
         let idem = Self::recommended(engine, |request| account::scope_of(request.extensions().get::<A>()?));
-        let rules = idem.rules.set(|settings| settings.no_scope = Some(account::no_scope::<A>()));
-        Self { rules, restore_account: Some(restore), ..idem }
+        let no_scope = |parts: &Parts| account::no_scope::<A>(parts.extensions.get::<HasAccount>().is_some());
+        let rules = idem.rules.set(|settings| settings.no_scope = Some(Arc::new(no_scope)));
+        let has_account = |request: &HttpRequest| request.extensions().contains::<A>();
+        Self { rules, has_account, restore_account: Some(restore), ..idem }
     }
 
     /// Changes [the settings](crate::Idempotency): `idem.settings(|it| it.required())`.

@@ -79,6 +79,7 @@ pub struct Idempotency {
 
 type Unfinished = Arc<dyn Fn(&StoredResponse) -> bool + Send + Sync>;
 type ScopeOf = Arc<dyn Fn(&Parts) -> Option<Scope> + Send + Sync>;
+type NoScope = Arc<dyn Fn(&Parts) -> String + Send + Sync>;
 type Covered = Arc<dyn Fn(&Parts) -> bool + Send + Sync>;
 type Restore = Arc<dyn Fn(&Scope, &mut Extensions) + Send + Sync>;
 
@@ -93,7 +94,7 @@ pub(crate) struct Settings {
     pub(crate) unfinished: Option<Unfinished>,
     pub(crate) scope: ScopeOf,
     /// What the log says about a request without a scope, if `for_account` knows more than the usual text.
-    pub(crate) no_scope: Option<String>,
+    pub(crate) no_scope: Option<NoScope>,
     /// Set for the route of a `Service`.
     pub(crate) declared: Option<DeclaredRoute>,
     /// The rule of `covered_if`. Without a rule, every request is covered.

@@ -15,6 +15,7 @@ mod balance;
 mod effects;
 mod jobs;
 mod old_schedule;
+mod one_at_a_time;
 mod transactions;
 
 use std::{cell::RefCell, fmt::Display};

@@ -20,7 +20,7 @@ use crate::{
     error::Invalid,
     outbox::{
         Message, Relay,
-        queued::{AttemptError, JobRunner, Permits, QueuedJob},
+        queued::{AttemptError, JobEnd, JobRunner, Permits, QueuedJob},
     },
     store::{JOB, Key, StoredRequest},
 };
@@ -160,7 +160,7 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         queued: &QueuedJob,
         permits: Permits,
         crash_lock: Arc<CrashLock>,
-    ) -> Result<(), AttemptError> {
+    ) -> Result<JobEnd, AttemptError> {
         let dead =
             |invalid: Invalid| AttemptError::Dead(self.with_operation_name(queued, &invalid.to_string()));
         let id = self.id_of(queued).map_err(dead)?;
@@ -184,9 +184,11 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
         {
             return Err(AttemptError::Failed(named(STOPPED)));
         }
+        let end = if matches!(answer, Ok(Answer::Replayed(_))) { JobEnd::EndedEarlier } else { JobEnd::Ran };
         // Without `replay_tombstones`, a job that was dropped half done does not pass for one that has ended.
         match self.outcome(answer) {
-            Ok(()) | Err(JobError::Cancelled | JobError::Expired) => Ok(()),
+            Ok(()) | Err(JobError::Expired) => Ok(end),
+            Err(JobError::Cancelled) => Ok(JobEnd::Cancelled),
             Err(JobError::OtherInput) => Err(AttemptError::Dead(named(OTHER_INPUT))),
             // The work's error may quote the input.
             Err(_) if encrypts.load(Ordering::Relaxed) => Err(AttemptError::Failed(named(ENCRYPTED))),

@@ -80,6 +80,15 @@ pub(crate) struct Permits {
     pub(crate) of_job: Option<OwnedSemaphorePermit>,
 }
 
+/// Why the message of a job is done.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum JobEnd {
+    Ran,
+    /// Its key had ended before this try.
+    EndedEarlier,
+    Cancelled,
+}
+
 /// A registered job as the relay sees it, without the types of its input and result.
 #[async_trait]
 pub(crate) trait JobRunner: Debug + Send + Sync {
@@ -91,7 +100,7 @@ pub(crate) trait JobRunner: Debug + Send + Sync {
         queued: &QueuedJob,
         permits: Permits,
         crash_lock: Arc<CrashLock>,
-    ) -> Result<(), AttemptError>;
+    ) -> Result<JobEnd, AttemptError>;
 
     fn id_of(&self, queued: &QueuedJob) -> Result<KeyId, Invalid>;
 

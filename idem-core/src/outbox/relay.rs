@@ -8,6 +8,7 @@ mod health;
 mod job;
 mod outcomes;
 mod scheduler;
+mod skipped;
 mod wakeups;
 
 use std::{
@@ -33,6 +34,7 @@ use crate::{
 use batch::{Batch, IsStopping};
 use health::Health;
 use scheduler::Scheduler;
+use skipped::SkippedJobs;
 use wakeups::Wakeups;
 
 /// A pass ends after this many batches in a row have only failed, because there may be any number of failing
@@ -111,6 +113,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// | `idem_outbox_failed_total` | counter | tries that failed |
 /// | `idem_outbox_dead_total` | counter | messages that became dead letters |
 /// | `idem_outbox_lost_total` | counter | messages that another relay had taken over before this one recorded the result |
+/// | `idem_jobs_skipped_total` | counter | queued jobs whose key had ended before their first try, by `name` |
 /// | `idem_outbox_waiting` `idem_outbox_dead` | gauge | waiting messages, dead letters |
 /// | `idem_outbox_oldest_seconds` | gauge | the age of the oldest waiting message |
 #[derive(Clone, Debug)]
@@ -136,6 +139,7 @@ pub struct Relay {
     skip_dead_letters: bool,
     listening: bool,
     health: Arc<Mutex<Health>>,
+    skipped: Arc<SkippedJobs>,
 }
 
 /// The result of a pass, in numbers of messages.
@@ -183,6 +187,7 @@ impl Relay {
             skip_dead_letters: false,
             listening: false,
             health: Arc::default(),
+            skipped: Arc::default(),
         }
     }
 

@@ -68,6 +68,7 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
         if !self.engines.iter().any(|engine| engine.drains_with(handler.engine())) {
             self.engines.push(handler.engine().clone());
         }
+        self.warn_of_other_store(handler.engine().identity_of_store(), route);
         let is_started = Arc::clone(&self.is_started);
         let (worker, route) =
             handler.mount(prefix, route, self.take_worker(), self.state.clone(), is_started);

@@ -38,7 +38,7 @@ impl StoredMessage {
         let job = relay.and_then(|relay| relay.jobs.get(&queued.name)?.clone());
         let run = job.map(|job| async move {
             let ended = job.run_queued(&queued, Permits::default(), Arc::default()).await;
-            ended.map_err(|error| error.cause().to_owned())
+            ended.map(drop).map_err(|error| error.cause().to_owned())
         });
         Some((id, run))
     }

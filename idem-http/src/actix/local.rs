@@ -65,6 +65,8 @@ impl Idempotency {
         };
         if let Some(scope) = scope {
             request.extensions_mut().insert(scope);
+        } else if (self.has_account)(theirs) {
+            request.extensions_mut().insert(super::HasAccount);
         }
         Ok(request)
     }

@@ -37,7 +37,7 @@ impl Idempotency {
         A: Serialize + DeserializeOwned + PartialEq + Clone + Send + Sync + 'static,
     {
         Self::recommended(engine, |request| scope_of(request.extensions.get::<A>()?)).set(|settings| {
-            settings.no_scope = Some(no_scope::<A>());
+            settings.no_scope = Some(Arc::new(|parts| no_scope::<A>(parts.extensions.get::<A>().is_some())));
             settings.restore_account = Some(Arc::new(|scope, extensions| {
                 if let Some(account) = account_of::<A>(scope) {
                     extensions.insert(account);
@@ -58,10 +58,18 @@ pub(crate) fn account_of<A: DeserializeOwned>(scope: &Scope) -> Option<A> {
 }
 
 /// Returns what the log says about a request without a scope.
-pub(crate) fn no_scope<A>() -> String {
-    format!(
-        "the request has no extension `{}`, or one that cannot be rebuilt from a scope; put authentication \
-         outside the route, and let the type hold only an id that is not empty, like `struct Account(String)`",
-        type_name::<A>()
-    )
+pub(crate) fn no_scope<A>(has_account: bool) -> String {
+    let name = type_name::<A>();
+    if has_account {
+        format!(
+            "the account `{name}` cannot be a scope, or cannot be rebuilt from one; let the type hold only an id \
+             that is not empty, and serialize as text, a number or a tuple, like `struct Account(String)`. A struct \
+             with a named field needs `#[serde(transparent)]`, and an enum can become `struct Account(Kind, u64)`"
+        )
+    } else {
+        format!(
+            "the request has no extension `{name}`; put authentication outside the route, and let it add exactly the \
+             type that `for_account` names"
+        )
+    }
 }

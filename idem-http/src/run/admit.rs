@@ -43,7 +43,10 @@ impl Settings {
 
     pub(crate) fn scope_of(&self, parts: &request::Parts) -> Result<Scope, Rejection> {
         match (self.scope)(parts) {
-            None => Err(Rejection::Misconfigured(self.no_scope.clone().map_or(NO_SCOPE.into(), Into::into))),
+            None => {
+                let cause = self.no_scope.as_ref().map_or(NO_SCOPE.into(), |explain| explain(parts).into());
+                Err(Rejection::Misconfigured(cause))
+            }
             Some(scope) if scope.as_str().starts_with(Scope::JOB_PREFIX) => {
                 Err(Rejection::Misconfigured(OF_JOB.into()))
             }

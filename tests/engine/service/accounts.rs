@@ -58,11 +58,33 @@ async fn an_account_that_its_scope_does_not_give_back_is_refused_before_the_clai
     #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
     struct WithRole(u64, #[serde(skip)] bool);
 
-    let assert_refused = |(club, status): (Club, u16), name: &str| {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(transparent)]
+    struct Named {
+        id: u64,
+    }
+
+    let assert_refused = |(club, status): (Club, u16), cause: &str| {
         assert_eq!((status, club.calls()), (500, vec![]));
-        log::assert_has(&format!("{name}`, or one that cannot be rebuilt from a scope; put authentication"));
+        log::assert_has(cause);
     };
-    assert_refused(abandon(None::<Account>).await, "Account");
-    assert_refused(abandon(Some(Session { account: 1, expires: 2 })).await, "Session");
-    assert_refused(abandon(Some(WithRole(1, true))).await, "WithRole");
+    assert_refused(
+        abandon(None::<Account>).await,
+        "no extension `service::club::Account`; put authentication",
+    );
+    assert_refused(abandon(Some(Session { account: 1, expires: 2 })).await, "Session` cannot be a scope");
+    assert_refused(abandon(Some(WithRole(1, true))).await, "`#[serde(transparent)]`");
+    assert!(abandon(Some(Named { id: 7 })).await.0.has_claim("7").await);
+}
+
+#[tokio::test]
+async fn a_kind_keeps_two_types_of_accounts_with_one_id_apart() {
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    enum Kind {
+        Customer,
+    }
+    #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+    struct Account(Kind, u64);
+
+    assert!(abandon(Some(Account(Kind::Customer, 42))).await.0.has_claim(r#"["Customer",42]"#).await);
 }

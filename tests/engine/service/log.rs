@@ -29,3 +29,9 @@ pub(crate) fn assert_has(text: &str) {
     let lines = String::from_utf8(LINES.take()).unwrap();
     assert!(lines.contains(text), "the log lacks {text:?}: {lines}");
 }
+
+/// Returns the lines with this text, and forgets all.
+pub(crate) fn lines_with(text: &str) -> Vec<String> {
+    let lines = String::from_utf8(LINES.take()).unwrap();
+    lines.lines().filter(|line| line.contains(text)).map(ToOwned::to_owned).collect()
+}

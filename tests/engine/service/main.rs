@@ -11,6 +11,7 @@ mod accounts;
 mod actix;
 mod club;
 mod log;
+mod mistakes;
 mod names;
 mod routes;
 mod start_and_stop;

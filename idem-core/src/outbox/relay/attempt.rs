@@ -61,7 +61,9 @@ impl Attempt {
             (Some(why), _) => Ok(dead_letter(why.to_string())),
             (None, Some(publisher)) => Ok(Self::Publish(publisher)),
             (None, None) if is_job(message) => Self::plan_job(relay, claimed),
-            (None, None) => Err("this relay has no publisher"),
+            (None, None) => Err(
+                "this relay has no publisher; one process has to give its service one with `Service::publisher`",
+            ),
         }
     }
 
@@ -79,7 +81,9 @@ impl Attempt {
             Some(Some(job)) if job.is_draining() => Err("the engine of their job is draining"),
             Some(Some(job)) => Ok(Self::Run(JobAttempt::new(Arc::clone(job), queued, claimed.was_abandoned))),
             Some(None) => Err(TWO_JOBS),
-            None => Err("this relay lacks their job; one of the relays needs it from `Relay::job`"),
+            None => Err(
+                "this relay lacks their job; one process has to register it with `Service::job`, or by hand with `Relay::job`",
+            ),
         }
     }
 

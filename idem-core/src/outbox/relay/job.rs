@@ -13,7 +13,7 @@ use crate::{
     error::ErrorKind,
     outbox::{
         FailedMessage, Outgoing,
-        queued::{AttemptError, JobRunner, Permits, QueuedJob},
+        queued::{AttemptError, JobEnd, JobRunner, Permits, QueuedJob},
     },
     trace_context::TraceContext,
 };
@@ -88,7 +88,11 @@ impl JobAttempt {
                     OperationState::Ended | OperationState::FailedOrMissing => AttemptError::Failed(cause),
                 })
             }
-            result => result,
+            Ok(JobEnd::EndedEarlier) if message.tries() == 0 && !self.was_abandoned => {
+                relay.skipped.count(&self.queued.name);
+                Ok(())
+            }
+            result => result.map(drop),
         }
     }
 
@@ -115,7 +119,7 @@ async fn run(
     job: &dyn JobRunner,
     queued: &QueuedJob,
     permits: Permits,
-) -> Result<(), AttemptError> {
+) -> Result<JobEnd, AttemptError> {
     let within = relay.attempt_timeout();
     let crash_lock = Arc::new(CrashLock::new(Arc::clone(&relay.crash_lock), within));
     let running = job.run_queued(queued, permits, Arc::clone(&crash_lock));
