@@ -37,7 +37,7 @@ mod store;
 mod trial;
 mod writes;
 
-use std::{panic::AssertUnwindSafe, sync::OnceLock};
+use std::{panic::AssertUnwindSafe, sync::Mutex};
 
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
@@ -90,7 +90,7 @@ pub async fn crash_test<H: Harness>(
         "the worker can finish no request of {:?}, since their handlers store none; add `store_requests`",
         usual.unstored_routes
     );
-    let (mut faults, mut settled) = (0, 0);
+    let (mut faults, mut progress) = (0, 0);
     let mut skipped = (harness.has_tables() && harness.tables().is_none()).then_some(WITHOUT_TABLES);
     // Without a retry, the worker comes first in every trial.
     let has_two_orders = usual.has_worker && !usual.has_client_left;
@@ -98,7 +98,7 @@ pub async fn crash_test<H: Harness>(
         let seen;
         (harness, seen) = play(harness, Stage::new(Some(plan), usual.clone()), &mut test).await;
         faults += usize::from(seen.fault.is_some());
-        settled += seen.settled;
+        progress += seen.progress;
         if plan.point == Point::Statement && seen.fault.is_none() {
             skipped = Some(WITHOUT_FAILED_WRITES);
         }
@@ -108,7 +108,7 @@ pub async fn crash_test<H: Harness>(
     }
     if let Some(route) = usual.stored_route.as_ref().filter(|_| usual.has_worker) {
         assert!(
-            settled > 0,
+            progress > 0,
             "the worker took up the stored request in none of {faults} trials; it is stored as {route:?}, and the \
              worker has {:?}{}",
             usual.worker_routes,
@@ -126,8 +126,8 @@ async fn play<H: Harness>(
     let trial = Trial {
         harness: harness.emptied().await,
         stage: stage.clone(),
-        worker: OnceLock::new(),
-        queue: OnceLock::new(),
+        worker: Mutex::default(),
+        queue: Mutex::default(),
     };
     let verdict = match AssertUnwindSafe(Box::pin(test(&trial))).catch_unwind().await {
         Ok(Ok(())) => None,

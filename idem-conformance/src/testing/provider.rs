@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use super::{
     plan::{Point, Side},
-    stage::{Entry, Stage, State, Stop, Turn},
+    stage::{Entry, Queued, Stage, State, Stop, Turn},
 };
 
 /// A fake of a payment provider or another system. [`Trial::provider`](super::Trial::provider) creates one.
@@ -249,7 +249,9 @@ impl Provider {
         let id = format!("{name}_{}", self.own(&state.seen.ledger).count() + 1);
         state.note(&format!("{call}: done as {id}"));
         let is_marked = state.journals.values().flatten().any(|(_, is_done)| !is_done);
-        state.seen.ledger.push(Entry { provider: name.clone(), key, input, id: id.clone(), is_marked });
+        let is_apart = state.queued.map_or(state.has_ended, |job| job == Queued::Other);
+        let entry = Entry { provider: name.clone(), key, input, id: id.clone(), is_marked, is_apart };
+        state.seen.ledger.push(entry);
         Ok(id)
     }
 
@@ -271,10 +273,13 @@ impl Provider {
 
     /// Returns the likely cause if one more entry with this input is one too many.
     fn twice(&self, state: &State, input: &str) -> Option<String> {
-        let turn = state.turn.filter(|_| !self.allows_repeats)?;
-        let same = |ledger| self.own(ledger).filter(|entry| entry.input == input);
+        let is_judged = state.turn.is_some() || state.queued == Some(Queued::Followed);
+        if !is_judged || self.allows_repeats {
+            return None;
+        }
+        let same = |ledger| self.own(ledger).filter(|entry| entry.input == input && !entry.is_apart);
         let earlier = same(&state.seen.ledger).last()?;
-        if turn == Turn::Replay {
+        if state.turn == Some(Turn::Replay) {
             return Some("the call is outside the operation, so a replay makes it too".to_owned());
         }
         if state.plan.is_none() || same(&state.seen.ledger).count() < same(&state.usual.ledger).count() {

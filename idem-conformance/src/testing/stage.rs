@@ -37,6 +37,8 @@ pub(super) struct Seen {
     pub(super) stored_route: Option<String>,
     /// How often the worker settled or finished something.
     pub(super) settled: usize,
+    /// The same, without the jobs that it has finished beside a request which it has not taken up.
+    pub(super) progress: usize,
     /// The tables that the operation's transactions have written, and those that were written outside them.
     pub(super) inside: BTreeSet<String>,
     pub(super) outside: BTreeSet<String>,
@@ -81,6 +83,17 @@ pub(super) struct Entry {
     pub(super) id: String,
     /// Whether the record said that an effect may have started.
     pub(super) is_marked: bool,
+    /// Whether other work than that of the trial has made the call, so that it excuses no repeat.
+    pub(super) is_apart: bool,
+}
+
+/// The job that `run_queued` runs at the moment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Queued {
+    /// A turn has begun it, so it may repeat a call of that turn.
+    Followed,
+    /// Its key is new, so an equal call is another one.
+    Other,
 }
 
 /// Who acts. Between the turns, the test may use the engine and the providers without faults.
@@ -113,6 +126,11 @@ pub(super) struct State {
     pub(super) lines: Vec<String>,
     mistake: Option<String>,
     pub(super) turn: Option<Turn>,
+    pub(super) queued: Option<Queued>,
+    /// The routes and jobs of the services that a later `Trial::start` has replaced.
+    pub(super) earlier_routes: HashSet<String>,
+    /// The last error that was logged outside a run, such as the cause of a 500.
+    pub(super) logged: Option<String>,
     /// The fault to which the client has to react.
     pub(super) striking: Option<Fault>,
     pub(super) has_begun: bool,

@@ -4,7 +4,13 @@ mod client;
 mod leave;
 mod service;
 
-use std::{fmt, future::poll_fn, sync::OnceLock, time::Duration};
+use std::{
+    fmt,
+    future::poll_fn,
+    mem,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -18,6 +24,7 @@ use super::{
     stage::{Stage, Turn},
     store::Watched,
 };
+use crate::trail::lock;
 use client::Returned;
 
 /// One run of a test, with an empty store and at most one fault.
@@ -32,8 +39,8 @@ use client::Returned;
 pub struct Trial<H> {
     pub(super) harness: H,
     pub(super) stage: Stage,
-    pub(super) worker: OnceLock<Worker>,
-    pub(super) queue: OnceLock<service::Queue>,
+    pub(super) worker: Mutex<Option<Arc<Worker>>>,
+    pub(super) queue: Mutex<Option<Arc<service::Queue>>>,
 }
 
 impl<H: Harness> Trial<H> {
@@ -73,15 +80,20 @@ impl<H: Harness> Trial<H> {
     ///
     /// Call it once, before the request is finished. The worker runs without its grace and without its tasks.
     pub fn worker(&self, worker: Worker) {
-        self.stage.change(|state| {
-            state.seen.worker_routes = worker.routes().into_iter().map(str::to_owned).collect();
-            state.seen.unstored_routes = worker.unstored_routes().to_vec();
-        });
-        if self.stage.read(|state| state.has_ended) || self.worker.set(worker.grace(Duration::ZERO)).is_err()
-        {
+        if self.stage.read(|state| state.has_ended || state.seen.has_worker) {
             self.stage.fail("a trial takes one worker, before `send` or `run`; a service has one");
         }
-        self.stage.change(|state| state.seen.has_worker = true);
+        self.replace_worker(worker);
+    }
+
+    fn replace_worker(&self, worker: Worker) {
+        self.stage.change(|state| {
+            let routes = worker.routes().into_iter().map(str::to_owned).collect();
+            state.earlier_routes.extend(mem::replace(&mut state.seen.worker_routes, routes));
+            state.seen.unstored_routes = worker.unstored_routes().to_vec();
+            state.seen.has_worker = true;
+        });
+        *lock(&self.worker) = Some(Arc::new(worker.grace(Duration::ZERO)));
     }
 
     /// Sends a request with the fault of this trial, retries it up to three times, and returns the last

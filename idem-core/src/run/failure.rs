@@ -51,6 +51,8 @@ tokio::task_local! {
 #[doc(hidden)]
 pub fn report_failure(error: &(dyn StdError + 'static)) {
     let Some(failure) = Failure::returned(error) else { return };
+    #[cfg(feature = "__probe")]
+    crate::store::probe::note_report(failure.text());
     let run = CURRENT.try_with(Arc::clone).ok();
     // Until the run has ended, the cause may still be stored in its record.
     match run.as_ref().filter(|run| !run.has_ended.load(Ordering::Relaxed)) {

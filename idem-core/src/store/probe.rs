@@ -1,7 +1,7 @@
 //! Hooks into a run, for the events that the crash tests of `idem-conformance` cannot see through a
 //! `KeyStore`. Not a stable interface.
 
-use std::fmt::Debug;
+use std::{cell::Cell, fmt::Debug};
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
@@ -29,4 +29,18 @@ pub trait Probe: Debug + Send + Sync {
 
     /// Reports that the run is over, with its failure if it had one.
     fn left(&self, failure: Option<String>);
+}
+
+tokio::task_local! {
+    static LAST_REPORT: Cell<Option<String>>;
+}
+
+/// Also returns the last error that an adapter has logged in this task, and has hidden in a response.
+pub async fn with_last_report<T>(work: impl Future<Output = T>) -> (T, Option<String>) {
+    LAST_REPORT.scope(Cell::default(), async { (work.await, LAST_REPORT.with(Cell::take)) }).await
+}
+
+pub(crate) fn note_report(cause: String) {
+    // Outside a trial, nobody asks.
+    let _ = LAST_REPORT.try_with(|last| last.set(Some(cause)));
 }

@@ -16,3 +16,4 @@ mod names;
 mod routes;
 mod start_and_stop;
 mod trials;
+mod verdicts;

@@ -132,13 +132,16 @@ async fn cancel_and_queue(op: Operation, app: State<App>) -> Result<Reply, Probl
     Ok(tx.complete(StoredResponse::new(200, "")?).await?.into())
 }
 
-async fn harness() -> SqliteHarness {
+pub(crate) async fn harness() -> SqliteHarness {
     crate::log::collect();
     SqliteHarness::in_folder(folder_in_memory().unwrap_or_else(std::env::temp_dir)).await.unwrap()
 }
 
 /// Returns the story of a test that has to fail with this text.
-async fn assert_fails(expected: &str, test: impl AsyncFnMut(&Trial<SqliteHarness>) -> Checked) -> String {
+pub(crate) async fn assert_fails(
+    expected: &str,
+    test: impl AsyncFnMut(&Trial<SqliteHarness>) -> Checked,
+) -> String {
     let panic = AssertUnwindSafe(crash_test(harness().await, test)).catch_unwind().await.unwrap_err();
     let story = *panic.downcast::<String>().unwrap();
     assert!(story.contains(expected), "{story}");
@@ -197,7 +200,7 @@ async fn a_job_that_is_not_registered_fails_the_trial_unless_it_runs_elsewhere()
 
 #[tokio::test]
 async fn a_service_that_the_trial_was_not_given_fails_it() {
-    assert_fails("a service also needs `Trial::start`", async |trial| {
+    assert_fails("or `Trial::start` in a crash test", async |trial| {
         trial.send(&App::new(trial, Mistake::None).wire().0, &request("POST /join")).await;
         Ok(())
     })

@@ -10,7 +10,7 @@ use idem_core::{
     admin::{Notes, Recorded},
     engine::is_try_again,
     error::StoreError,
-    store::{Record, RepeatUntil, State},
+    store::{Record, RepeatUntil, State, probe::with_last_report},
 };
 use tokio::{join, select, task::unconstrained, time::timeout};
 
@@ -19,8 +19,9 @@ use crate::{
     Harness,
     testing::{
         plan::{Fault, Point},
-        stage::Turn,
+        stage::{Turn, job_name},
     },
+    trail::lock,
 };
 
 pub(super) const RETRIES: usize = 3;
@@ -32,6 +33,7 @@ const NEEDS_FINDING: &str = "; no repeat gets past the provider's error, so take
     result, report a 500 or a rejected repeat as unknown, and give the worker a reconciliation";
 const NEEDS_WORKER: &str = "; if the retry leaves out a row or changes its input, pass a worker with `Worker::job` \
     to `Trial::worker`, with a reconciliation for each at-most-once call";
+const NO_CLAIM: &str = "check its route and its key, and that the application uses `Trial::engine`";
 /// The characters of an answer that a story shows.
 const SHOWN: usize = 120;
 
@@ -92,11 +94,9 @@ impl<H: Harness> Trial<H> {
             self.heard(outcome).await;
         }
         if self.stage.read(|state| state.id.is_none() && state.seen.fault.is_none()) {
-            self.stage.fail(
-                "the request claimed no key, so nothing was tested; check its route and its key, and that the \
-                 application uses `Trial::engine`; a service also needs `Trial::start`, and `route_under` for a \
-                 nested route",
-            );
+            let cause = self.stage.read(|state| state.logged.clone());
+            let cause = cause.as_deref().unwrap_or(NO_CLAIM);
+            self.stage.fail(format!("the request claimed no key, so nothing was tested; {cause}"));
         }
         outcome
     }
@@ -159,7 +159,7 @@ impl<H: Harness> Trial<H> {
             }
             let outcome = self.again(Turn::Retry, deliver).await;
             let stays_in_doubt =
-                self.is_in_doubt() && !is_late && (has_worked || self.worker.get().is_none());
+                self.is_in_doubt() && !is_late && (has_worked || lock(&self.worker).is_none());
             if stays_in_doubt || self.has_ended().await {
                 return outcome;
             }
@@ -197,7 +197,7 @@ impl<H: Harness> Trial<H> {
 
     /// Gives the worker one pass to look up, and one to finish.
     pub(super) async fn work(&self) {
-        let Some(worker) = self.worker.get() else { return };
+        let Some(worker) = lock(&self.worker).clone() else { return };
         for id in self.keys() {
             let recorded =
                 self.find(&id).await.and_then(|record| Recorded::of(&record).ok()).unwrap_or_default();
@@ -209,7 +209,11 @@ impl<H: Harness> Trial<H> {
                 worker.end_pauses();
             }
             let report = self.read(self.turn(Turn::Worker, worker.pass()).await);
-            self.stage.change(|state| state.seen.settled += report.settled);
+            let progress = report.settled.saturating_sub(self.jobs_beside_request().await);
+            self.stage.change(|state| {
+                state.seen.settled += report.settled;
+                state.seen.progress += progress;
+            });
             self.stage.stop_at_mistake();
             // The worker resumes a handler and the job that it runs at once, so the handler may find it busy.
             let runs_job = self.stage.read(|state| state.path.is_some() && !state.run_jobs.is_empty());
@@ -229,6 +233,20 @@ impl<H: Harness> Trial<H> {
         }
     }
 
+    /// Counts the jobs that the worker has just finished without the stored request, whose route it may lack.
+    async fn jobs_beside_request(&self) -> usize {
+        let claimed = self.stage.read(|state| {
+            let has_request = state.seen.stored_route.as_deref().is_some_and(|it| job_name(it).is_none());
+            let has_only_jobs = state.claimed.iter().all(|id| job_name(id.scope().as_str()).is_some());
+            if has_request && has_only_jobs { state.claimed.iter().cloned().collect() } else { Vec::new() }
+        });
+        let mut finished = 0;
+        for id in &claimed {
+            finished += usize::from(self.find(id).await.is_some_and(|it| it.state.ended_at().is_some()));
+        }
+        finished
+    }
+
     /// Lets somebody act, and waits for the runs that outlive their client.
     async fn turn<T>(&self, turn: Turn, act: impl Future<Output = T>) -> T {
         let stage = &self.stage;
@@ -239,8 +257,8 @@ impl<H: Harness> Trial<H> {
             state.lines.push(format!("  {}", turn.name()));
         });
         let whole = async {
-            let result = act.await;
-            stage.change(|state| state.has_client = false);
+            let (result, logged) = with_last_report(act).await;
+            stage.change(|state| (state.has_client, state.logged) = (false, logged));
             stage.until(|state| state.running.is_empty() && state.writes == 0).await;
             result
         };

@@ -28,7 +28,7 @@ impl<H: Harness> Trial<H> {
         B: Clone,
         C: Body<Error: Into<BoxError>>,
     {
-        if self.worker.get().is_none() {
+        if !self.stage.read(|state| state.seen.has_worker) {
             self.stage.fail("`send_and_leave` needs a worker; call `Trial::start` or `Trial::worker` first");
         }
         self.stage.change(|state| {

@@ -17,7 +17,11 @@ use idem_core::{
 use tokio::time::timeout;
 
 use super::{Trial, client::TURN_WITHIN};
-use crate::{Harness, testing::stage::job_name, trail::lock};
+use crate::{
+    Harness,
+    testing::stage::{Queued, job_name},
+    trail::lock,
+};
 
 /// The outbox of a trial's service.
 pub(in crate::testing) struct Queue {
@@ -25,8 +29,8 @@ pub(in crate::testing) struct Queue {
     store: Option<Arc<dyn Search>>,
     /// It only supplies the jobs, and never claims a message. `None` for `Service::without_outbox`.
     relay: Option<Relay>,
-    /// The messages that the trial has run. They stay in the outbox.
-    done: Mutex<HashSet<MessageId>>,
+    /// The messages that the trial has run, also with an earlier service. They stay in the outbox.
+    done: Arc<Mutex<HashSet<MessageId>>>,
 }
 
 /// A job that waits in the outbox.
@@ -45,20 +49,30 @@ impl Waiting {
 
 impl<H: Harness> Trial<H> {
     /// Takes the place of `Service::start`, for a service that was built with [`engine`](Self::engine). Call
-    /// it once, before the request.
+    /// it before the request. A second call stands for a deploy or a restart: its worker and its jobs replace
+    /// the earlier ones, and a queued job that has run does not run again.
     ///
     /// The trial uses the service's worker as [`worker`](Self::worker) describes, and runs nothing in the
     /// background. It stands for all of your processes, so it ignores `without_worker` and `without_relay`.
     /// It fails if a job has queued its own key, or if a job is queued or run that the service lacks.
     pub fn start<S: Clone + Send + Sync + 'static>(&self, service: Service<S>) -> Running {
         let (running, worker, relay) = service.start_in_trial();
-        self.worker(worker);
+        let done = self.queue().map(|earlier| Arc::clone(&earlier.done));
+        if done.is_some() {
+            self.replace_worker(worker)
+        } else {
+            self.worker(worker)
+        }
         let store = self.harness.job_store();
         if relay.is_some() && store.is_none() {
             self.stage.fail("the trial cannot read the queued jobs; implement `Harness::job_store`");
         }
-        self.queue.get_or_init(|| Queue { store, relay, done: Mutex::default() });
+        *lock(&self.queue) = Some(Arc::new(Queue { store, relay, done: done.unwrap_or_default() }));
         running
+    }
+
+    fn queue(&self) -> Option<Arc<Queue>> {
+        lock(&self.queue).clone()
     }
 
     /// Says that another program runs this job, so that the trial's service may queue it without having it.
@@ -80,7 +94,7 @@ impl<H: Harness> Trial<H> {
     /// # Cancel safety
     /// A job that has begun continues, and the next call may find it still running.
     pub async fn run_queued(&self) -> Vec<String> {
-        let Some(queue) = self.queue.get() else {
+        let Some(queue) = &self.queue() else {
             self.stage.fail("`run_queued` needs a service; pass it to `Trial::start` first")
         };
         let mut waiting = self.checked_jobs(queue).await;
@@ -96,7 +110,13 @@ impl<H: Harness> Trial<H> {
                 names.push(name.to_owned());
             }
             // A job that has ended executes nothing, but its input is compared.
-            match timeout(TURN_WITHIN, run).await {
+            self.stage.change(|state| {
+                let is_followed = state.journals.contains_key(&job.id);
+                state.queued = Some(if is_followed { Queued::Followed } else { Queued::Other });
+            });
+            let ended = timeout(TURN_WITHIN, run).await;
+            self.stage.change(|state| state.queued = None);
+            match ended {
                 Ok(Ok(())) => self.stage.stop_at_mistake(),
                 Ok(Err(cause)) => self.stage.fail(format!("the queued job `{name}` failed: {cause}")),
                 Err(_) => {
@@ -117,8 +137,16 @@ impl<H: Harness> Trial<H> {
 
     /// Ends a trial with a service if a queued job would never run, or if no worker would finish a job.
     pub(in crate::testing) async fn check_jobs(&self) {
-        let Some(queue) = self.queue.get() else { return };
-        if let Some(missing) = self.stage.read(|state| state.seen.missing_among(&state.own_jobs())) {
+        let Some(queue) = &self.queue() else { return };
+        let mut jobs = Vec::new();
+        for id in self.stage.read(|state| state.own_jobs()) {
+            // A deploy may remove a job whose operations have ended.
+            let was_known = self.stage.read(|state| state.earlier_routes.contains(id.scope().as_str()));
+            if !was_known || self.find(&id).await.is_some_and(|record| record.state == State::InProgress) {
+                jobs.push(id);
+            }
+        }
+        if let Some(missing) = self.stage.read(|state| state.seen.missing_among(&jobs)) {
             self.stage.fail(missing);
         }
         self.checked_jobs(queue).await;
