@@ -1,0 +1,76 @@
+//! Pins what a deploy must not change. The guide on testing quotes `snapshot`.
+
+use std::collections::BTreeSet;
+
+use axum::{Json, Router, http::Request, routing::post};
+use idem::admin::{Filter, Recorded, Search as _};
+use idem::testing::{Harness as _, SqliteHarness, crash_test};
+use idem::{BoxError, Effect, Engine, Job, Operation};
+use payments::{App, Store, TABLES, provider::Provider, wire};
+use serde_json::{Value, json};
+
+async fn snapshot(store: &Store) -> Result<String, BoxError> {
+    let mut lines = BTreeSet::new();
+    for it in store.list_records(&Filter::default()).await?.records {
+        let results: Vec<_> = Recorded::of(&it)?.into_iter().map(|it| (it.name, it.result)).collect();
+        let id = [it.id.scope().as_str(), it.id.key().as_str()];
+        lines.insert(format!("{:?} {id:?} {:x?} {results:?}\n", it.route(), &it.fingerprint.to_bytes()[..5]));
+    }
+    Ok(lines.into_iter().collect())
+}
+
+/// A change of this text has to be safe for operations that are open during the deploy.
+const PENDING_PAYMENT: &str = r#"
+Some("POST /payments") ["acct_1", "k1"] [1, 10, eb, 4, b9] [("take order", Some("null")), ("charge", Some("{\"Pending\":{\"id\":\"ch_1\"}}"))]
+Some("idem:job cancel payment") ["idem:job cancel payment", "ch_1"] [1, b, 6c, c, a] [("cancel", Some("true"))]
+"#;
+
+#[tokio::test]
+async fn a_pending_payment_and_its_deadline_keep_their_records() -> Result<(), BoxError> {
+    // The provider's id is fixed, and no key or result has a time.
+    let answer =
+        |status: &'static str| post(async move |_: String| Json(json!({ "id": "ch_1", "status": status })));
+    let provider =
+        Router::new().route("/charges", answer("pending")).route("/charges/ch_1/cancel", answer("canceled"));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("http://{}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, provider).into_future());
+
+    crash_test(SqliteHarness::start().await, async |trial| {
+        let store = trial.harness().sqlite();
+        for sql in [TABLES, "INSERT INTO accounts VALUES ('acct_1', 't')"] {
+            sqlx::raw_sql(sql).execute(store.pool()).await?;
+        }
+        let provider =
+            Provider { http: reqwest::Client::new(), url: url.clone(), webhook_secret: String::new() };
+        let (router, service) = wire(trial.engine(), App { store: store.clone(), provider });
+        trial.start(service);
+        let request =
+            Request::post("/payments").header("authorization", "Bearer t").header("idempotency-key", "k1");
+        let body = r#"{"order": "o1", "card": "visa", "cents": 200}"#.to_owned();
+        trial.send(&router, &request.header("content-type", "application/json").body(body)?).await;
+        trial.run_queued().await;
+        assert_eq!(snapshot(&store).await?, PENDING_PAYMENT.trim_start());
+        Ok(())
+    })
+    .await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_snapshot_shows_a_changed_scope_a_changed_key_and_a_renamed_effect() -> Result<(), BoxError> {
+    let of = async |name: &'static str, key: Value, effect: &'static str| {
+        let harness = SqliteHarness::start().await;
+        let job = Job::new(&Engine::new(harness.sqlite()), name, async move |mut op: Operation, (): ()| {
+            Ok(op.effect(effect, Effect::at_most_once(), async |_| Ok(())).await?)
+        });
+        job.run(key, ()).await?;
+        snapshot(&harness.sqlite()).await
+    };
+    let pinned = of("renewal", json!([7, 1]), "charge").await?;
+    assert_eq!(of("renewal", json!([7, 1]), "charge").await?, pinned);
+    assert_ne!(of("renew", json!([7, 1]), "charge").await?, pinned);
+    assert_ne!(of("renewal", json!([1, 7]), "charge").await?, pinned);
+    assert_ne!(of("renewal", json!([7, 1]), "pay").await?, pinned);
+    Ok(())
+}
