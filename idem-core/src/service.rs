@@ -1,6 +1,7 @@
 //! Takes each route and each job once, and gives it to the router, the worker and the relay.
 
 mod backend;
+mod on_demand;
 mod route;
 mod running;
 #[cfg(feature = "__probe")]
@@ -26,6 +27,8 @@ use crate::{
     worker::{self, Finding, OpenEffect, Worker},
 };
 pub use backend::Backend;
+use on_demand::OnDemand;
+pub use on_demand::Pass;
 pub use route::Mount;
 use running::Jobs;
 pub use running::Running;
@@ -227,6 +230,23 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
         let relay = self.relay.filter(|_| self.runs_relay).map(worker::Running::of_relay);
         self.is_started.store(true, Ordering::Release);
         Running::new(worker.into_iter().chain(relay).collect(), self.engines, self.jobs)
+    }
+
+    /// Like [`start`](Self::start), for a host that freezes or ends the process between two requests. It lets
+    /// the routes accept requests, and starts no task. **Call [`Running::pass`] at least every few minutes,** or
+    /// no abandoned request is finished and no queued job runs.
+    ///
+    /// A pass honours [`without_worker`](Self::without_worker) and [`without_relay`](Self::without_relay). It
+    /// does not run the tasks of [`Worker::with`].
+    #[must_use = "call `pass` on it regularly"]
+    #[doc(alias = "serverless", alias = "cron")]
+    pub fn on_demand(self) -> Running {
+        let worker = self.runs_worker.then_some(self.worker);
+        let relay = self.relay.filter(|_| self.runs_relay);
+        let mut running = Running::new(Vec::new(), self.engines, self.jobs);
+        running.on_demand = Some(Arc::new(OnDemand::new(worker, relay)));
+        self.is_started.store(true, Ordering::Release);
+        running
     }
 
     /// It cannot refuse, since two identities may be two addresses of one database.

@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{BoxError, admin::Admin};
 pub use finish::Handler;
@@ -243,6 +243,10 @@ impl fmt::Debug for Worker {
             .field("tasks", &self.tasks)
             .finish_non_exhaustive()
     }
+}
+
+pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
+    deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
 
 async fn with_timeout<T, E: Into<BoxError>>(

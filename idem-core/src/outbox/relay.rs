@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     error::StoreError,
-    worker::{Stop, Task, job_names::JobNames},
+    worker::{Stop, Task, has_passed, job_names::JobNames},
 };
 use batch::{Batch, IsStopping};
 use health::Health;
@@ -140,6 +140,8 @@ pub struct Relay {
     listening: bool,
     health: Arc<Mutex<Health>>,
     skipped: Arc<SkippedJobs>,
+    /// With a deadline, a pass begins nothing after it, and waits for each job that it has started.
+    pub(crate) deadline: Option<Instant>,
 }
 
 /// The result of a pass, in numbers of messages.
@@ -188,6 +190,7 @@ impl Relay {
             listening: false,
             health: Arc::default(),
             skipped: Arc::default(),
+            deadline: None,
         }
     }
 
@@ -280,14 +283,15 @@ impl Relay {
     /// Messages that a dropped call had claimed are published after the lease, some of them again.
     pub async fn pass(&self) -> Result<RelayReport, StoreError> {
         self.health().end_pauses();
+        let is_late = || self.is_late();
         let wakeups = Wakeups::new();
         if self.runnable_jobs().next().is_none() {
-            return self.publish_events(&|| false, &wakeups).await;
+            return self.publish_events(&is_late, &wakeups).await;
         }
         let mut jobs = Scheduler::new(self, &wakeups);
         let mut report = RelayReport::default();
         for _ in 0..MAX_BATCHES {
-            let events = self.publish_events(&|| false, &wakeups);
+            let events = self.publish_events(&is_late, &wakeups);
             let (event_report, job_report) = if self.publisher.is_some() {
                 tokio::join!(biased; events, jobs.pass())
             } else {
@@ -302,7 +306,7 @@ impl Relay {
             // same order key may have waited for each other.
             let has_progressed = job_report.claimed > job_report.failed - job_report.dead
                 || event_report.published + event_report.dead > 0;
-            if !has_progressed || report.claimed >= MAX_BATCHES as u64 * u64::from(self.batch) {
+            if !has_progressed || is_late() || report.claimed >= MAX_BATCHES as u64 * u64::from(self.batch) {
                 break;
             }
         }
@@ -397,6 +401,10 @@ impl Relay {
         self.within.min(self.lease / 2)
     }
 
+    fn is_late(&self) -> bool {
+        has_passed(self.deadline)
+    }
+
     fn health(&self) -> MutexGuard<'_, Health> {
         self.health.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -417,7 +425,7 @@ impl Task for Relay {
 }
 
 impl RelayReport {
-    fn add(&mut self, other: Self) {
+    pub(crate) fn add(&mut self, other: Self) {
         self.claimed += other.claimed;
         self.published += other.published;
         self.failed += other.failed;

@@ -14,7 +14,13 @@ use std::{
 use futures_util::future::join_all;
 use tokio::time::Instant;
 
-use crate::{Engine, Job, JobName, store::MAX_SPAN, worker};
+use super::on_demand::{OnDemand, Pass};
+use crate::{
+    Engine, Job, JobName,
+    error::{StoreError, StoreErrorKind},
+    store::MAX_SPAN,
+    worker,
+};
 
 /// Each `Job` of a service, by its name.
 pub(super) type Jobs = BTreeMap<String, Box<dyn Any + Send + Sync>>;
@@ -27,14 +33,22 @@ pub struct Running {
     tasks: Arc<Mutex<Vec<worker::Running>>>,
     /// A flag for each of the tasks.
     have_ended: Vec<Arc<AtomicBool>>,
-    engines: Vec<Engine>,
+    pub(super) engines: Vec<Engine>,
     jobs: Arc<Jobs>,
+    /// `None` after a plain start.
+    pub(super) on_demand: Option<Arc<OnDemand>>,
 }
 
 impl Running {
     pub(super) fn new(tasks: Vec<worker::Running>, engines: Vec<Engine>, jobs: Jobs) -> Self {
         let have_ended = tasks.iter().map(|task| Arc::clone(&task.has_failed)).collect();
-        Self { tasks: Arc::new(Mutex::new(tasks)), have_ended, engines, jobs: Arc::new(jobs) }
+        Self {
+            tasks: Arc::new(Mutex::new(tasks)),
+            have_ended,
+            engines,
+            jobs: Arc::new(jobs),
+            on_demand: None,
+        }
     }
 
     /// Returns `false` once the worker or the relay that this process has started has ended: after a panic,
@@ -56,6 +70,32 @@ impl Running {
             Some(job) => job,
             None => panic!("the service lacks the job `{name}`; register this constant with `Service::job`"),
         }
+    }
+
+    /// Runs what is due for a service that was started [on demand](super::Service::on_demand): reconciliations,
+    /// abandoned requests, queued jobs and events. Each call also deletes up to 1,000 expired rows.
+    ///
+    /// It returns when nothing more is due. It begins nothing after the time `within`, but waits for what it has
+    /// begun, so **it can overrun by its longest run,** up to 15 minutes. A call that comes during another one
+    /// waits for its turn. The service stays open, so you can call it again. Call [`stop`](Self::stop) before the
+    /// process exits.
+    ///
+    /// # Errors
+    /// `Invalid` after [`start`](super::Service::start) or a stop. An error of the store ends the call once the other parts
+    /// have done their round. A failing job or handler is no error, and is counted in the result.
+    ///
+    /// # Cancel safety
+    /// Runs that have started continue, and claimed messages wait for the relay's lease. So do not put a
+    /// timeout around the call.
+    pub async fn pass(&self, within: Duration) -> Result<Pass, StoreError> {
+        let invalid = |why| StoreError::new(StoreErrorKind::Invalid, "pass").because(why);
+        let Some(parts) = &self.on_demand else {
+            return Err(invalid("the service runs by itself; call `Service::on_demand` in place of `start`"));
+        };
+        if self.engines.iter().any(Engine::is_draining) {
+            return Err(invalid("the service has stopped, so it runs nothing"));
+        }
+        parts.pass(Instant::now() + within.min(MAX_SPAN)).await
     }
 
     /// Stops the worker and the relay, and then [drains](Engine::drain) the engines of all routes and jobs.

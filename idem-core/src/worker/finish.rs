@@ -11,9 +11,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
-use super::Worker;
+use super::{Worker, has_passed};
 use crate::{
     BoxError, Engine, Operation, Policy,
     engine::{Answer, Reported, RunError},
@@ -92,7 +92,8 @@ impl Handler {
         Self { engine, policy, work, runs: Arc::default(), is_fallback: true }
     }
 
-    /// Runs the handler under the key of the record. Returns `false` if another owner has the key.
+    /// Runs the handler under the key of the record. Returns `false` if another owner has the key, or if
+    /// the deadline has passed.
     ///
     /// # Cancel safety
     /// A run that has started goes on, and counts as [`running`](Self::running).
@@ -101,6 +102,7 @@ impl Handler {
         worker: &Worker,
         seen: Record,
         stuck_for: Duration,
+        deadline: Option<Instant>,
     ) -> Result<bool, BoxError> {
         let Some(request) = &seen.request else { return Ok(false) };
         let tries = seen.journal().map(|journal| journal.tries).unwrap_or_default();
@@ -118,6 +120,9 @@ impl Handler {
         // the others.
         let crash_guard =
             if crashed_runs > 0 { Some(Arc::clone(&worker.crash_lock).lock_owned().await) } else { None };
+        if has_passed(deadline) {
+            return Ok(false);
+        }
         // The error may quote the request.
         let work = (self.work)(request.data().clone()).map_err(|_| "the stored request does not decode")?;
         let (running, limit) = (Arc::clone(&self.runs), self.policy.max_execution);

@@ -3,10 +3,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
+    iter,
     panic::AssertUnwindSafe,
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicBool, AtomicU32, Ordering},
     },
     time::Duration,
 };
@@ -15,7 +16,7 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::{sync::Mutex, time::Instant};
 use uuid::Uuid;
 
-use super::{LaneWork, Report, Worker, with_timeout};
+use super::{LaneWork, Report, Worker, has_passed, with_timeout};
 use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 
 /// The pause after the first failure of an operation, which doubles up to [`LONGEST_PAUSE`].
@@ -45,18 +46,28 @@ impl Lane {
     }
 
     /// Reconciles or runs the operations whose backoff is over, until too many in a row have failed.
-    pub(super) async fn work(&self, worker: &Worker, backoff: &mut Backoff, mut stuck: Vec<Stuck>) -> Report {
+    /// With a deadline it begins none after that, and returns only when those that have begun have ended.
+    pub(super) async fn work(
+        &self,
+        worker: &Worker,
+        backoff: &mut Backoff,
+        mut stuck: Vec<Stuck>,
+        deadline: Option<Instant>,
+    ) -> Report {
         let at_once = worker.at_once.saturating_sub(self.work.running()).max(1);
         for stuck in stuck.iter().filter(|stuck| worker.history.is_stop_lifted(stuck)) {
             backoff.0.remove(&name(stuck));
         }
         backoff.keep_due(&mut stuck);
-        let trying: Vec<_> = stuck.into_iter().map(|stuck| self.try_catching_panic(worker, stuck)).collect();
-        let mut trying = stream::iter(trying).buffer_unordered(at_once);
+        let trying: Vec<_> =
+            stuck.into_iter().map(|stuck| self.try_catching_panic(worker, stuck, deadline)).collect();
+        let mut untried = trying.into_iter();
+        let has_given_up = AtomicBool::new(false);
+        let may_begin = || !has_given_up.load(Ordering::Relaxed) && !has_passed(deadline);
+        let next = iter::from_fn(|| if may_begin() { untried.next() } else { None });
+        let mut trying = stream::iter(next).buffer_unordered(at_once);
         let (mut report, mut in_a_row) = (Report::default(), 0);
-        while in_a_row < MAX_FAILURES_IN_A_ROW
-            && let Some((stuck, settled)) = trying.next().await
-        {
+        while let Some((stuck, settled)) = trying.next().await {
             event::worker_result(self.work.name(), &stuck.id, &settled);
             in_a_row += 1;
             match settled {
@@ -73,19 +84,35 @@ impl Lane {
                     backoff.postpone(&stuck);
                 }
             }
+            if in_a_row >= MAX_FAILURES_IN_A_ROW {
+                has_given_up.store(true, Ordering::Relaxed);
+                if deadline.is_none() {
+                    break;
+                }
+            }
         }
         self.postponed.store(u32::try_from(backoff.0.len()).unwrap_or(u32::MAX), Ordering::Relaxed);
         report
     }
 
-    async fn try_catching_panic(&self, worker: &Worker, stuck: Stuck) -> (Stuck, Result<bool, BoxError>) {
-        let trying = AssertUnwindSafe(self.try_once(worker, &stuck)).catch_unwind();
+    async fn try_catching_panic(
+        &self,
+        worker: &Worker,
+        stuck: Stuck,
+        deadline: Option<Instant>,
+    ) -> (Stuck, Result<bool, BoxError>) {
+        let trying = AssertUnwindSafe(self.try_once(worker, &stuck, deadline)).catch_unwind();
         let settled = trying.await.unwrap_or_else(|_| Err("a reconciliation or a handler panicked".into()));
         (stuck, settled)
     }
 
     /// Returns `false` if the record has changed since it was listed, or if another owner has the key.
-    async fn try_once(&self, worker: &Worker, stuck: &Stuck) -> Result<bool, BoxError> {
+    async fn try_once(
+        &self,
+        worker: &Worker,
+        stuck: &Stuck,
+        deadline: Option<Instant>,
+    ) -> Result<bool, BoxError> {
         // The list has only names, so that memory does not grow with the number of operations that wait.
         let Some(seen) = with_timeout(stuck.find(&*worker.store)).await? else { return Ok(false) };
         if let Some(value) = seen.sealed().pop() {
@@ -95,7 +122,14 @@ impl Lane {
             LaneWork::Finish(handler) => {
                 let Some(seen) = worker.reconcile_before_run(seen, stuck).await? else { return Ok(false) };
                 worker.history.note_try(stuck.operation);
-                let finished = with_timeout(handler.finish(worker, seen, stuck.stuck_for)).await;
+                let finishing = handler.finish(worker, seen, stuck.stuck_for, deadline);
+                // A pass with a deadline waits for its runs, but one that hangs must not hold up all later passes.
+                let finished = if deadline.is_some() {
+                    let ended = tokio::time::timeout(crate::Policy::MAX_EXECUTION, finishing).await;
+                    ended.unwrap_or_else(|_| Err("a handler did not end within 15 minutes".into()))
+                } else {
+                    with_timeout(finishing).await
+                };
                 // This try may have stopped the operation, and a person may lift that stop before the next
                 // list.
                 if !matches!(finished, Ok(true))

@@ -26,8 +26,15 @@ impl Worker {
     /// # Cancel safety
     /// Dropping the future loses nothing. Handlers that have started continue in their own tasks.
     pub async fn pass(&self) -> Result<Report, StoreError> {
-        let mut report = Report { swept: self.sweep().await?, ..Report::default() };
-        let mut lanes: FuturesUnordered<_> = self.due().await?.collect();
+        let swept = self.sweep().await?;
+        Ok(Report { swept, ..self.take_up(None).await? })
+    }
+
+    /// Takes up each stuck operation whose turn has come. With a deadline it begins nothing after that, and
+    /// waits for each handler that it has started.
+    pub(crate) async fn take_up(&self, deadline: Option<Instant>) -> Result<Report, StoreError> {
+        let mut report = Report::default();
+        let mut lanes: FuturesUnordered<_> = self.due(deadline).await?.collect();
         while let Some(lane) = lanes.next().await {
             report.settled += lane.settled;
             report.unsettled += lane.unsettled;
@@ -51,7 +58,7 @@ impl Worker {
         let mut lanes = FuturesUnordered::new();
         loop {
             let next = Instant::now() + self.every;
-            let listing = self.due();
+            let listing = self.due(None);
             tokio::pin!(listing);
             let due = loop {
                 tokio::select! {
@@ -81,7 +88,10 @@ impl Worker {
 
     /// Lists the stuck operations, and returns a future for each lane that has work. A lane that is still
     /// busy with its last list gets no other.
-    async fn due(&self) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
+    async fn due(
+        &self,
+        deadline: Option<Instant>,
+    ) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
         let postponed = {
             let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
             self.lanes
@@ -119,7 +129,7 @@ impl Worker {
                 warn!(?waits_for, "handlers that hang hold all permits; the other operations wait");
                 return None;
             }
-            Some(async move { lane.work(self, &mut backoff, stuck).await })
+            Some(async move { lane.work(self, &mut backoff, stuck, deadline).await })
         });
         Ok(lanes)
     }

@@ -33,16 +33,23 @@ impl Worker {
         self
     }
 
-    /// Returns the number of deleted rows. If one kind of deletion fails, the others still run.
     pub(super) async fn sweep(&self) -> Result<u64, StoreError> {
+        self.sweep_batches(usize::MAX).await
+    }
+
+    /// Deletes at most so many batches of each kind, and returns the number of deleted rows. If one kind of
+    /// deletion fails, the others still run.
+    pub(crate) async fn sweep_batches(&self, most: usize) -> Result<u64, StoreError> {
         let store = &self.store;
-        let swept = in_batches(|| store.sweep(AT_ONCE), event::swept).await;
+        let swept = in_batches(most, || store.sweep(AT_ONCE), event::swept).await;
         let answers = match self.keep_answers {
-            Some(span) => in_batches(|| store.drop_answers(span, AT_ONCE), event::responses_dropped).await,
+            Some(span) => {
+                in_batches(most, || store.drop_answers(span, AT_ONCE), event::responses_dropped).await
+            }
             None => Ok(0),
         };
         if let Some(span) = self.keep_decisions {
-            in_batches(|| store.sweep_decisions(span, AT_ONCE), drop).await?;
+            in_batches(most, || store.sweep_decisions(span, AT_ONCE), drop).await?;
         }
         answers.and(swept)
     }
@@ -58,19 +65,24 @@ impl Worker {
     }
 }
 
-/// Repeats a call until its batch is not full, and returns the sum.
-async fn in_batches<Fut>(call: impl Fn() -> Fut + Send, count: fn(u64)) -> Result<u64, StoreError>
+/// Repeats a call until its batch is not full, but at most so often, and returns the sum.
+async fn in_batches<Fut>(
+    most: usize,
+    call: impl Fn() -> Fut + Send,
+    count: fn(u64),
+) -> Result<u64, StoreError>
 where
     Fut: Future<Output = Result<u64, StoreError>> + Send,
 {
     let mut sum = 0;
-    loop {
+    for _ in 0..most {
         let batch = call().await?;
         count(batch);
         sum += batch;
         if batch < u64::from(AT_ONCE) {
-            return Ok(sum);
+            break;
         }
         tokio::task::yield_now().await;
     }
+    Ok(sum)
 }

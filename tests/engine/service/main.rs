@@ -13,6 +13,7 @@ mod club;
 mod log;
 mod mistakes;
 mod names;
+mod on_demand;
 mod routes;
 mod start_and_stop;
 mod trials;

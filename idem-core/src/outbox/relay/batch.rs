@@ -125,7 +125,8 @@ async fn publish_sequence(
     let mut outcomes = Outcomes::default();
     for (message, attempt) in sequence {
         let stopped = !outcomes.failed.is_empty() || !outcomes.untried.is_empty();
-        if stopped || Instant::now() + within > lease_until || attempt.is_too_late(is_stopping()) {
+        let is_late = Instant::now() + within > lease_until || relay.is_late();
+        if stopped || is_late || attempt.is_too_late(is_stopping()) {
             outcomes.untried.push(message.id());
             continue;
         }

@@ -8,7 +8,7 @@ use tracing::{Instrument as _, Span, info_span};
 
 use super::{Relay, backoff};
 use crate::{
-    KeyStatus,
+    KeyStatus, Policy,
     engine::CrashLock,
     error::ErrorKind,
     outbox::{
@@ -123,7 +123,10 @@ async fn run(
     let within = relay.attempt_timeout();
     let crash_lock = Arc::new(CrashLock::new(Arc::clone(&relay.crash_lock), within));
     let running = job.run_queued(queued, permits, Arc::clone(&crash_lock));
-    let result = match timeout(within, AssertUnwindSafe(running).catch_unwind()).await {
+    let running = AssertUnwindSafe(running).catch_unwind();
+    // After a pass with a deadline, the process may be frozen or exit, so only a run that hangs may outlast it.
+    let within = if relay.deadline.is_some() { within.max(Policy::MAX_EXECUTION) } else { within };
+    let result = match timeout(within, running).await {
         Ok(Ok(ended)) => ended,
         // The engine catches a panic of the work, so this panic comes from reading the input.
         Ok(Err(_)) => {

@@ -105,8 +105,9 @@ impl<'r> Scheduler<'r> {
             if mem::take(&mut self.is_woken) {
                 self.queues.search_all();
             }
-            self.start_jobs(false);
-            if self.error.is_none() && self.claim_count < MAX_BATCHES * batch {
+            let is_late = self.relay.is_late();
+            self.start_jobs(is_late);
+            if !is_late && self.error.is_none() && self.claim_count < MAX_BATCHES * batch {
                 self.begin_claim();
             }
             self.begin_record();
