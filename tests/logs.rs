@@ -76,6 +76,7 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         "no response yet",
         "stands for another request",
         "an intent was forgotten",
+        "see `Client::too_old` intents=1",
     ] {
         assert!(log.contains(line), "no {line} in {log}");
     }
@@ -251,6 +252,11 @@ async fn ask_for_everything() -> Result<(), BoxError> {
     let other = Draft::new(http::Request::post("https://shop.example/").body("other-secret")?);
     let taken = client.record("name-secret", other).await.expect_err("another request");
     printed.push(format!("{error} {error:?} {taken} {taken:?}"));
+    let offline =
+        Client::new(SqliteJournal::open(folder.path().join("offline.db")).await?, Server::default());
+    printed.push(format!("{:?}", offline.send(offline.record("name-secret", draft.clone()).await?).await));
+    tokio::time::advance(Duration::from_hours(25)).await;
+    offline.resume(|name, _| panic!("{name} was sent")).await?;
     client.forget(client.record("name-secret", draft).await?, "no such payment").await?;
     assert!(!printed.concat().contains("secret"), "{printed:?}");
     Ok(())

@@ -169,6 +169,10 @@ impl Client {
     /// Adds to each attempt the parts that are not stored, such as the current credentials. It must not change the method, the
     /// address, the body or the key.
     ///
+    /// **The credentials have to be those of the account that has recorded the intent.** For another account
+    /// the key is new, so both would be charged. If accounts share a device, give each a journal, and return an
+    /// error here while that account is not signed in.
+    ///
     /// An error ends the call with `Unsendable`. Its text is in that error and in the log. The intent stays in the journal.
     #[must_use]
     pub fn each_attempt(
@@ -211,11 +215,12 @@ impl Client {
         self.0.send(intent).await
     }
 
-    /// Sends every intent that has no response yet once, 64 at a time, and reports the outcome of each with
-    /// its name.
+    /// Sends each [unfinished](Self::unfinished) intent once, 64 at a time and in no order, and reports the
+    /// outcome of each with its name.
     ///
     /// Call it when a process starts, because a crash may have interrupted some, and then every few minutes. It leaves out intents that are
-    /// recorded meanwhile.
+    /// recorded meanwhile. **It neither sends nor reports those that are [too old](Self::too_old),** and only logs
+    /// their number. It does not wait for the `Retry-After` that an earlier call has got.
     ///
     /// ```no_run
     /// # async fn example(client: idem_client::Client) -> Result<(), idem_client::Error> {
@@ -272,9 +277,16 @@ impl Client {
                     Err(error) => report(unfinished.last(), Err(error)),
                 }
             }
-            let Some((name, sent)) = sending.next().await else { return Ok(()) };
+            let Some((name, sent)) = sending.next().await else { break };
             report(&name, sent);
         }
+        if unfinished.left_out > 0 {
+            tracing::warn!(
+                intents = unfinished.left_out,
+                "intents without a response are too old to be sent again, and may have happened; see `Client::too_old`"
+            );
+        }
+        Ok(())
     }
 
     /// Goes through all intents that have no response and may still be sent. [`resume`](Self::resume) sends

@@ -120,10 +120,12 @@ pub enum Doubt {
     /// The request cannot be sent: the sender refuses its address or a header, or `each_attempt` failed.
     #[error("the request cannot be sent; check its address and headers")]
     Unsendable,
-    /// The last response has this status and does not come from the operation: a login, a proxy or a redirect
-    /// gave it.
+    /// The last response has this status, and nothing shows that it comes from the operation. A login, a proxy
+    /// or a redirect may have given it, or the handler with a refusal that it has not stored. An earlier
+    /// attempt may still succeed, so end such an intent with [`Client::cancel`](crate::Client::cancel).
     #[error(
-        "a login or a proxy answered {0}, not the operation; check the credentials and the address, and try again"
+        "a login or a proxy answered {0}, not the operation, or the server has not stored its refusal; check the \
+         credentials, the address and the request, and try again or call `Client::cancel`"
     )]
     Intercepted(StatusCode),
     /// The server responded with a success, and without the header that marks its responses. The operation
@@ -203,7 +205,8 @@ impl Retry {
     }
 
     /// The pauses between attempts. A pause takes at least `floor`. It takes at most `base` after the first failure, twice as
-    /// much after each further one, and never more than `cap`. If a server asks for a longer pause, it gets one.
+    /// much after each further one, and never more than `cap`. If a server asks for a longer pause, it gets one
+    /// within this call of `send`. The journal does not remember it for the next call, or for `resume`.
     #[must_use]
     pub const fn pauses(self, floor: Duration, base: Duration, cap: Duration) -> Self {
         Self { floor: bounded(floor), base: bounded(base), cap: bounded(cap), ..self }

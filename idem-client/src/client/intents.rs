@@ -5,7 +5,7 @@ use std::{collections::VecDeque, fmt, sync::Arc};
 use idem_core::error::StoreErrorKind;
 
 use super::Core;
-use crate::{Error, Intent, journal::Entry, retry::Doubt};
+use crate::{Error, Intent, retry::Doubt};
 
 /// How many names are read at once.
 const PAGE: usize = 1000;
@@ -18,11 +18,13 @@ pub struct Intents {
     too_old: bool,
     names: VecDeque<String>,
     last: String,
+    /// The number of intents without a response that belong to the other list.
+    pub(super) left_out: usize,
 }
 
 impl Intents {
     pub(super) fn new(core: Arc<Core>, too_old: bool) -> Self {
-        Self { core, too_old, names: VecDeque::new(), last: String::new() }
+        Self { core, too_old, names: VecDeque::new(), last: String::new(), left_out: 0 }
     }
 
     /// The name of the intent that [`next`](Self::next) returned or could not read last.
@@ -45,14 +47,13 @@ impl Intents {
             if found.as_ref().err().is_none_or(|error| error.kind() == StoreErrorKind::Corrupt) {
                 self.last = self.names.pop_front().unwrap_or_default();
             }
-            let is_meant = |entry: &Entry| {
-                entry.progress.answer.is_none() && entry.is_too_old(self.core.journal.now()) == self.too_old
-            };
             let found = found?.map(|entry| self.core.with_rules(entry));
-            if let Some(entry) = found.filter(is_meant) {
+            let Some(entry) = found.filter(|entry| entry.progress.answer.is_none()) else { continue };
+            if entry.is_too_old(self.core.journal.now()) == self.too_old {
                 let doubt = self.too_old.then_some(Doubt::TooOld);
                 return Ok(Some(Intent { doubt, ..Intent::of(entry) }));
             }
+            self.left_out += 1;
         }
     }
 }

@@ -7,6 +7,7 @@
     reason = "a test's helpers fail like the test, and it owns its tasks"
 )]
 
+mod accounts;
 mod adapters;
 mod age;
 mod answers;
