@@ -142,6 +142,7 @@ impl Desk {
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
         let Sorted { mut said, filtered_out, unmatched, overruled } =
             plan.read(key, &columns, reading, &calls, &mut unusable);
+        plan.warnings.extend(plan.shared_results());
         self.refuse_other_results(&calls, &mut said, &columns, reading.any_shape, &mut known, &mut warnings)
             .await;
         let mut comparison = Comparison::of(&said, &columns, key, filtered_out);
@@ -228,6 +229,26 @@ impl Plan {
             statuses: statuses.collect(),
             ..Self::default()
         })
+    }
+
+    /// Returns a warning for each result that several statuses have. A failed charge has an id too, so with the
+    /// result of a paid one it would be booked as paid.
+    fn shared_results(&self) -> Vec<String> {
+        let mut statuses = BTreeMap::<_, Vec<_>>::new();
+        for (status, _, meaning) in &self.statuses {
+            let Meaning::Happened(result) = meaning else { continue };
+            let result = if result.trim().is_empty() { &self.result } else { result.trim() };
+            statuses.entry(result).or_default().push(format!("{status:?}"));
+        }
+        let warning = |(result, statuses): (&str, Vec<String>)| {
+            format!(
+                "the statuses {} have the same result, {result}, so the handler cannot tell them apart; if one \
+                 is a decline, give it a result of its own",
+                causes::listed(statuses)
+            )
+        };
+        statuses.retain(|result, statuses| !result.is_empty() && statuses.len() > 1);
+        statuses.into_iter().map(warning).collect()
     }
 
     /// Counts the decided calls by their meaning.

@@ -19,6 +19,10 @@ use crate::{
 /// Among so many earlier results, most variants occur.
 const SAMPLE: u32 = 100;
 
+const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
+    quotes. For none, as after a decline, decide only those calls in a pass of their own, and say that the result \
+    is JSON of any type (--any-shape)";
+
 /// The results that a search has found, by route and effect.
 pub(crate) type Known = HashMap<(Option<String>, String), Option<Vec<Value>>>;
 
@@ -145,6 +149,8 @@ pub(crate) fn value(
     let is_text = !any_shape && (known.is_empty() || known.iter().any(Value::is_string));
     match json {
         Ok(json) if !is_text || (text == "null" && known.contains(&Value::Null)) => Ok(json),
+        // As text, a decline would reach the handler as `Some("null")`, and be booked as paid.
+        Ok(_) if text == "null" => Err(refused(BARE_NULL.to_owned())),
         _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
     }
 }
@@ -201,12 +207,15 @@ mod tests {
             ("12", vec![], false, "\"12\""),
             ("12", vec![json!("ch_1")], true, "12"),
             ("null", vec![json!("ch_1"), Value::Null], false, "null"),
+            ("null", vec![json!("ch_1")], true, "null"),
+            (r#""null""#, vec![json!("ch_1")], false, r#""null""#),
             ("", vec![Value::Null], false, "null"),
             (r#"{"id":"ch_1"}"#, vec![], false, r#"{"id":"ch_1"}"#),
         ] {
             assert_eq!(read(text, &known, any_shape).as_deref(), Ok(expected), "{text} {known:?}");
         }
         assert!(read(" ", &[], false).is_err());
+        assert!(read(" null", &[], false).is_err_and(|error| error.contains("bare null")));
         assert!(read("{id: 1}", &[], false).is_err_and(|error| error.contains("no JSON")));
     }
 

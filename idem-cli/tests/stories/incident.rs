@@ -2,6 +2,8 @@
 
 #![expect(clippy::indexing_slicing, reason = "a test's helpers fail like the test itself")]
 
+#[path = "incident/declines.rs"]
+mod declines;
 #[path = "incident/effect.rs"]
 mod effect;
 #[path = "incident/files.rs"]

@@ -42,15 +42,11 @@ impl FilePage {
     fn effects(&self) -> BTreeSet<&String> {
         self.plan.effects.iter().take(EFFECTS).chain(&self.reading.effect).collect()
     }
+}
 
-    fn result_of<'a>(&'a self, meaning: &'a Meaning) -> &'a str {
-        match meaning {
-            Meaning::Happened(result) if !result.is_empty() => result,
-            Meaning::Happened(_) | Meaning::NotDone | Meaning::Ignored | Meaning::Unknown => {
-                &self.plan.result
-            }
-        }
-    }
+/// The page fills no result in, since that of a paid charge would also stand beside the declines.
+fn result_of(meaning: &Meaning) -> &str {
+    if let Meaning::Happened(result) = meaning { result } else { "" }
 }
 
 pub(super) async fn download(frame: Extension<Frame>) -> Page {
@@ -112,7 +108,6 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         Err(refused) => {
             let mut plan = Plan::of_choices(&sheet, &reading).or_page(&frame)?;
             plan.warnings.push(refused.to_string());
-            plan.result = get("result 0").unwrap_or_default();
             let (status, title) = status_and_title(&refused);
             (plan, status, Some(title))
         }

@@ -1,0 +1,38 @@
+//! A decline must not be booked as paid.
+
+use super::*;
+
+on_both! {
+    a_bare_null_is_never_booked_as_text
+    two_statuses_with_one_result_get_a_warning
+}
+
+async fn a_bare_null_is_never_booked_as_text(incident: Incident) {
+    incident.pay(1001, json!("ch_0")).await.expect("paid");
+    incident.lose(1..=2).await;
+    let file = |order| format!("key,status,id\n{},Failed,ch_{order}\n", incident.key(order));
+    let said = incident.reconcile(file(1), &["--happened=Failed=null", "--yes"]).await;
+    assert!(
+        said.code == 3 && said.text.contains("bare null") && said.text.contains("--any-shape"),
+        "{said:?}"
+    );
+    let shown = incident.idem(&["show", "order-1"]).await.text;
+    let seen = shown.split(' ').next().expect("a version");
+    let said = incident.idem(&["settle", seen, "--happened=charge=null", "--why=declined", "--yes"]).await;
+    assert!(said.code == 3 && said.error.contains("bare null"), "{said:?}");
+
+    incident.reconcile(file(1), &["--happened=Failed=null", "--any-shape", "--yes"]).await;
+    incident.reconcile(file(2), &[r#"--happened=Failed="null""#, "--yes"]).await;
+    assert_eq!([incident.retry(1).await, incident.retry(2).await], [Some(json!(null)), Some(json!("null"))]);
+}
+
+async fn two_statuses_with_one_result_get_a_warning(incident: Incident) {
+    incident.pay(1001, json!("ch_0")).await.expect("paid");
+    incident.lose(1..=2).await;
+    let file = format!("key,status,id\n{},Paid,ch_1\n{},Failed,ch_2\n", incident.key(1), incident.key(2));
+    for (failed, is_warned) in [("Failed", true), ("Failed=<id>", true), ("Failed=declined", false)] {
+        let said = incident.reconcile(&file, &["--happened=Paid", "--happened", failed, "--dry-run"]).await;
+        let warning = r#"Warning: the statuses "paid", "failed" have the same result, <id>"#;
+        assert!(said.code == 0 && said.text.contains(warning) == is_warned, "{failed}: {said:?}");
+    }
+}
