@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_console::{
-    __command::{Found, JobCounts, JobLine, Query},
+    __command::{Found, Incidents, JobCounts, JobLine, Query},
     Backlog, Case, Condition, Desk, Listed, Waiting, utc,
 };
 use idem_core::{Scope, admin::Notes};
@@ -153,7 +153,23 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
         rows.insert(2, urgent(&stopped, "stopped"));
     }
     let advice = if has_late_message { LATE_MESSAGE } else { "" };
-    Ok((table([&place, ""], rows) + advice, code))
+    // A check runs every minute, and its exit code needs no cause.
+    let incidents = if check { String::new() } else { table_of_incidents(&Incidents::of(desk).await?) };
+    Ok((table([&place, ""], rows) + advice + &incidents, code))
+}
+
+fn table_of_incidents(incidents: &Incidents) -> String {
+    let mut rows = Vec::new();
+    for (state, all) in &incidents.states {
+        rows.extend(all.iter().map(|it| {
+            let what = format!("{} {}", it.count, state.words(it.count));
+            [what, none(it.subject.clone()), it.since(incidents.now), it.cause()]
+        }));
+    }
+    if rows.is_empty() {
+        return String::new();
+    }
+    format!("\n{}", table(["INCIDENT", "ROUTE OR JOB", "SINCE (UTC)", "CAUSE"], rows))
 }
 
 fn in_outbox(count: u64, one: &str, many: &str) -> String {

@@ -1,4 +1,4 @@
-//! Reads the error that a relay has stored with a message. No other module knows the core's sentences.
+//! Reads the error that is stored with a message or an operation. No other module knows the core's sentences.
 
 use crate::words::counted;
 
@@ -8,6 +8,9 @@ pub(crate) const RETRY: &str = "the job is not done; run it again with the same 
 const SEALED: &str = "the message is sealed with the key ";
 /// How the text begins that a relay with encryption stores in place of a cause.
 const LEFT_OUT: &str = "the job is not done, and its cause is left out because of encryption";
+
+/// What `ErrorKind::EffectUnknown` says before the error of the call.
+const MAY_BE_DONE: &str = "the effect may have been done: ";
 
 /// Why the last try of a message has failed.
 pub(crate) struct Cause<'a> {
@@ -31,6 +34,10 @@ impl<'a> Cause<'a> {
     /// Returns the text that a group of causes has in common.
     pub(crate) fn grouped(&self) -> String {
         without_digits(self.text)
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.text.starts_with(LEFT_OUT)
     }
 
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
@@ -61,7 +68,7 @@ impl<'a> ErrorFilter<'a> {
     pub(crate) fn keeps(&mut self, topic: &str, stored: &str) -> bool {
         let cause = Cause::read(topic, stored);
         let is_kept = self.text.is_none_or(|text| cause.matches(text));
-        self.uncompared += usize::from(!is_kept && cause.text.starts_with(LEFT_OUT));
+        self.uncompared += usize::from(!is_kept && cause.is_encrypted());
         is_kept
     }
 
@@ -74,6 +81,11 @@ impl<'a> ErrorFilter<'a> {
             )
         })
     }
+}
+
+/// Returns the last failure of an operation without the words that every unknown outcome has.
+pub(crate) fn without_advice(failure: &str) -> String {
+    failure.replacen(MAY_BE_DONE, "", 1)
 }
 
 /// Returns the name of the job, with `_` for each space, if this is the topic of one.

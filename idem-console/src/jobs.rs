@@ -25,7 +25,7 @@ pub use actions::{JobAction, JobPlan};
 pub use due::DueBefore;
 pub(crate) use find::Uncovered;
 pub use line::JobLine;
-use scan::{PAGE, Scan, cursor_text, filter_of};
+use scan::{Scan, cursor_text, filter_of};
 pub use state::JobState;
 
 use crate::{
@@ -124,11 +124,8 @@ impl JobCounts {
     /// `None` if the store cannot tell, which must not hide the rest of an overview.
     pub async fn scheduled(desk: &Desk) -> Option<(usize, bool)> {
         let (_, now) = desk.store.place().await.ok()?;
-        let mut filter = filter_of(None, false);
-        filter.after.0 = now;
-        let scan = Scan { filter, most: PAGE, reads: 1, until: None };
-        let (jobs, next) = scan.run(desk, |it| JobState::of(it, now) == JobState::Scheduled).await.ok()?;
-        Some((jobs.len(), next.is_some()))
+        let (jobs, has_more) = desk.jobs_not_due(now).await?;
+        Some((jobs.iter().filter(|it| JobState::of(it, now) == JobState::Scheduled).count(), has_more))
     }
 
     /// Returns a sentence with the names that exist, if this one is not among them.

@@ -1,5 +1,6 @@
 //! The names of effects, which may come from requests, in a form that survives terminals and browsers.
 
+use idem_core::Scope;
 use serde_json::Value;
 
 /// Returns the name itself, or a JSON string if a person, a form or an argument parser could misread it.
@@ -10,6 +11,11 @@ pub(crate) fn label(name: &str) -> String {
     }
     let escape = |it: char| if is_hidden(it) { format!("\\u{:04x}", u32::from(it)) } else { it.into() };
     Value::from(name).to_string().chars().map(escape).collect()
+}
+
+/// Returns a route for people. That of a job is its scope, which has a prefix.
+pub(crate) fn route_words(route: &str) -> String {
+    route.strip_prefix(Scope::JOB_PREFIX).map_or_else(|| route.to_owned(), |job| format!("job {job}"))
 }
 
 /// Control characters, unusual spaces, and characters without width or with a direction.

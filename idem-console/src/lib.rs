@@ -31,6 +31,7 @@ mod found;
 #[cfg(test)]
 mod fuzz;
 mod ids;
+mod incidents;
 mod job_names;
 mod jobs;
 mod label;
@@ -70,6 +71,7 @@ pub mod __command {
         audit::{Audit, AuditFiles, AuditFinding},
         batch::Proposal,
         found::Found,
+        incidents::Incidents,
         jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
         label::escape_directions,
         letters::LetterGroup,

@@ -57,6 +57,17 @@ impl Scan {
 }
 
 impl Desk {
+    /// Returns the first jobs that are not due, with one small read, and whether there may be more. The failing
+    /// ones wait for their backoff, so they come before most scheduled ones. Returns `None` if the store cannot
+    /// tell, which must not hide the rest of an overview.
+    pub(crate) async fn jobs_not_due(&self, now: SystemTime) -> Option<(Vec<StoredMessage>, bool)> {
+        let mut filter = filter_of(None, false);
+        filter.after.0 = now;
+        let scan = Scan { filter, most: PAGE, reads: 1, until: None };
+        let (jobs, next) = scan.run(self, |_| true).await.ok()?;
+        Some((jobs, next.is_some()))
+    }
+
     /// Returns the first `most` jobs of each part of the queue: the dead letters, the messages that are due,
     /// and those that are not due yet. Also returns whether there may be more.
     pub(super) async fn first_jobs(

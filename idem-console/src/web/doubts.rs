@@ -11,13 +11,14 @@ use idem_core::admin::Notes;
 
 use super::{
     Frame,
-    page::{Fields, OrPage as _, Page, field, page},
+    page::{Fields, OrPage as _, Page, field, incident_is_over, page},
 };
 use crate::{
     Case, Choice, Desk, Refused,
     batch::{Findings, Proposal},
     case::both_forms,
     ids::is_id,
+    incidents::{Incident, Trouble},
     label::label,
     list::Line,
     shape::{CAVEATS, Known},
@@ -33,6 +34,8 @@ struct DoubtsPage<'a> {
     /// Each with its choice.
     lines: Vec<(Line, Choice)>,
     all: usize,
+    /// The incident to which the list is limited.
+    incident: Option<Incident>,
     /// The route whose operations are selected, or `*`.
     selected: Option<&'a str>,
 }
@@ -48,9 +51,19 @@ impl DoubtsPage<'_> {
 }
 
 pub(super) async fn list(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
-    let (cases, all) = frame.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
+    let (incident, cases, all) = if let Some(id) = field(&fields, "incident") {
+        let found = frame.desk.incident(id).await.or_page(&frame)?;
+        let Some((incident, cases)) = found.filter(|(it, _)| it.state == Trouble::InDoubt) else {
+            return Ok(incident_is_over(frame));
+        };
+        let all = incident.count;
+        (Some(incident), cases, all)
+    } else {
+        let (cases, all) = frame.desk.waiting(|it| it.in_doubt, SHOWN).await.or_page(&frame)?;
+        (None, cases, all)
+    };
     let lines = cases.iter().map(|case| (Line::of(case), case.choice())).collect();
-    Ok(page(&DoubtsPage { frame, lines, all, selected: field(&fields, "select") }))
+    Ok(page(&DoubtsPage { frame, lines, all, incident, selected: field(&fields, "select") }))
 }
 
 /// Returns the operations of a form that are still as they were seen, and a sentence for each of the others.

@@ -15,10 +15,11 @@ use uuid::Uuid;
 
 use super::{
     Frame,
-    page::{Fields, OrPage as _, Page, field, page, query, when},
+    page::{Fields, OrPage as _, Page, field, incident_is_over, page, query, when},
 };
 use crate::{
     Desk, Refused,
+    incidents::Incident,
     list::{Line, Query},
     utc,
 };
@@ -35,13 +36,19 @@ struct OperationsPage<'a> {
     fields: &'a Fields,
     /// The name of the operation that stands for the account.
     account: Option<String>,
+    /// The incident to which the list is limited, in place of the filters.
+    incident: Option<Incident>,
     lines: Vec<Line>,
     /// The query of the next page, and the time to which this one has read.
     next: Option<(String, String)>,
     error: Option<String>,
 }
 
-impl OperationsPage<'_> {
+impl<'a> OperationsPage<'a> {
+    const fn empty(frame: Frame, fields: &'a Fields) -> Self {
+        Self { frame, fields, account: None, incident: None, lines: Vec::new(), next: None, error: None }
+    }
+
     fn get(&self, name: &str) -> &str {
         field(self.fields, name).unwrap_or_default()
     }
@@ -68,11 +75,22 @@ fn with(fields: &Fields, name: &str, value: &str) -> String {
 /// A filter that cannot be read is shown beside the form, so that what was typed stays.
 fn refused(frame: Frame, fields: &Fields, refused: Refused) -> Page {
     let Refused::Decision(why) = refused else { return Err(refused).or_page(&frame) };
-    let it = OperationsPage { frame, fields, account: None, lines: Vec::new(), next: None, error: Some(why) };
+    let it = OperationsPage { error: Some(why), ..OperationsPage::empty(frame, fields) };
     Ok((StatusCode::BAD_REQUEST, page(&it)).into_response())
 }
 
 pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Query<Fields>) -> Page {
+    if let Some(id) = field(&fields, "incident") {
+        let Some((incident, cases)) = frame.desk.incident(id).await.or_page(&frame)? else {
+            return Ok(incident_is_over(frame));
+        };
+        let lines = cases.iter().map(Line::of).collect();
+        return Ok(page(&OperationsPage {
+            incident: Some(incident),
+            lines,
+            ..OperationsPage::empty(frame, &fields)
+        }));
+    }
     let account = match field(&fields, "account").map(Uuid::try_parse) {
         Some(Ok(operation)) => {
             Some(frame.desk.find_one(&operation.to_string()).await.or_page(&frame)?.record.id)
@@ -89,14 +107,8 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Qu
         Err(error) => return refused(frame, &fields, error),
     };
     let next = next.map(|(cursor, time)| (with(&fields, "cursor", &cursor), when(&utc(&time))));
-    Ok(page(&OperationsPage {
-        frame,
-        fields: &fields,
-        account: account.map(|id| id.name()),
-        lines,
-        next,
-        error: None,
-    }))
+    let account = account.map(|id| id.name());
+    Ok(page(&OperationsPage { account, lines, next, ..OperationsPage::empty(frame, &fields) }))
 }
 
 pub(super) async fn filter(Extension(frame): Extension<Frame>, Form(fields): Form<Fields>) -> Page {

@@ -1,37 +1,29 @@
-//! The first page: what needs a person, the counts, the chart and the outbox.
+//! The first page: the incidents, the chart, and what else waits.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use askama::Template;
 use axum::{Extension, extract::Query};
-use idem_core::admin::Counts;
 
 use super::{
     Frame,
     page::{Fields, OrPage as _, Page, field, number, page, query, when},
 };
 use crate::{
-    Backlog, Listed, Refused, activity::Quarter, desk::STUCK, jobs::JobCounts, store::optional, utc,
+    Refused,
+    activity::Quarter,
+    incidents::{Incident, Incidents, Trouble},
+    store::optional,
+    utc,
 };
-
-/// Among how many of the newest records the ended ones are counted. More would read too much for each refresh.
-const NEWEST: u32 = 10_000;
 
 #[derive(Template)]
 #[template(path = "overview.html")]
 struct OverviewPage {
     frame: Frame,
-    backlog: Backlog,
-    /// The two parts of the backlog's blocked operations.
-    stopped: Vec<Listed>,
-    blocked: Vec<Listed>,
-    counts: Option<Counts>,
+    incidents: Incidents,
+    running: Option<u64>,
     chart: Option<Chart>,
-    /// The number of scheduled jobs, and whether there may be more.
-    scheduled: Option<(usize, bool)>,
-    /// Whether more operations may wait than the backlog has.
-    is_partial: bool,
-    now: String,
     is_live: bool,
 }
 
@@ -56,29 +48,47 @@ struct Bar {
 pub(super) async fn overview(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let figures = async {
         let (_, now) = frame.desk.store.place().await?;
-        let counts = optional(frame.desk.store.count_states(NEWEST).await)?;
-        Ok::<_, Refused>((now, counts, optional(frame.desk.activity(now).await)?))
+        // A store counts all running operations, however few of the ended ones it looks at.
+        let counts = optional(frame.desk.store.count_states(1).await)?;
+        Ok::<_, Refused>((counts.map(|it| it.running), optional(frame.desk.activity(now).await)?))
     };
-    let (backlog, (now, counts, quarters)) =
-        tokio::try_join!(frame.desk.backlog(), figures).or_page(&frame)?;
-    let chart = quarters.map(|quarters| Chart::of(&quarters, &backlog, now));
-    let scheduled = JobCounts::scheduled(&frame.desk).await;
-    let is_partial =
-        backlog.in_doubt.len() + backlog.blocked.len() + backlog.abandoned.len() >= STUCK as usize;
+    let (incidents, (running, quarters)) =
+        tokio::try_join!(Incidents::of(&frame.desk), figures).or_page(&frame)?;
+    let chart = quarters.map(|quarters| Chart::of(&quarters, &incidents.last_runs));
     let is_live = field(&fields, "paused").is_none();
-    let (stopped, blocked) = backlog.blocked.iter().cloned().partition(|it| it.stopped);
-    Ok(page(&OverviewPage {
-        frame,
-        backlog,
-        stopped,
-        blocked,
-        counts,
-        chart,
-        scheduled,
-        is_partial,
-        now: when(&utc(&now)),
-        is_live,
-    }))
+    Ok(page(&OverviewPage { frame, incidents, running, chart, is_live }))
+}
+
+/// Returns the heading of a state, such as `12 in doubt`.
+fn heading(state: Trouble, incidents: &[Incident]) -> String {
+    let count = incidents.iter().map(|it| it.count).sum();
+    let shown = if state == Trouble::Dead { super::page::depth(&count) } else { number(&count) };
+    format!("{shown} {}", state.words(count))
+}
+
+/// Returns the address of all work in a state, below the console.
+const fn list_of(state: Trouble) -> &'static str {
+    match state {
+        Trouble::InDoubt => "doubts",
+        Trouble::Stopped | Trouble::Blocked => "operations?state=blocked",
+        Trouble::Dead => "letters",
+        Trouble::Failing => "jobs?state=failing",
+    }
+}
+
+/// Returns the address of the work of one incident. The pages of messages show the causes themselves.
+fn link_of(incident: &Incident) -> String {
+    match incident.state {
+        Trouble::InDoubt if !incident.is_rest() => format!("doubts?incident={}", incident.id),
+        Trouble::Stopped | Trouble::Blocked if !incident.is_rest() => {
+            format!("operations?incident={}", incident.id)
+        }
+        state @ (Trouble::InDoubt
+        | Trouble::Stopped
+        | Trouble::Blocked
+        | Trouble::Dead
+        | Trouble::Failing) => list_of(state).to_owned(),
+    }
 }
 
 fn time_of_day(time: SystemTime) -> String {
@@ -86,11 +96,9 @@ fn time_of_day(time: SystemTime) -> String {
 }
 
 impl Chart {
-    fn of(quarters: &[Quarter], backlog: &Backlog, now: SystemTime) -> Self {
+    fn of(quarters: &[Quarter], trouble: &[SystemTime]) -> Self {
         let counts = || quarters.iter().filter_map(|quarter| quarter.begun);
         let peak = counts().max().unwrap_or(0);
-        let urgent = backlog.in_doubt.iter().chain(&backlog.blocked);
-        let trouble: Vec<_> = urgent.map(|it| now - Duration::from_secs(it.waiting.for_seconds)).collect();
         let bar = |Quarter { span, begun }: &Quarter| {
             let count =
                 begun.map_or("not counted yet".to_owned(), |count| format!("{} began", number(&count)));

@@ -47,6 +47,12 @@ impl IntoResponse for Failure {
     }
 }
 
+/// The page behind the link of a card that is gone.
+pub(super) fn incident_is_over(frame: Frame) -> Response {
+    let text = "No operation has this state and cause any more, among those that were read.".to_owned();
+    page(&Notice { frame, title: "This incident has no operations left", text })
+}
+
 pub(super) fn status_and_title(refused: &Refused) -> (StatusCode, &'static str) {
     match refused {
         Refused::Decision(_) => (StatusCode::CONFLICT, "Nothing was written"),

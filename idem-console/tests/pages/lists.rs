@@ -34,9 +34,7 @@ async fn the_pages_of_the_list_have_every_operation_that_the_chart_counts() {
     assert!(all.len() == listed && listed > 400, "{listed}");
 
     let overview = see(&app, "viewer", "").await;
-    let states =
-        overview.text.split("<b>").skip(1).filter_map(|rest| rest.split('<').next()?.parse::<usize>().ok());
-    assert_eq!(states.sum::<usize>(), listed, "{}", overview.text);
+    assert!(overview.text.contains(&format!("{listed} operations began")), "{listed}: {overview:?}");
     let bars = links(&overview, "/operations?since");
     let titles: Vec<_> = overview.text.split("</title><rect").collect();
     assert_eq!(bars.len(), 48);

@@ -2,6 +2,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "a delayed job needs a time of day")]
 
+#[path = "queued/cards.rs"]
+mod cards;
 #[path = "queued/model.rs"]
 mod model;
 #[path = "queued/searches.rs"]
