@@ -15,7 +15,12 @@ use serde::Serialize;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{Case, Condition, Desk, Refused, Summary};
+use crate::{
+    Case, Condition, Desk, Refused, Summary, cause::without_advice, label::route_words, words::clipped,
+};
+
+/// The most characters of a cause in a list.
+pub(crate) const LONGEST_CAUSE: usize = 240;
 
 /// The filters of a list. An empty text filters nothing.
 #[derive(Clone, Debug, Default)]
@@ -42,6 +47,9 @@ pub struct Line {
     pub words: &'static str,
     #[serde(skip)]
     pub(crate) stopped: bool,
+    /// Why it waits, if it does.
+    #[serde(skip)]
+    pub(crate) cause: Option<String>,
 }
 
 impl Query {
@@ -131,6 +139,17 @@ pub(crate) fn reference(case: &Case) -> Option<String> {
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
+/// The last failure of an operation that waits, or else the reason of its stop.
+fn cause(case: &Case) -> Option<String> {
+    if !case.record.is_stuck(case.now) {
+        return None;
+    }
+    if case.is_sealed("journal") {
+        return Some("encrypted".to_owned());
+    }
+    Notes::of(&case.record).failure().map(ToOwned::to_owned)
+}
+
 impl Line {
     pub(crate) fn of(case: &Case) -> Self {
         let (summary, reference) = (case.summary(), reference(case));
@@ -145,7 +164,24 @@ impl Line {
                 case.words()
             },
             stopped: case.is_stopped(),
+            cause: cause(case).map(|cause| clipped(&without_advice(&cause), LONGEST_CAUSE)),
         }
+    }
+
+    /// The route for people.
+    pub(crate) fn route(&self) -> Option<String> {
+        self.summary.route.as_deref().map(route_words)
+    }
+
+    /// What a person knows it by: its reference, or else its route.
+    pub(crate) fn title(&self) -> String {
+        self.title_with(self.reference.as_deref())
+    }
+
+    /// The same for one of its calls.
+    pub(crate) fn title_with(&self, reference: Option<&str>) -> String {
+        let reference = reference.filter(|it| !it.trim().is_empty()).map(ToOwned::to_owned);
+        reference.or_else(|| self.route()).unwrap_or_else(|| "a request without a route".to_owned())
     }
 }
 

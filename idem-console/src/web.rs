@@ -137,8 +137,8 @@ struct Frame {
     person: Person,
     /// Allows the style and the script of this page.
     nonce: String,
-    /// The entry of the navigation that is marked, if one has this name.
-    here: String,
+    /// The path of the entry of the navigation that is marked.
+    here: &'static str,
 }
 
 impl Frame {
@@ -171,14 +171,19 @@ async fn guard(
         Ok(Err(error)) => return (StatusCode::SERVICE_UNAVAILABLE, error.to_string()).into_response(),
         Err(_) => return (StatusCode::SERVICE_UNAVAILABLE, "The database does not answer.").into_response(),
     };
-    let section = inner.split('/').nth(1).unwrap_or("overview");
+    let here = match inner.split('/').nth(1) {
+        Some("operations" | "operation" | "find") => "operations",
+        Some("jobs" | "job") => "jobs",
+        Some("decisions") => "decisions",
+        Some(_) | None => "",
+    };
     let frame = Frame {
         desk: console.desk,
         base: console.mounted_at.unwrap_or_else(|| base.strip_suffix(inner).unwrap_or(base).to_owned()),
         place,
         person,
         nonce: Uuid::new_v4().simple().to_string(),
-        here: if matches!(section, "letter" | "job") { format!("{section}s") } else { section.to_owned() },
+        here,
     };
     let policy = format!(
         "default-src 'none'; style-src 'nonce-{0}'; script-src 'nonce-{0}'; connect-src 'self'; img-src data:; \

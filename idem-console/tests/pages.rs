@@ -85,7 +85,7 @@ async fn only_people_whom_the_application_names_see_a_page() {
     for path in ["", "/operations", "/doubts", "/letters", "/decisions", &charge(&desk).await.0] {
         let page = see(&app, "viewer", path).await;
         assert!(page.status == StatusCode::OK && page.text.contains("may only look"), "{page:?}");
-        assert!(page.text.contains(r#"href="/admin/idem/letters""#), "links lead to where it is mounted");
+        assert!(page.text.contains(r#"href="/admin/idem/jobs""#), "links lead to where it is mounted");
         assert!(!page.text.contains("Check this decision"), "{page:?}");
         assert!(!page.text.contains("order-10") && !page.text.contains("acct_7"), "secrets are hidden");
     }

@@ -16,14 +16,14 @@ use crate::{
     Case,
     case::failure,
     cause::{Cause, without_advice},
+    list::LONGEST_CAUSE,
     utc,
     words::{clipped, counted},
 };
 
 /// How many references an incident keeps.
 const REFERENCES: usize = 3;
-/// The most characters of a cause, and of a reference.
-const LONGEST_CAUSE: usize = 240;
+/// The most characters of a reference.
 const LONGEST_REFERENCE: usize = 60;
 
 /// What is wrong with a piece of work, the most urgent first.

@@ -38,6 +38,12 @@ struct FilePage {
 }
 
 impl FilePage {
+    /// Whether the folded controls are open: one of them is set, or a column has yet to be chosen.
+    fn shows_choices(&self) -> bool {
+        let is_set = self.reading.effect.is_some() || self.reading.any_shape;
+        is_set || self.plan.status.is_none() || self.plan.statuses.is_empty()
+    }
+
     /// The labels of the effects to choose from. The chosen one stays, even if it is no longer in doubt.
     fn effects(&self) -> BTreeSet<&String> {
         self.plan.effects.iter().take(EFFECTS).chain(&self.reading.effect).collect()

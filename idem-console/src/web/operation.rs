@@ -14,14 +14,23 @@ use super::{
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
 use crate::{
-    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling, found::Found, jobs::JobLine,
-    label::label, refused::refused, timeline::Event,
+    Case, Choice, Condition, Desk, Details, Refused, Report, Ruling,
+    found::Found,
+    job_names::job_of_record,
+    jobs::JobLine,
+    label::{label, route_words},
+    list::Line,
+    refused::refused,
+    timeline::Event,
 };
 
 #[derive(Template)]
 #[template(path = "operation.html")]
 struct OperationPage<'a> {
     frame: Frame,
+    line: Line,
+    /// The name of its job, if it is one.
+    job: Option<&'a str>,
     it: &'a Details,
     report: &'a Report,
     state: &'static str,
@@ -61,7 +70,9 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         Some((&*effect.name, rest.strip_prefix("`: ")?))
     });
     Ok(page(&OperationPage {
-        frame: Frame { here: "operations".to_owned(), ..frame },
+        frame,
+        line: Line::of(case),
+        job: job_of_record(&case.record.id),
         events: &events,
         failed,
         has_all_twins,
@@ -107,8 +118,8 @@ pub(super) async fn decide(
                 ("any shape".to_owned(), "yes".to_owned()),
             ]);
         }
-        let question = format!("Decide about {}?", case.name());
-        let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route)));
+        let question = format!("Decide about {}?", Line::of(&case).title());
+        let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route_words(&route))));
         facts.push(("Reason", decided.reason().to_owned()));
         let warnings = Ruling::twin_warnings(&frame.desk, &[(&case, &ruling)]).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));

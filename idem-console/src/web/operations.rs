@@ -59,7 +59,8 @@ impl<'a> OperationsPage<'a> {
     }
 
     fn routes(&self) -> BTreeSet<&str> {
-        self.lines.iter().filter_map(|line| line.summary.route.as_deref()).collect()
+        let routes = self.lines.iter().filter_map(|line| line.summary.route.as_deref());
+        routes.filter(|route| !route.starts_with(Scope::JOB_PREFIX)).collect()
     }
 
     fn is_filtered(&self) -> bool {

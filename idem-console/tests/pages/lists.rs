@@ -31,16 +31,31 @@ async fn the_pages_of_the_list_have_every_operation_that_the_chart_counts() {
     let listed = all.len();
     all.sort();
     all.dedup();
-    assert!(all.len() == listed && listed > 400, "{listed}");
+    let counts = Demo::start().await.expect("a demo").count_states(10_000).await.expect("counts");
+    assert!(all.len() == listed && listed as u64 == counts.newest && listed > 400, "{listed}");
 
     let overview = see(&app, "viewer", "").await;
-    assert!(overview.text.contains(&format!("{listed} operations began")), "{listed}: {overview:?}");
     let bars = links(&overview, "/operations?since");
     let titles: Vec<_> = overview.text.split("</title><rect").collect();
     assert_eq!(bars.len(), 48);
     for (bar, title) in bars.iter().zip(titles).skip(46) {
         let count = links(&see(&app, "viewer", bar).await, "/operation/").len();
         assert!(title.ends_with(&format!(": {count} began")), "{count}: {title}");
+    }
+}
+
+#[tokio::test]
+async fn a_row_leads_with_its_reference_and_an_open_one_has_its_cause() {
+    let (app, _) = console().await;
+    for (path, texts) in [
+        ("/doubts", ["><bdi>invoice 501, 25 EUR</bdi></a>", "the call timed out"]),
+        ("/operations?state=blocked", ["><bdi>POST /charges</bdi></a>", "answered 422"]),
+        ("/operation/order-1041", ["<bdi>invoice 501, 25 EUR</bdi> <span", "<title>Operation"]),
+    ] {
+        let page = see(&app, "viewer", path).await;
+        assert!(texts.iter().all(|text| page.text.contains(text)), "{path}: {page:?}");
+        let navigation = page.text.split("<nav").nth(1).and_then(|it| it.split("</nav>").next());
+        assert_eq!(navigation.map(|it| it.matches("<a ").count()), Some(4));
     }
 }
 
