@@ -16,8 +16,11 @@ use crate::{
     look::{counted, json_lines, none},
     progress::Progress,
     shell::quote,
-    table::table,
+    table::{line, table},
 };
+
+/// How many calls without a row the preview names.
+const LISTED: usize = 20;
 
 pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output {
     let Reconcile { key_column: key, status_column: status, filter, effect, any_shape, decided, .. } =
@@ -90,11 +93,27 @@ fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
             [it.case.name(), none(it.case.record.route()), it.source.clone(), it.finding().to_owned()]
         });
         let cells = [&[][..]].into_iter().chain(plan.proposals.iter().map(|it| &it.cells[..]));
-        for (line, cells) in table(["NAME", "ROUTE", "FROM", "DECISION"], rows).lines().zip(cells) {
-            writeln!(text, "{line}")?;
+        for (decision, cells) in table(["NAME", "ROUTE", "FROM", "DECISION"], rows).lines().zip(cells) {
+            writeln!(text, "{decision}")?;
             text.extend(cells.iter().map(|row| format!("    {row}\n")));
         }
         writeln!(text, "{}\n", plan.totals())?;
+    }
+    if plan.unusable.count + plan.without_row.count > 0 {
+        let unusable = counted(plan.unusable.count as u64, "call", "calls");
+        writeln!(
+            text,
+            "Left in doubt: {unusable} with an unusable row, and {} without a row.",
+            plan.without_row.count
+        )?;
+        for call in plan.without_row.calls.iter().take(LISTED) {
+            writeln!(
+                text,
+                "    no row: {}  {}",
+                call.line.summary.name,
+                line(&none(call.reference.clone()))
+            )?;
+        }
     }
     for sentence in plan.problems.iter().chain(&plan.unmatched) {
         writeln!(text, "{}.", sentence.replace(char::is_control, " "))?;

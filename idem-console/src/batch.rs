@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use idem_core::{
-    admin::{Decided, Notes},
-    error::Invalid,
-};
+use idem_core::{admin::Decided, error::Invalid, store::OperationId};
 
-use crate::{Case, Desk, Refused, Ruling, decide::resumes, shape::Known};
+use crate::{Case, Desk, Refused, Ruling, decide::resumes, list::Line, shape::Known};
 
 /// The cells of a row that decide, each for a column of the preview.
 pub(crate) struct Excerpt {
@@ -28,6 +25,8 @@ pub(crate) struct Findings {
     /// The cells of those rows, as lines for the command and as columns for a page.
     pub(crate) cells: Vec<String>,
     pub(crate) excerpts: Vec<Excerpt>,
+    /// The label of the effect and the status of each of those rows.
+    pub(crate) statuses: Vec<(String, String)>,
 }
 
 /// A decision that has passed its checks.
@@ -39,24 +38,46 @@ pub struct Proposal {
     pub source: String,
     pub cells: Vec<String>,
     pub(crate) excerpts: Vec<Excerpt>,
+    pub(crate) statuses: Vec<(String, String)>,
+}
+
+/// The operations that get no decision, each with its name and source, by the reason.
+#[derive(Default)]
+pub(crate) struct Refusals(BTreeMap<String, Vec<(OperationId, String)>>);
+
+impl Refusals {
+    /// Returns a sentence for each reason.
+    pub(crate) fn sentences(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(why, operations)| {
+            let names: Vec<_> = operations.iter().map(|(_, name)| name.as_str()).collect();
+            format!("{}: {why}", names.join(", "))
+        })
+    }
+
+    pub(crate) fn reasons(&self) -> impl Iterator<Item = (OperationId, String)> {
+        self.0.iter().flat_map(|(why, operations)| operations.iter().map(|(id, _)| (*id, why.clone())))
+    }
 }
 
 impl Desk {
-    /// Returns the decisions that can be made, and a sentence for each reason to refuse the others.
+    /// Returns the decisions that can be made, and why the others are refused.
     pub(crate) async fn propose(
         &self,
         all: Vec<Findings>,
         any_shape: bool,
         known: &mut Known,
-    ) -> (Vec<Proposal>, Vec<String>) {
-        let (mut proposals, mut problems) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-        for Findings { case, effects, source, cells, excerpts } in all {
+    ) -> (Vec<Proposal>, Refusals) {
+        let (mut proposals, mut refusals) = (Vec::new(), Refusals::default());
+        for Findings { case, effects, source, cells, excerpts, statuses } in all {
             match self.settle_among(&case, &effects, any_shape, false, known).await {
-                Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells, excerpts }),
-                Err(refused) => problems.entry(refused.to_string()).or_default().push(named(&case, &source)),
+                Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells, excerpts, statuses }),
+                Err(refused) => {
+                    let operations = refusals.0.entry(refused.to_string()).or_default();
+                    operations.push((case.record.operation, named(&case, &source)));
+                }
             }
         }
-        (proposals, problems.iter().map(|(why, names)| format!("{}: {why}", names.join(", "))).collect())
+        (proposals, refusals)
     }
 
     /// As [`Ruling::twin_warnings`].
@@ -106,10 +127,8 @@ impl Proposal {
         words.strip_suffix(&resumes(&self.case)).unwrap_or(words)
     }
 
-    /// The reference of its first open effect that has one.
-    pub(crate) fn reference(&self) -> Option<String> {
-        let notes = Notes::of(&self.case.record);
-        self.case.open().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
+    pub(crate) fn line(&self) -> Line {
+        Line::of(&self.case)
     }
 
     /// Signs the decision, with its source behind the reason if that fits.

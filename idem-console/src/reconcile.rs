@@ -7,6 +7,7 @@ mod decided;
 mod excerpt;
 mod findings;
 mod others;
+mod piles;
 mod remarks;
 mod results;
 mod reused;
@@ -27,6 +28,8 @@ pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
 use findings::findings;
+pub(crate) use piles::Pile;
+use piles::Reasons;
 use remarks::{Remarks, spans};
 use reused::Comparison;
 use rows::Said;
@@ -92,6 +95,9 @@ pub struct Plan {
     pub unmatched: Option<String>,
     /// The number of operations in doubt.
     pub doubts: usize,
+    /// The calls whose rows cannot be used or are left out, and those that no row names.
+    pub unusable: Pile,
+    pub without_row: Pile,
 }
 
 /// The rows of each call.
@@ -163,9 +169,11 @@ impl Desk {
             plan.unmatched = Some(format!("No {what} in doubt matches {}", spans(&numbers)));
             plan.warnings.splice(..0, self.contradictions(&unmatched, key, &columns, reading).await?);
         }
-        let findings = findings(&calls, &said, &columns, reading, &mut plan.problems);
-        let (proposals, refused) = self.propose(findings, reading.any_shape, &mut known).await;
-        plan.problems.extend(refused);
+        let mut reasons = Reasons::new();
+        let findings = findings(&calls, &said, &columns, reading, &mut plan.problems, &mut reasons);
+        let (proposals, refusals) = self.propose(findings, reading.any_shape, &mut known).await;
+        plan.problems.extend(refusals.sentences());
+        reasons.extend(refusals.reasons());
         let decided: HashSet<_> = proposals.iter().map(|it| it.case.record.operation).collect();
         for (call, row) in overruled {
             if calls.case(call).is_some_and(|case| decided.contains(&case.record.operation)) {
@@ -176,7 +184,10 @@ impl Desk {
         }
         plan.warnings.extend(warnings.sentences());
         plan.warnings.splice(..0, self.twins_of(&proposals).await);
-        Ok(Plan { proposals, ..plan })
+        plan.proposals = proposals;
+        let keys: Vec<_> = columns.rows.iter().map(|row| row.cell(key)).collect();
+        plan.sort_undecided(&cases, &said, &keys, &reasons);
+        Ok(plan)
     }
 }
 
@@ -253,13 +264,12 @@ impl Plan {
 
     /// Counts the decided calls by their meaning.
     pub fn totals(&self) -> String {
-        let calls: usize = self.proposals.iter().map(|it| it.case.open().len()).sum();
-        let happened: usize = self.proposals.iter().map(|it| it.ruling.results.len()).sum();
+        let (repeated, happened) = self.decided_calls();
         let left_out = match self.left_out {
             0 => String::new(),
             1 => " 1 row is left out.".to_owned(),
             rows => format!(" {rows} rows are left out."),
         };
-        format!("Of the decided calls, {happened} happened and {} did not.{left_out}", calls - happened)
+        format!("Of the decided calls, {happened} happened and {repeated} did not.{left_out}")
     }
 }

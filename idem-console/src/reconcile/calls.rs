@@ -19,7 +19,7 @@ use crate::{
 pub(super) const VERSION: &str = "idem version";
 
 /// An open effect of an operation in doubt.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Call<'a> {
     pub(super) case: usize,
     pub(super) effect: &'a str,

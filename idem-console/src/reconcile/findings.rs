@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Reading, Rows, calls::Calls, causes, columns::Columns, remarks::spans};
+use super::{Reading, Rows, calls::Calls, causes, columns::Columns, piles::Reasons, remarks::spans};
 use crate::{
     batch::{Findings, named},
     label::label,
@@ -18,6 +18,7 @@ pub(super) fn findings(
     columns: &Columns<'_>,
     reading: &Reading,
     problems: &mut Vec<String>,
+    reasons: &mut Reasons,
 ) -> Vec<Findings> {
     let (said, mut all): (Vec<_>, _) = (said.iter().collect(), Vec::new());
     for effects in said.chunk_by(|(one, _), (other, _)| one.case == other.case) {
@@ -26,7 +27,10 @@ pub(super) fn findings(
         let mut numbers: Vec<_> = rows().map(|it| it.row.number).collect();
         numbers.sort_unstable();
         let (source, mut findings) = (spans(&numbers), Vec::new());
-        let mut problem = |why: &str| problems.push(format!("{}: {why}", named(case, &source)));
+        let mut problem = |why: &str| {
+            problems.push(format!("{}: {why}", named(case, &source)));
+            reasons.insert(case.record.operation, format!("{source}: {why}"));
+        };
         // The problems name each row of this operation already.
         if rows().all(|it| it.says.is_err()) {
             continue;
@@ -60,7 +64,14 @@ pub(super) fn findings(
         if findings.len() == effects.len() {
             let lines = rows().take(SHOWN).map(|it| columns.line(it.row, reading)).collect();
             let excerpts = rows().take(SHOWN).map(|it| columns.excerpt(it.row)).collect();
-            all.push(Findings { case: case.clone(), effects: findings, source, cells: lines, excerpts });
+            let statuses = effects
+                .iter()
+                .flat_map(|(call, rows)| {
+                    rows.iter().map(|it| (label(call.effect), columns.status_of(it.row)))
+                })
+                .collect();
+            let case = case.clone();
+            all.push(Findings { case, effects: findings, source, cells: lines, excerpts, statuses });
         }
     }
     all

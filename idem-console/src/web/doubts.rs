@@ -3,7 +3,7 @@
 //! A form names each operation as `OPERATION@VERSION` in a field `seen`. Its findings are the fields
 //! `outcome OPERATION EFFECT` and `result OPERATION EFFECT`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use askama::Template;
 use axum::{Extension, Form, extract::Query};
@@ -129,10 +129,23 @@ pub(super) struct Preview {
 }
 
 impl Preview {
-    pub(super) fn repeats_first(&self) -> Vec<&Proposal> {
-        let mut proposals: Vec<_> = self.proposals.iter().collect();
-        proposals.sort_by_key(|it| !it.repeats());
-        proposals
+    /// The decisions after which a call is made again, or the others.
+    pub(super) fn pile(&self, repeats: bool) -> Vec<&Proposal> {
+        self.proposals.iter().filter(|it| it.repeats() == repeats).collect()
+    }
+
+    /// One result for each status, which stays in view when the others are folded.
+    pub(super) fn examples(&self) -> BTreeMap<&str, &str> {
+        let mut examples = BTreeMap::new();
+        for proposal in self.pile(false) {
+            for (effect, status) in &proposal.statuses {
+                let result = proposal.ruling.results.iter().find(|(it, _)| it == effect);
+                if let Some((_, result)) = result {
+                    examples.entry(status.as_str()).or_insert(result.as_str());
+                }
+            }
+        }
+        examples
     }
 
     /// Whether the findings come from a file.
@@ -215,12 +228,13 @@ pub(super) async fn decide(Extension(frame): Extension<Frame>, Form(fields): For
         }
         if !effects.is_empty() {
             let source = get(&format!("source {operation}")).to_owned();
-            all.push(Findings { case, effects, source, cells: Vec::new(), excerpts: Vec::new() });
+            let (cells, excerpts, statuses) = Default::default();
+            all.push(Findings { case, effects, source, cells, excerpts, statuses });
         }
     }
     let any_shape = is_confirmed || by_name.contains_key("any shape");
-    let (proposals, refused) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
-    problems.extend(refused);
+    let (proposals, refusals) = frame.desk.propose(all, any_shape, &mut Known::new()).await;
+    problems.extend(refusals.sentences());
     if !is_confirmed {
         let warnings = frame.desk.twins_of(&proposals).await;
         return Ok(page(&PreviewPage {

@@ -31,7 +31,8 @@ struct FilePage {
     text: String,
     plan: Plan,
     reading: Reading,
-    totals: String,
+    /// The numbers of calls that are made again, and that happened.
+    decided: (usize, usize),
     preview: Preview,
     /// The title of the page, if the file cannot be read with these choices.
     refusal: Option<&'static str>,
@@ -118,9 +119,9 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
             (plan, status, Some(title))
         }
     };
-    let totals = plan.totals();
+    let decided = plan.decided_calls();
     let (proposals, problems) = (std::mem::take(&mut plan.proposals), std::mem::take(&mut plan.problems));
     let preview = Preview { proposals, problems, why: String::new() };
-    let page = page(&FilePage { frame, text: sheet.text, plan, reading, totals, preview, refusal });
+    let page = page(&FilePage { frame, text: sheet.text, plan, reading, decided, preview, refusal });
     Ok(if page.status().is_success() { (status, page).into_response() } else { page })
 }

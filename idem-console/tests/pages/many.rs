@@ -219,3 +219,33 @@ async fn a_mistake_in_the_form_keeps_the_file_and_the_choices() {
     }
     assert!(!page.text.contains("/doubts/decide"), "{page:?}");
 }
+
+#[tokio::test]
+async fn each_call_is_on_one_of_four_piles_and_one_without_a_row_gets_no_decision() {
+    let (app, _) = console().await;
+    let (file, mut fields) = export(&app).await;
+    let list = see(&app, "anna", "/doubts.csv").await.text;
+    let keys: Vec<_> = list.lines().rev().filter_map(|line| line.split(',').next()).collect();
+    let file = format!("{file}{},,Refund,Pending,re_74\n{},,Fee,Completed,re_75\n", keys[0], keys[1]);
+    fields.push(("filter value", "Refund"));
+    let page = upload_with(&app, "anna", &[&fields[..], &[("file", &file)]].concat()).await.text;
+    for count in ["1 called again", "2 happened", "2 with an unusable row", "7 without a row"] {
+        assert!(page.contains(&format!(">{count}<")), "{count}: {page}");
+    }
+    let (_, decisions) = page.split_once("3 decisions").expect(&page);
+    let (unfolded, _) = decisions.split_once("<summary>Show 2").expect(&page);
+    assert!(
+        unfolded.contains("Denied") && unfolded.contains("re_71") && !unfolded.contains("re_72"),
+        "{page}"
+    );
+    let (_, unusable) = page.split_once("2 calls with an unusable row").expect(&page);
+    let (unusable, absent) = unusable.split_once("7 calls without a row").expect(&page);
+    for text in ["invoice 609", "row 5: say what the status", "invoice 608", "its rows are left out"] {
+        assert!(unusable.contains(text), "{text}: {unusable}");
+    }
+    assert!(
+        absent.contains("invoice 604") && !absent.contains("<form") && !absent.contains("<input"),
+        "{absent}"
+    );
+    assert!(page.contains("<details>\n<summary class=\"text\">Columns and other choices"), "{page}");
+}

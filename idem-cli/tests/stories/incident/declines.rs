@@ -5,6 +5,7 @@ use super::*;
 on_both! {
     a_bare_null_is_never_booked_as_text
     two_statuses_with_one_result_get_a_warning
+    the_preview_names_the_calls_without_a_row
 }
 
 async fn a_bare_null_is_never_booked_as_text(incident: Incident) {
@@ -35,4 +36,12 @@ async fn two_statuses_with_one_result_get_a_warning(incident: Incident) {
         let warning = r#"Warning: the statuses "paid", "failed" have the same result, <id>"#;
         assert!(said.code == 0 && said.text.contains(warning) == is_warned, "{failed}: {said:?}");
     }
+}
+
+async fn the_preview_names_the_calls_without_a_row(incident: Incident) {
+    incident.lose(1..=3).await;
+    let file = format!("key,status,id\n{},Paid,ch_1\n{},Failed,ch_2\n", incident.key(1), incident.key(2));
+    let said = incident.reconcile(&file, &["--happened=Paid", "--dry-run"]).await;
+    let absent = format!("1 without a row.\n    no row: {}  invoice 3, 25 EUR\n", Incident::id(3).name());
+    assert!(said.text.contains("1 call with an unusable row") && said.text.contains(&absent), "{said:?}");
 }
