@@ -81,9 +81,9 @@ pub(crate) enum Command {
     /// For an operation that waits, a few words of its reference are enough. A key is looked for as a
     /// reference too, for up to 30 seconds.
     ///
-    /// Without --json it also prints queued jobs, which do not change the exit code. If the key of a job is a
-    /// tuple, one whole part finds it, such as the id of a subscription. A key that is stored as a digest,
-    /// because it is too long or not ASCII, has no parts.
+    /// Without --json it also prints the operations of the account with this id, and queued jobs. Neither
+    /// changes the exit code. If the key of a job is a tuple, one whole part finds it, such as the id of a
+    /// subscription. A key that is stored as a digest, because it is too long or not ASCII, has no parts.
     Find {
         /// The text, or `-` for standard input
         text: String,
@@ -470,10 +470,10 @@ pub(crate) struct Ask {
 
 #[derive(Debug, Args)]
 pub(crate) struct Decision {
-    /// How you know, for the log of decisions
+    /// Your reason, which is recorded
     #[arg(long, value_name = "REASON", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub(crate) why: String,
-    /// Your name, for the log of decisions
+    /// Your name, which is recorded with the reason
     #[arg(long, env = "USER", value_name = "NAME")]
     pub(crate) by: String,
     #[command(flatten)]

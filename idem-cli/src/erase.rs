@@ -16,6 +16,9 @@ use crate::{
 const ORPHANS: &str = "A message is found only through its record. If that is gone, the message stays for \
     Relay::keep after its publication, and a dead letter until you retry or discard it: see `idem outbox`.";
 
+const JOBS: &str = "Jobs belong to no account, so their records and their scheduled messages stay, such as \
+    renewals. `idem find` lists them by their own keys.";
+
 /// Reads `--scope`. A line end from a file would name another scope, and the customer's would stay as it is.
 pub(crate) fn scope(text: &str) -> Result<Scope, Invalid> {
     if text.contains(['\r', '\n', '\u{feff}']) {
@@ -30,7 +33,7 @@ pub(crate) async fn run(database: &Database, account: &str, ask: &Ask, json: boo
     // It also shows a missing right before anything is written.
     let mut erased = store.erase_scope(&scope, true).await?;
     if !ask.dry_run {
-        if !confirm(&format!("{place}: Erase {} for good?", counts(&erased)), ask.yes)? {
+        if !confirm(&format!("{place}: Erase {} of {account:?} for good?", counts(&erased)), ask.yes)? {
             return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
         }
         erased = store.erase_scope(&scope, false).await?;
@@ -70,10 +73,12 @@ fn report(place: &str, erased: &Erased, dry_run: bool) -> Result<String, BoxErro
     if erased.unpublished > 0 {
         writeln!(
             text,
-            "Unpublished messages are left ({}). See `idem outbox` and `idem jobs`.",
+            "Unpublished messages are left ({}). See `idem outbox` and `idem jobs`. `idem show KEY` names those \
+             of one operation.",
             erased.unpublished
         )?;
     }
+    writeln!(text, "{JOBS}")?;
     if dry_run {
         text.push_str("Nothing was written.\n");
     } else if erased.open + erased.unpublished > 0 {

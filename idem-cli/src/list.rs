@@ -48,17 +48,20 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
             exit::DONE,
         ));
     }
-    let rows = lines.into_iter().map(|Line { summary, reference, words, .. }| {
-        let status = summary.status.map(|status| status.to_string());
+    let more = next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
+    Ok((table_of(&lines) + &more, exit::DONE))
+}
+
+pub(crate) fn table_of(lines: &[Line]) -> String {
+    let rows = lines.iter().map(|Line { summary, reference, words, .. }| {
         [
-            summary.name,
-            summary.created_at,
-            none(summary.route),
-            words.to_owned(),
-            none(status),
-            none(reference),
+            summary.name.clone(),
+            summary.created_at.clone(),
+            none(summary.route.clone()),
+            (*words).to_owned(),
+            none(summary.status.map(|status| status.to_string())),
+            none(reference.clone()),
         ]
     });
-    let more = next.map(|cursor| format!("For older ones, add --cursor {cursor}\n")).unwrap_or_default();
-    Ok((table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows) + &more, exit::DONE))
+    table(["NAME", "STARTED", "ROUTE", "STATE", "RESPONSE", "REFERENCE"], rows)
 }

@@ -3,24 +3,18 @@
 use std::time::Duration;
 
 use idem_console::{
-    __command::{Found, Incidents, JobCounts, JobLine, Query},
-    Backlog, Case, Condition, Desk, Listed, Waiting, utc,
+    __command::{Incidents, JobCounts, JobLine, Query},
+    Backlog, Condition, Desk, Listed, Waiting, utc,
 };
-use idem_core::{Scope, admin::Notes};
+use idem_core::Scope;
 use serde::Serialize;
 use serde_json::json;
 use tracing::warn;
 
 use crate::{
-    Output, exit, input,
-    table::{line, one_per_line, table},
+    Output, exit,
+    table::{line, table},
 };
-
-const WHOLE_REFERENCE: &str =
-    "An operation that has ended is found only by its whole reference, and not by a part.\n";
-
-const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
-    300,000 newest records, and in those that wait.\nEncrypted ones are searched only with their keyring.\n";
 
 const LATE_MESSAGE: &str = "The list of jobs has no events. An event waits while its broker is down, or if no \
     process has a publisher.\n";
@@ -246,47 +240,6 @@ pub(crate) async fn doubts(desk: &Desk, json: bool, all: bool) -> Output {
     ))
 }
 
-pub(crate) async fn find(desk: &Desk, text: &str, json: bool) -> Output {
-    let lines = if text == "-" { input::log()? } else { text.to_owned() };
-    let Found { items: cases, warnings, .. } = Found::operations(desk, &lines, true).await?;
-    let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
-    if json {
-        log_warnings(&warnings);
-        return Ok((json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>())?.0, code));
-    }
-    let jobs = JobLine::beside(desk, &lines, &cases).await;
-    let warnings = one_per_line(&warnings, ".") + &one_per_line(&jobs.warnings, ".");
-    let queued = if jobs.items.is_empty() {
-        String::new()
-    } else {
-        format!("Queued jobs:\n{}\n", table_of_jobs(&jobs.items))
-    };
-    if cases.is_empty() {
-        let text = "No record has this name, operation or key. Ended operations are deleted after their retention.\n\
-                    Their references, provider keys, results and responses are searched only in the 300,000 newest records.\n\
-                    Encrypted ones are searched only with their keyring.\n";
-        return Ok((format!("{queued}{text}{WHOLE_REFERENCE}{warnings}"), code));
-    }
-    let rows = cases.iter().map(|case| {
-        let summary = case.summary();
-        let twin =
-            case.twin_among(&cases).map(|twin| format!("the same request as {twin}, with another key"));
-        let status = summary.status.map(|status| status.to_string());
-        [
-            summary.name,
-            none(summary.route),
-            summary.created_at,
-            jobs.state_of(case).to_owned(),
-            none(status),
-            none(twin),
-        ]
-    });
-    let note =
-        if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
-    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows);
-    Ok((format!("{records}\n{queued}{NEWEST_ONLY}{note}{warnings}"), code))
-}
-
 pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
     if lines.is_empty() {
         return "No job matches these filters.\n".to_owned();
@@ -313,12 +266,6 @@ pub(crate) fn table_of_jobs(lines: &[JobLine]) -> String {
         None => format!("{row}\n"),
     };
     table.lines().zip(contents).map(row).collect()
-}
-
-fn has_as_part_of_reference(case: &Case, text: &str) -> bool {
-    let notes = Notes::of(&case.record);
-    let mut references = case.effects().into_iter().filter_map(|effect| notes.reference(&effect.name));
-    references.any(|reference| reference != text && reference.contains(text))
 }
 
 pub(crate) async fn log(desk: &Desk, json: bool) -> Output {

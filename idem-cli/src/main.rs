@@ -8,6 +8,7 @@ mod copy;
 mod decide;
 mod erase;
 mod exit;
+mod find;
 mod input;
 mod jobs;
 mod keyring;
@@ -165,7 +166,7 @@ async fn run(arguments: Arguments) -> Output {
         }
         Some(Command::Doubts { all }) => look::doubts(&desk().await?, json, all).await,
         Some(Command::Show(arguments)) => show::show(&desk().await?, &idem, &arguments, json).await,
-        Some(Command::Find { text }) => look::find(&desk().await?, &text, json).await,
+        Some(Command::Find { text }) => find::run(&desk().await?, &text, json).await,
         Some(Command::List(list)) => list::run(&desk().await?, list, json).await,
         Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
         Some(Command::Stop(order)) => orders::run(&deciding().await?, &database, order, true, json).await,

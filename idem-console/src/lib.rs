@@ -17,6 +17,7 @@
 //! # Ok::<_, idem_core::BoxError>(())
 //! ```
 
+mod account;
 mod activity;
 mod audit;
 mod backlog;
@@ -68,10 +69,11 @@ pub use web::{Console, Person};
 #[doc(hidden)]
 pub mod __command {
     pub use crate::{
+        account::JOBS_APART,
         audit::{Audit, AuditFiles, AuditFinding},
         batch::Proposal,
         found::Found,
-        incidents::Incidents,
+        incidents::{Incident, Incidents, Trouble},
         jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
         label::escape_directions,
         letters::LetterGroup,

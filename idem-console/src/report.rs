@@ -152,7 +152,7 @@ impl Note {
         if self.was_done {
             "The call succeeded, and only its result is missing."
         } else if self.is_keyed {
-            "The provider knows this key only if your code sent it, and may have forgotten it."
+            "The provider knows the idempotency key only if your code sent it, and may have forgotten it."
         } else {
             "This effect is not keyed. Unless your code sent the key, a missing key proves nothing: search by \
              order, amount and time."

@@ -38,6 +38,8 @@ const SAMPLE: u32 = 100;
 
 const CONTENT_FAILED: &str = "References, results and responses could not be searched in time, so payments \
     with this text may be missing";
+const NAMES_ONLY: &str = "The text is long or has several lines, so only names, operations and keys were looked \
+    for in it. Search for each reference or id of a charge by itself";
 const SEALED: &str = "Some records are encrypted with a key that is not in the keyring, so payments with \
     this text may be missing";
 
@@ -52,7 +54,17 @@ impl Found<Case> {
             let warning = desk.warning_of_sealed(&found.items).await;
             found.warnings.extend(warning.map(ToOwned::to_owned));
         }
+        // A long line of a log has done its job if it names a record.
+        if whole(text).contains('\n') || !Self::searches_content(text) && found.items.is_empty() {
+            found.warnings.push(NAMES_ONLY.to_owned());
+        }
         Ok(found)
+    }
+
+    /// Returns whether the text is also looked for in references, provider keys, results and responses.
+    pub fn searches_content(text: &str) -> bool {
+        let whole = whole(text);
+        whole.len() <= LINE && !whole.contains('\n')
     }
 }
 
@@ -258,7 +270,7 @@ impl Desk {
     /// Finds a provider key, a reference, or a text in a result or a response.
     async fn find_content(&self, text: &str) -> Result<Vec<Case>, Refused> {
         let whole = whole(text);
-        if bare(&whole).is_empty() || whole.len() > LINE || whole.contains('\n') {
+        if bare(&whole).is_empty() || !Found::searches_content(text) {
             return Ok(Vec::new());
         }
         let mut found = self.waiting_with(bare(&whole)).await?;

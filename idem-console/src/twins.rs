@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_core::admin::{Filter, Notes};
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Case, Desk, Ruling, case::HANDLER, desk::PATIENCE, label::label};
+use crate::{Case, Desk, Ruling, case::HANDLER, desk::PATIENCE, label::label, utc};
 
 /// The search is complete once it has reached so far before the oldest operation.
 const BEFORE: Duration = Duration::from_hours(24);
@@ -30,6 +30,8 @@ struct Call<'a> {
     effect: &'a str,
     reference: Option<String>,
     twins: Vec<String>,
+    /// When each twin began. The last period of a subscription may have the same reference.
+    dates: Vec<String>,
 }
 
 impl Ruling {
@@ -52,7 +54,7 @@ impl Desk {
             let notes = Notes::of(&case.record);
             for effect in &ruling.not_done {
                 let reference = notes.reference(effect).map(ToOwned::to_owned);
-                calls.push(Call { case, effect, reference, twins: Vec::new() });
+                calls.push(Call { case, effect, reference, twins: Vec::new(), dates: Vec::new() });
             }
         }
         let Some(oldest) = calls.iter().map(|call| call.case).min_by_key(|case| case.record.created_at)
@@ -127,6 +129,7 @@ fn compare(calls: &mut [Call<'_>], other: &Case, rulings: &Rulings<'_>) {
         };
         if is_twin && own.operation != other.record.operation {
             call.twins.push(describe(other, call.effect, rulings));
+            call.dates.push(format!("{} began at {}", other.name(), utc(&other.record.created_at)));
         }
     }
 }
@@ -150,17 +153,18 @@ impl Call<'_> {
     fn warning(&self, others: Others) -> String {
         let name = self.case.name();
         let twins = self.twins.join(" and ");
+        let dates = self.dates.join(", and ");
         let what = if self.effect == HANDLER { "the handler".to_owned() } else { label(self.effect) };
         let same =
             if self.reference.is_some() { "the same effect and reference" } else { "the same request" };
         match others {
             Others::Completed => format!(
-                "{name} runs {what} again, but {twins} has completed with {same}. If that has paid the \
-                 order, give {name} a response with `idem answer` instead"
+                "{name} runs {what} again, but {twins} has completed with {same}. {dates}. If that has \
+                 paid the order, give {name} a response with `idem answer` instead"
             ),
             Others::Open => format!(
-                "{name} runs {what} again, but {twins} is still open with {same}. If they are for one order, \
-                 let only one pay, and give the other a response with `idem answer` instead"
+                "{name} runs {what} again, but {twins} is still open with {same}. {dates}. If they are for \
+                 one order, let only one pay, and give the other a response with `idem answer` instead"
             ),
         }
     }

@@ -2,7 +2,12 @@
 
 use std::time::SystemTime;
 
-use idem_core::{KeyId, admin::copy::StoredMessage, error::StoreErrorKind, outbox::MessageId};
+use idem_core::{
+    KeyId,
+    admin::{Notes, copy::StoredMessage},
+    error::StoreErrorKind,
+    outbox::MessageId,
+};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -45,6 +50,9 @@ pub struct JobLine {
     pub unreadable: Option<String>,
     pub key: Option<String>,
     pub input: Option<String>,
+    /// Whether its operation has a finding that no run has followed yet.
+    #[serde(skip)]
+    is_settled: bool,
     #[serde(skip)]
     pub(super) record: Option<KeyId>,
     #[serde(skip)]
@@ -78,6 +86,7 @@ impl JobLine {
             operation: None,
             has_ended: false,
             is_cancelled: false,
+            is_settled: false,
             words: state.name(),
             key: revealed.map(|(id, _)| id.key().as_str().to_owned()),
             input: revealed.map(|(_, input)| input.clone()),
@@ -95,6 +104,9 @@ impl JobLine {
             Some(why) => Some(format!("It cannot be read: {why}")),
             None if self.has_ended && self.state != JobState::Done => {
                 Some("The job has ended or is cancelled, so a further try does nothing".to_owned())
+            }
+            None if self.is_settled && self.state == JobState::Failing => {
+                Some("Its call is settled, so the job goes on at its next try".to_owned())
             }
             None => None,
         }
@@ -126,6 +138,9 @@ impl Desk {
             let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
             line.operation = Some(case.record.operation.to_string());
             line.has_ended = case.condition() == Condition::Completed && !case.record.is_expired(now);
+            line.is_settled = case.words() == "unfinished"
+                && case.open().is_empty()
+                && !Notes::of(&case.record).findings().is_empty();
             if case.is_cancelled() {
                 line.is_cancelled = true;
                 line.words = case.words();

@@ -20,6 +20,9 @@ struct FoundPage {
     /// Each with the name of another record of the same request.
     found: Vec<(Line, Option<String>)>,
     jobs: Vec<JobLine>,
+    /// The operations of the account with this id.
+    account: Found<Line>,
+    is_content_searched: bool,
     /// The number of matches. A job with both a record and a message counts once.
     count: usize,
     warnings: Vec<String>,
@@ -32,15 +35,19 @@ pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<
         Found::operations(&frame.desk, text, is_thorough).await.or_page(&frame)?;
     let mut jobs = JobLine::beside(&frame.desk, text, &cases).await;
     warnings.append(&mut jobs.warnings);
-    if let ([only], false) = (&cases[..], is_thorough || !warnings.is_empty() || !jobs.items.is_empty()) {
+    let account = Found::of_account(&frame.desk, text, &cases).await;
+    let has_more = [warnings.len(), jobs.items.len(), account.items.len(), account.warnings.len()] != [0; 4];
+    if let ([only], false) = (&cases[..], is_thorough || has_more) {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
-    let is_listed = |job: &JobLine| cases.iter().any(|case| case.name() == job.label());
-    let count = cases.len() + jobs.items.iter().filter(|job| !is_listed(job)).count();
+    let others =
+        jobs.items.iter().map(JobLine::label).chain(account.items.iter().map(|it| &*it.summary.name));
+    let count = cases.len() + others.filter(|name| cases.iter().all(|case| case.name() != *name)).count();
+    let is_content_searched = Found::searches_content(text);
     let line = |case: &Case| Line { words: jobs.state_of(case), ..Line::of(case) };
     let found = cases.iter().map(|case| (line(case), case.twin_among(&cases))).collect();
-    Ok(page(&FoundPage { frame, found, jobs: jobs.items, count, warnings }))
+    Ok(page(&FoundPage { frame, found, jobs: jobs.items, account, is_content_searched, count, warnings }))
 }
 
 #[derive(Template)]

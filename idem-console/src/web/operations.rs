@@ -10,7 +10,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Redirect},
 };
-use idem_core::Scope;
+use idem_core::{KeyId, Scope};
 use uuid::Uuid;
 
 use super::{
@@ -34,8 +34,8 @@ const FILTERS: [&str; 5] = ["state", "route", "account", "since", "until"];
 struct OperationsPage<'a> {
     frame: Frame,
     fields: &'a Fields,
-    /// The name of the operation that stands for the account.
-    account: Option<String>,
+    /// The key of the operation that stands for the account or the job.
+    account: Option<KeyId>,
     /// The incident to which the list is limited, in place of the filters.
     incident: Option<Incident>,
     lines: Vec<Line>,
@@ -108,7 +108,6 @@ pub(super) async fn list(Extension(frame): Extension<Frame>, fields: extract::Qu
         Err(error) => return refused(frame, &fields, error),
     };
     let next = next.map(|(cursor, time)| (with(&fields, "cursor", &cursor), when(&utc(&time))));
-    let account = account.map(|id| id.name());
     Ok(page(&OperationsPage { account, lines, next, ..OperationsPage::empty(frame, &fields) }))
 }
 

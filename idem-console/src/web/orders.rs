@@ -8,7 +8,10 @@ use super::{
     Frame,
     page::{Confirm, Fields, OrPage as _, Page, field, page},
 };
-use crate::orders::Orders;
+use crate::{Case, job_names::job_of_record, list::Line, orders::Orders};
+
+/// How many operations a confirmation lists.
+const LISTED: usize = 200;
 
 #[derive(Template)]
 #[template(path = "ordered.html")]
@@ -32,8 +35,8 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     }
     .or_page(&frame)?;
     if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
-        let names: Vec<_> = orders.cases.iter().map(crate::Case::name).collect();
-        let facts = vec![("Operations", names.join(" ")), ("Reason", decided.reason().to_owned())];
+        let names: Vec<_> = orders.cases.iter().map(Case::name).collect();
+        let facts = facts(&orders.cases, is_account, decided.reason());
         fields.push(("shown".to_owned(), names.join(" ")));
         let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
         return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
@@ -49,4 +52,18 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
         return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given) }));
     }
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
+}
+
+/// Returns what a person checks before an order.
+fn facts(cases: &[Case], is_for_all: bool, reason: &str) -> Vec<(&'static str, String)> {
+    let job = cases.first().and_then(|case| job_of_record(&case.record.id));
+    let whose = if is_for_all { ", for all customers" } else { "" };
+    let mut facts = Vec::from_iter(job.map(|job| ("Job", format!("{job}{whose}"))));
+    let named = |case: &Case| ("Operation", format!("{} ({})", Line::of(case).title(), case.name()));
+    facts.extend(cases.iter().take(LISTED).map(named));
+    if cases.len() > LISTED {
+        facts.push(("Not listed", format!("{} more", cases.len() - LISTED)));
+    }
+    facts.push(("Reason", reason.to_owned()));
+    facts
 }

@@ -4,6 +4,8 @@
 
 #[path = "queued/cards.rs"]
 mod cards;
+#[path = "queued/customers.rs"]
+mod customers;
 #[path = "queued/model.rs"]
 mod model;
 #[path = "queued/searches.rs"]

@@ -1,0 +1,89 @@
+//! The command that searches for operations, accounts and queued jobs.
+
+use std::fmt::Write as _;
+
+use idem_console::{
+    __command::{Found, JOBS_APART, JobLine, Line},
+    Case, Desk,
+};
+use idem_core::admin::Notes;
+
+use crate::{
+    Output, exit, input, list,
+    look::{json_lines, log_warnings, none, table_of_jobs},
+    table::{one_per_line, table},
+};
+
+const NO_RECORD: &str =
+    "No record has this name, operation or key. Ended operations are deleted after their retention.\n";
+
+const ENDED_NEWEST_ONLY: &str = "Their references, provider keys, results and responses are searched only in \
+    the 300,000 newest records.\nEncrypted ones are searched only with their keyring.\n";
+
+const WHOLE_REFERENCE: &str =
+    "An operation that has ended is found only by its whole reference, and not by a part.\n";
+
+const NEWEST_ONLY: &str = "References, provider keys, results and responses are searched only in the \
+    300,000 newest records, and in those that wait.\nEncrypted ones are searched only with their keyring.\n";
+
+pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
+    let lines = if text == "-" { input::log()? } else { text.to_owned() };
+    let Found { items: cases, warnings, .. } = Found::operations(desk, &lines, true).await?;
+    let code = if cases.is_empty() { exit::NOT_FOUND } else { exit::DONE };
+    if json {
+        log_warnings(&warnings);
+        return Ok((json_lines(&cases.iter().map(Case::summary).collect::<Vec<_>>())?.0, code));
+    }
+    let jobs = JobLine::beside(desk, &lines, &cases).await;
+    let account = Found::of_account(desk, &lines, &cases).await;
+    let warnings = one_per_line(&[warnings, jobs.warnings.clone()].concat(), ".");
+    let mut others = section_of_account(&account);
+    if !jobs.items.is_empty() {
+        writeln!(others, "Queued jobs:\n{}", table_of_jobs(&jobs.items))?;
+    }
+    let is_content_searched = Found::searches_content(&lines);
+    if cases.is_empty() {
+        let absent = match (account.items.is_empty(), is_content_searched) {
+            (false, _) => String::new(),
+            (true, false) => NO_RECORD.to_owned(),
+            (true, true) => format!("{NO_RECORD}{ENDED_NEWEST_ONLY}{WHOLE_REFERENCE}"),
+        };
+        return Ok((format!("{others}{absent}{warnings}"), code));
+    }
+    let rows = cases.iter().map(|case| {
+        let summary = case.summary();
+        let twin =
+            case.twin_among(&cases).map(|twin| format!("the same request as {twin}, with another key"));
+        let status = summary.status.map(|status| status.to_string());
+        [
+            summary.name,
+            none(summary.route),
+            summary.created_at,
+            jobs.state_of(case).to_owned(),
+            none(status),
+            none(twin),
+        ]
+    });
+    let note =
+        if cases.iter().any(|case| has_as_part_of_reference(case, text)) { WHOLE_REFERENCE } else { "" };
+    let records = table(["NAME", "ROUTE", "STARTED", "STATE", "RESPONSE", "NOTE"], rows);
+    let limits = if is_content_searched { NEWEST_ONLY } else { "" };
+    Ok((format!("{records}\n{others}{limits}{note}{warnings}"), code))
+}
+
+fn section_of_account(account: &Found<Line>) -> String {
+    let warnings = one_per_line(&account.warnings, ": see `idem list --scope`.");
+    if account.items.is_empty() {
+        return warnings;
+    }
+    format!(
+        "Operations of the account with this id:\n{}{warnings}{JOBS_APART}.\n\n",
+        list::table_of(&account.items)
+    )
+}
+
+fn has_as_part_of_reference(case: &Case, text: &str) -> bool {
+    let notes = Notes::of(&case.record);
+    let mut references = case.effects().into_iter().filter_map(|effect| notes.reference(&effect.name));
+    references.any(|reference| reference != text && reference.contains(text))
+}
