@@ -3,6 +3,7 @@
 mod by_hand;
 mod daily_audit;
 mod moving;
+mod outage;
 mod program;
 mod renewals;
 mod restoring;

@@ -1,7 +1,8 @@
 """Clicks through the web console in a headless Chromium, and checks each page at 390 and 1,200 px.
 
 It opens the demo, or with --export the incident of idem-cli/tests/stories/incident.rs in DATABASE_URL.
-With --dead-jobs it opens the bad deploy of incident/queued.rs there.
+With --dead-jobs it opens the bad deploy of incident/queued.rs there, and with --outage the doubts of
+incident/queued/cards.rs.
 The pictures go to IDEM_PICTURES, or to a temporary folder. Needs Debian's chromium and chromium-driver.
 """
 
@@ -13,13 +14,26 @@ from pathlib import Path
 
 from driver import ENTER, SPACE, Browser, browser
 
+# What a laptop's browser shows of a page, in pixels.
+LAPTOP: tuple[int, int] = (1280, 600)
+
 
 def open_row(it: Browser, text: str) -> None:
     it.press(f'//tr[contains(., "{text}")]//a')
 
 
+def show_all(it: Browser, state: str) -> None:
+    it.click("Needs you")
+    it.click(f"Show all {state}")
+
+
+def open_card(it: Browser, text: str) -> None:
+    it.click("Needs you")
+    it.press(f'//article[contains(., "{text}")]/p[@class="next"]/a')
+
+
 def settle_one(it: Browser, reference: str, result: str, state: str) -> None:
-    it.click("In doubt")
+    show_all(it, "in doubt")
     open_row(it, reference)
     it.see("may have happened", "Last error", "Earlier calls returned string", picture="operation")
     assert "order-" not in it.text(), "the client's key is hidden"
@@ -44,7 +58,7 @@ def tell_the_demo(it: Browser) -> None:
     settle_one(it, "invoice 501", "ch_3QK9", "unfinished")
 
     # The payout was made, and nothing was recorded by name.
-    it.click("In doubt")
+    show_all(it, "in doubt")
     open_row(it, "POST /payouts")
     it.see("The whole handler", picture="handler")
     it.click("It did its work.")
@@ -57,23 +71,28 @@ def tell_the_demo(it: Browser) -> None:
     it.see("gets the stored response 201", "payout-7", "po_7", picture="revealed")
 
     # A deploy has blocked an operation, and its reservation is undone by hand.
-    it.click("Overview")
+    open_card(it, "answered 422")
+    it.see("Only one incident", "answered 422", picture="incident")
     open_row(it, "answered 422")
-    it.see("is blocked", "Last failure", picture="blocked")
+    it.see("blocked", "Last failure", picture="blocked")
     it.press("//summary")
     it.write("Status", "409")
     it.write("How do you know?", "the reservation is cancelled")
     it.click("Check this response")
     it.click("Decide")
-    it.see("is completed")
+    it.see("gets the stored response 409")
 
     # A customer was charged twice, because the client generated a new key.
     it.write("Find", "order-1001")
     it.click("Find")
     it.see("2 found", "the same request as", picture="found")
 
+    it.write("Find", "acct_7")
+    it.click("Find")
+    it.see("Operations of the account with this id", picture="customer")
+
     # The broker was down for hours.
-    it.click("Dead letters")
+    show_all(it, "dead letters")
     it.click("Send 1 again")
     it.see("Send 1 message again?")
     it.click("Send again")
@@ -102,7 +121,7 @@ def retry_dead_jobs(it: Browser) -> None:
     it.write("Find", "<i>order-3")
     it.click("Find")
     it.see("2 found", "is dead", "no template", picture="jobs-found")
-    it.click("Dead letters")
+    show_all(it, "dead letters")
     it.see("and 65 more", picture="job-letters")
     for left, count in (3, 70), (2, 40), (1, 20):
         it.click("Jobs")
@@ -131,7 +150,7 @@ def look_around(it: Browser) -> None:
     it.see("order.paid was published", "became a dead letter", picture="timeline")
     it.click("Show the dead letter")
     it.see("refused by 10.0.0.7:4222", picture="letter")
-    it.click("Dead letters")
+    show_all(it, "dead letters")
     it.see("refused by #.#.#.#:#", picture="letters")
     it.write("Find", "25 EUR")
     it.click("Find")
@@ -140,7 +159,7 @@ def look_around(it: Browser) -> None:
 
 def withdraw_a_meaning(it: Browser, export: Path) -> None:
     """Decisions that the controls no longer describe cannot be written."""
-    it.click("In doubt")
+    show_all(it, "in doubt")
     it.see("54 in doubt")
     it.send(f"/element/{it.find(it.field('CSV file'))}/value", {"text": str(export)})
     it.click("Preview the file")
@@ -164,15 +183,16 @@ def settle_the_incident(it: Browser, export: Path) -> None:
     it.emulate("setScriptExecutionDisabled", value=True)
     settle_one(it, "invoice 52,", "ch_52", "waiting for its client")
 
-    it.click("In doubt")
+    show_all(it, "in doubt")
     it.see("53 in doubt", picture="doubts")
     it.send(f"/element/{it.find(it.field('CSV file'))}/value", {"text": str(export)})
     it.click("Preview the file")
     it.see("decides 0 of 53", 'say what the status "paid" means', "matches row 3", picture="file")
     it.choose("Meaning of paid", "happened")
+    it.press('//summary[contains(., "other choices")]')
     it.choose("These rows are about", "charge")
     it.click("Update the preview")
-    it.see("decides 50 of 53", '"ch_17"', "happened", picture="file-preview")
+    it.see("decides 50 of 53", '"ch_1"', "3 without a row", picture="file-preview")
     it.write("How do you know?", "the export of today")
     it.click("Write these decisions")
     it.see("50 decisions are written", picture="written")
@@ -193,13 +213,51 @@ def settle_the_incident(it: Browser, export: Path) -> None:
     it.tab_to("Write these decisions")
     it.type(ENTER)
     it.see("3 decisions are written")
-    it.click("Decisions")
+    it.click("Log")
     it.see("the export of today, row 4", "not in the export", picture="decisions")
     it.emulate("setScriptExecutionDisabled", value=False)
 
 
+def settle_the_outage(it: Browser, export: Path) -> None:
+    it.see("100 in doubt", "504 Gateway Timeout", "502 Bad Gateway", "<b>connection reset", picture="cards")
+    it.resize(*LAPTOP)
+    ends = "return [...document.querySelectorAll('article')].map(it => it.getBoundingClientRect().bottom)"
+    assert len(it.script(ends)) == 3 and max(it.script(ends)) < LAPTOP[1], it.script(ends)
+
+    open_card(it, "504 Gateway")
+    it.see("70 in doubt", picture="card-list")
+    it.send(f"/element/{it.find(it.field('CSV file'))}/value", {"text": str(export)})
+    it.click("Preview the file")
+    it.choose("Meaning of paid", "happened")
+    it.choose("Meaning of canceled", "did not happen")
+    it.click("Update the preview")
+    it.see("3 called again", "85 happened", "2 with an unusable row", "10 without a row", picture="piles")
+    it.press('//summary[contains(., "unusable row")]')
+    it.press('//summary[contains(., "without a row")]')
+    it.see('say what the status "pending" means', "invoice 100,", picture="piles-open")
+    it.write("How do you know?", "the export")
+    it.click("Write these decisions")
+    it.see("88 decisions are written")
+
+    # The provider has made none of the others, which is said for each call.
+    for cause, count in ("connection reset", 10), ("502 Bad Gateway", 2):
+        open_card(it, cause)
+        it.click("Select all")
+        it.find("//input[@checked]")
+        it.click("Enter findings")
+        it.see("What did you find at the provider?")
+        for number in range(1, count + 1):
+            it.press(f'(//select)[{number}]/option[.="did not happen"]')
+        it.write("How do you know?", "looked up")
+        it.click("Check these decisions")
+        it.click("Write these decisions")
+        it.see(f"{count} decisions are written")
+    it.click("Needs you")
+    it.see("Nothing needs a person")
+
+
 def watch_the_refresh(it: Browser, idem: str) -> None:
-    it.click("Overview")
+    it.click("Needs you")
     it.see("1 dead letter")
     it.write("Find", "half a word")
     subprocess.run([idem, "outbox", "retry", "--yes"], check=True, capture_output=True)
@@ -212,8 +270,9 @@ def main() -> None:
     parser.add_argument("idem", help="the command")
     parser.add_argument("--export", type=Path, help="the provider's file for the incident")
     parser.add_argument("--dead-jobs", action="store_true", help="retry the jobs of the bad deploy")
+    parser.add_argument("--outage", type=Path, help="the provider's file for the outage of three causes")
     arguments = parser.parse_args()
-    has_database = arguments.export or arguments.dead_jobs
+    has_database = arguments.export or arguments.dead_jobs or arguments.outage
     store = os.environ["DATABASE_URL"].partition(":")[0] if has_database else "demo"
     pictures = Path(os.environ.get("IDEM_PICTURES") or tempfile.mkdtemp()) / store
     pictures.mkdir(parents=True, exist_ok=True)
@@ -233,6 +292,8 @@ def main() -> None:
                 watch_the_refresh(it, arguments.idem)
                 console.kill()
                 it.see("The last refresh failed")
+            elif arguments.outage:
+                settle_the_outage(it, arguments.outage)
             elif arguments.dead_jobs:
                 retry_dead_jobs(it)
             else:
