@@ -148,7 +148,11 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
     }
     let advice = if has_late_message { LATE_MESSAGE } else { "" };
     // A check runs every minute, and its exit code needs no cause.
-    let incidents = if check { String::new() } else { table_of_incidents(&Incidents::of(desk).await?) };
+    let incidents = if check { None } else { Some(Incidents::of(desk).await) };
+    let incidents = match incidents.transpose() {
+        Ok(incidents) => incidents.as_ref().map(table_of_incidents).unwrap_or_default(),
+        Err(error) => format!("The incidents could not be read: {}\n", line(&error.to_string())),
+    };
     Ok((table([&place, ""], rows) + advice + &incidents, code))
 }
 

@@ -88,6 +88,13 @@ pub(crate) fn without_advice(failure: &str) -> String {
     failure.replacen(MAY_BE_DONE, "", 1)
 }
 
+/// The same for people, without the marks around the name of its effect.
+pub(crate) fn for_people(failure: &str) -> String {
+    let failure = without_advice(failure);
+    let parts = failure.strip_prefix('`').and_then(|rest| rest.split_once("`: "));
+    parts.map_or_else(|| failure.clone(), |(effect, cause)| format!("{effect}: {cause}"))
+}
+
 /// Returns the name of the job, with `_` for each space, if this is the topic of one.
 pub(crate) fn job_of_topic(topic: &str) -> Option<&str> {
     topic.strip_prefix("idem.job.")

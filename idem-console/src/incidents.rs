@@ -71,19 +71,20 @@ impl Incidents {
         let stuck = desk.store.records().stuck(STUCK).await?;
         let outbox = desk.store.outbox_depth().await?;
         let mut groups = Groups::default();
-        groups.add_operations(desk, &stuck, now).await?;
+        groups.add_operations(desk, &stuck, now).await;
         // An open job has a failing message too, and only its operation counts.
         let open: HashSet<_> = stuck.iter().map(|it| it.id.name()).collect();
+        let urgent = || stuck.iter().filter(|it| Trouble::of(it).is_some());
         if outbox.dead > 0 {
-            groups.add_dead_letters(desk, outbox.dead, &open, now).await;
+            // A dead letter needs a person, so it is left out only if its operation has a card.
+            groups.add_dead_letters(desk, outbox.dead, &urgent().map(|it| it.id.name()).collect(), now).await;
         }
         let jobs = desk.jobs_not_due(now).await;
         let (messages, has_more_jobs) = jobs.as_ref().map_or((&[][..], false), |(all, more)| (all, *more));
         groups.add_failing_jobs(desk, messages, &open, now).await;
 
         let scheduled = messages.iter().filter(|it| JobState::of(it, now) == JobState::Scheduled).count();
-        let urgent = stuck.iter().filter(|it| Trouble::of(it).is_some());
-        let last_runs: Vec<_> = urgent.map(|it| now - it.stuck_for).collect();
+        let last_runs: Vec<_> = urgent().map(|it| now - it.stuck_for).collect();
         Ok(Self {
             states: groups.0.into_iter().map(|(state, all)| (state, largest(all))).collect(),
             now,
@@ -106,7 +107,7 @@ impl Desk {
     pub(crate) async fn incident(&self, id: &str) -> Result<Option<(Incident, Vec<Case>)>, Refused> {
         let (_, now) = self.store.place().await?;
         let mut groups = Groups::default();
-        groups.add_operations(self, &self.store.records().stuck(STUCK).await?, now).await?;
+        groups.add_operations(self, &self.store.records().stuck(STUCK).await?, now).await;
         let Some(incident) = groups.0.into_values().find_map(|mut all| all.remove(id)) else {
             return Ok(None);
         };
@@ -125,22 +126,29 @@ impl Groups {
         all.entry(new.id.clone()).or_insert_with(|| new.clone()).add(&new, work);
     }
 
-    async fn add_operations(&mut self, desk: &Desk, stuck: &[Stuck], now: SystemTime) -> Result<(), Refused> {
+    async fn add_operations(&mut self, desk: &Desk, stuck: &[Stuck], now: SystemTime) {
         let mut reads = HashMap::<_, usize>::new();
+        let mut has_failed = false;
         for (state, it) in in_turns(stuck) {
             let since = now - it.stuck_for;
             let mut work = Work { count: 1, since, operation: Some(it.operation), reference: None };
             let route = it.route.as_deref().map(|route| route.strip_prefix("idem:sealed ").unwrap_or(route));
             let read = reads.entry(state).or_default();
             *read += 1;
-            if *read > READ {
+            if *read > READ || has_failed {
                 self.add(state, route.map(route_words), Reason::NotRead, work);
                 continue;
             }
             let record = match desk.store.records().find(&it.id).await {
                 // A damaged record must not hide the others.
                 Err(error) if error.kind() == StoreErrorKind::Corrupt => None,
-                found => found?.filter(|record| record.operation == it.operation),
+                // The counts are worth showing, and each further read might wait for its timeout.
+                Err(error) => {
+                    warn!(%error, "the causes could not be read");
+                    has_failed = true;
+                    None
+                }
+                Ok(found) => found.filter(|record| record.operation == it.operation),
             };
             let Some(case) = desk.cases_at(now, Vec::from_iter(record)).pop() else {
                 self.add(state, route.map(route_words), Reason::NotRead, work);
@@ -151,7 +159,6 @@ impl Groups {
             work.reference = reference(&case);
             self.add(state, case.record.route().as_deref().map(route_words), Reason::of(state, &case), work);
         }
-        Ok(())
     }
 
     async fn add_dead_letters(&mut self, desk: &Desk, all: u64, open: &HashSet<String>, now: SystemTime) {

@@ -15,9 +15,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::{
-    Case, Condition, Desk, Refused, Summary, cause::without_advice, label::route_words, words::clipped,
-};
+use crate::{Case, Condition, Desk, Refused, Summary, cause::for_people, label::route_words, words::clipped};
 
 /// The most characters of a cause in a list.
 pub(crate) const LONGEST_CAUSE: usize = 240;
@@ -164,7 +162,7 @@ impl Line {
                 case.words()
             },
             stopped: case.is_stopped(),
-            cause: cause(case).map(|cause| clipped(&without_advice(&cause), LONGEST_CAUSE)),
+            cause: cause(case).map(|cause| clipped(&for_people(&cause), LONGEST_CAUSE)),
         }
     }
 

@@ -15,7 +15,7 @@ use super::pattern;
 use crate::{
     Case,
     case::failure,
-    cause::{Cause, without_advice},
+    cause::{Cause, for_people, without_advice},
     list::LONGEST_CAUSE,
     utc,
     words::{clipped, counted},
@@ -121,9 +121,8 @@ impl Reason {
         let Some(text) = stop.map(ToOwned::to_owned).or_else(|| failure(&notes)) else {
             return Self::NoneRecorded;
         };
-        let text = without_advice(&text);
         let effects: Vec<_> = case.effects().into_iter().map(|effect| effect.name).collect();
-        Self::Recorded { pattern: pattern::of(&text, &effects), text }
+        Self::Recorded { pattern: pattern::of(&without_advice(&text), &effects), text: for_people(&text) }
     }
 
     pub(super) fn of_message(cause: &Cause<'_>, pattern: String) -> Self {
