@@ -42,7 +42,8 @@ impl<'a> Verdicts<'a> {
         let payment_at = |at: Option<&usize>| export.payments.get(*at?);
         let mut verdicts = Self::default();
         for (line, text) in booked.no_ids() {
-            verdicts.add(Verdict::NoId(line, text), accepted.has(text));
+            // Many rows can have such a text, so accepting one would hide all later ones.
+            verdicts.add(Verdict::NoId(line, text), false);
         }
         for (at, payment) in export.payments.iter().enumerate() {
             let evidence = owners.evidence.get(&at);

@@ -167,6 +167,10 @@ async fn a_header_and_a_footer_are_named_and_null_is_a_finding_in_any_line() {
             [format!("{text} unpaid no_id")]
         );
     }
+    let reviewed = shop.file("reviewed", b"null");
+    let said =
+        shop.audit_files(EXPORT, "null\nch_a_1\nch_b_1\nch_d_1", &json(&["--accept", &reviewed])).await;
+    assert_eq!(findings(&said), ["null unpaid no_id"]);
 }
 
 #[tokio::test]
