@@ -126,18 +126,7 @@ async fn run(arguments: Arguments) -> Output {
         return Err(Invalid::new("--check", "used without a command").into());
     }
     let is_sqlite = sqlite::is_chosen(&database);
-    let desk = async || {
-        let desk = if database.demo {
-            Desk::new(Demo::start().await?)
-        } else if is_sqlite {
-            let (keys, store) = (keyring::of(&database)?, sqlite::store(&database).await?);
-            Desk::new(keys.into_iter().fold(store, SqliteStore::encrypted))
-        } else {
-            let (keys, store) = (keyring::of(&database)?, store(&database).await?);
-            Desk::new(keys.into_iter().fold(store, PostgresStore::encrypted))
-        };
-        Ok::<_, BoxError>(desk.longest_call(database.longest_call.into()))
-    };
+    let desk = async || open_desk(&database).await;
     let deciding = async || {
         if !database.demo {
             keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await?;
@@ -233,6 +222,19 @@ fn refusal(why: impl Into<String>) -> BoxError {
 
 fn only_postgres() -> BoxError {
     Invalid::new("--distribute", "used with a Postgres that has Citus").into()
+}
+
+async fn open_desk(database: &Database) -> Result<Desk, BoxError> {
+    let desk = if database.demo {
+        Desk::new(Demo::start().await?)
+    } else if sqlite::is_chosen(database) {
+        let (keys, store) = (keyring::of(database)?, sqlite::store(database).await?);
+        Desk::new(keys.into_iter().fold(store, SqliteStore::encrypted))
+    } else {
+        let (keys, store) = (keyring::of(database)?, store(database).await?);
+        Desk::new(keys.into_iter().fold(store, PostgresStore::encrypted))
+    };
+    Ok(desk.longest_call(database.longest_call.into()))
 }
 
 /// Opens the store of either kind.

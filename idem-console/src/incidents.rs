@@ -226,7 +226,7 @@ fn subject(topic: &str, names: &JobNames) -> String {
 
 /// Keeps the largest incidents, and joins the others into one.
 fn largest(all: BTreeMap<String, Incident>) -> Vec<Incident> {
-    let mut all = Vec::from_iter(all.into_values());
+    let mut all: Vec<_> = all.into_values().collect();
     all.sort_by_key(|it| (Reverse(it.count), it.since));
     if all.len() > SHOWN {
         let rest = all.split_off(SHOWN - 1);

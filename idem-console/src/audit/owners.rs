@@ -23,6 +23,7 @@ const PAGE: u32 = 500;
 /// How many unreadable records are named.
 const NAMED: usize = 100;
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Owner {
     pub(super) id: KeyId,
     pub(super) operation: OperationId,
@@ -123,8 +124,8 @@ impl Owners {
                 Some(None) => response.map_or(&[][..], |it| it.body()),
                 None => &[],
             };
-            let owned = self.owned(export, content, &call.keys);
-            for (&at, &has_id) in &owned {
+            let payments = self.owned(export, content, &call.keys);
+            for (&at, &has_id) in &payments {
                 let owner = Owner {
                     id: record.id.clone(),
                     operation: record.operation,
@@ -137,7 +138,7 @@ impl Owners {
                     has_id,
                     disagrees: !has_id && result != Some(None),
                 };
-                let other = owned.keys().copied().find(|other| *other != at && export.has_moved(*other));
+                let other = payments.keys().copied().find(|other| *other != at && export.has_moved(*other));
                 self.evidence.entry(at).or_default().add(owner, other);
             }
         }

@@ -132,8 +132,8 @@ async fn on_postgres_only_the_right_refund_is_paid() {
     let there = r#"idem copy sqlite://old/shop.db "$OLD_URL"; idem copy sqlite://shop.db "$DATABASE_URL""#;
     run(folder.path(), &format!("{urls}\n{there}")).await;
     review(folder.path(), &bank, &urls, async || restored.elapse(2).await).await;
-    let back = r#"sqlite3 shop.db 'DELETE FROM idempotency_key'; idem copy "$DATABASE_URL" sqlite://shop.db"#;
-    run(folder.path(), &format!("{urls}\n{back}")).await;
+    let home = r#"sqlite3 shop.db 'DELETE FROM idempotency_key'; idem copy "$DATABASE_URL" sqlite://shop.db"#;
+    run(folder.path(), &format!("{urls}\n{home}")).await;
     finish(folder.path(), bank).await;
 }
 

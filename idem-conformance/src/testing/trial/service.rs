@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use super::{Trial, client::TURN_WITHIN};
 use crate::{
     Harness,
-    testing::stage::{Queued, job_name},
+    testing::stage::{self, Queued, job_name},
     trail::lock,
 };
 
@@ -59,9 +59,9 @@ impl<H: Harness> Trial<H> {
         let (running, worker, relay) = service.start_in_trial();
         let done = self.queue().map(|earlier| Arc::clone(&earlier.done));
         if done.is_some() {
-            self.replace_worker(worker)
+            self.replace_worker(worker);
         } else {
-            self.worker(worker)
+            self.worker(worker);
         }
         let store = self.harness.job_store();
         if relay.is_some() && store.is_none() {
@@ -139,7 +139,7 @@ impl<H: Harness> Trial<H> {
     pub(in crate::testing) async fn check_jobs(&self) {
         let Some(queue) = &self.queue() else { return };
         let mut jobs = Vec::new();
-        for id in self.stage.read(|state| state.own_jobs()) {
+        for id in self.stage.read(stage::State::own_jobs) {
             // A deploy may remove a job whose operations have ended.
             let was_known = self.stage.read(|state| state.earlier_routes.contains(id.scope().as_str()));
             if !was_known || self.find(&id).await.is_some_and(|record| record.state == State::InProgress) {
