@@ -1,10 +1,10 @@
 //! Pins what a deploy must not change. The guide on testing quotes `snapshot`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
-use axum::{Json, Router, http::Request, routing::post};
+use axum::{Json, Router, routing::post};
 use idem::admin::{Filter, Recorded, Search as _};
-use idem::testing::{Harness as _, SqliteHarness, crash_test};
+use idem::testing::{Harness as _, SqliteHarness};
 use idem::{BoxError, Effect, Engine, Job, Operation};
 use payments::{App, Store, TABLES, provider::Provider, wire};
 use serde_json::{Value, json};
@@ -17,6 +17,14 @@ async fn snapshot(store: &Store) -> Result<String, BoxError> {
         lines.insert(format!("{:?} {id:?} {:x?} {results:?}\n", it.route(), &it.fingerprint.to_bytes()[..5]));
     }
     Ok(lines.into_iter().collect())
+}
+
+/// Returns the server's address.
+async fn serve(router: Router) -> Result<String, BoxError> {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    let url = format!("http://{}", listener.local_addr()?);
+    tokio::spawn(axum::serve(listener, router).into_future());
+    Ok(url)
 }
 
 /// A change of this text has to be safe for operations that are open during the deploy.
@@ -32,28 +40,21 @@ async fn a_pending_payment_and_its_deadline_keep_their_records() -> Result<(), B
         |status: &'static str| post(async move |_: String| Json(json!({ "id": "ch_1", "status": status })));
     let provider =
         Router::new().route("/charges", answer("pending")).route("/charges/ch_1/cancel", answer("canceled"));
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-    let url = format!("http://{}", listener.local_addr()?);
-    tokio::spawn(axum::serve(listener, provider).into_future());
-
-    crash_test(SqliteHarness::start().await, async |trial| {
-        let store = trial.harness().sqlite();
-        for sql in [TABLES, "INSERT INTO accounts VALUES ('acct_1', 't')"] {
-            sqlx::raw_sql(sql).execute(store.pool()).await?;
-        }
-        let provider =
-            Provider { http: reqwest::Client::new(), url: url.clone(), webhook_secret: String::new() };
-        let (router, service) = wire(trial.engine(), App { store: store.clone(), provider });
-        trial.start(service);
-        let request =
-            Request::post("/payments").header("authorization", "Bearer t").header("idempotency-key", "k1");
-        let body = r#"{"order": "o1", "card": "visa", "cents": 200}"#.to_owned();
-        trial.send(&router, &request.header("content-type", "application/json").body(body)?).await;
-        trial.run_queued().await;
-        assert_eq!(snapshot(&store).await?, PENDING_PAYMENT.trim_start());
-        Ok(())
-    })
-    .await;
+    let url = serve(provider).await?;
+    let harness = SqliteHarness::start().await;
+    let store = harness.sqlite();
+    for sql in [TABLES, "INSERT INTO accounts VALUES ('acct_1', 't')"] {
+        sqlx::raw_sql(sql).execute(store.pool()).await?;
+    }
+    let provider = Provider { http: reqwest::Client::new(), url, webhook_secret: String::new() };
+    let (router, service) = wire(Engine::new(store.clone()), App { store: store.clone(), provider });
+    let running = service.on_demand();
+    let request = reqwest::Client::new().post(serve(router).await? + "/payments").bearer_auth("t");
+    let order = json!({ "order": "o1", "card": "visa", "cents": 200 });
+    request.header("idempotency-key", "k1").json(&order).send().await?.error_for_status()?;
+    harness.elapse(Duration::from_hours(2)).await;
+    running.pass(Duration::from_hours(1)).await?;
+    assert_eq!(snapshot(&store).await?, PENDING_PAYMENT.trim_start());
     Ok(())
 }
 
