@@ -220,8 +220,16 @@ async fn audits_a_healthy_shop_and_then_each_loss(kind: Kind, is_encrypted: bool
     assert_eq!(said.code, 5);
 
     let reviewed = losses.map(|it| it.split(' ').next().expect("an id")).join("\n");
-    let said = shop.audit(&[&flags[..], &["--accept", &shop.file("reviewed.txt", reviewed)]].concat()).await;
-    assert!(said.code == 0 && said.text.contains(r#""accepted": 21"#), "{said:?}");
+    let reviewed = shop.file("reviewed.txt", reviewed);
+    let flags = [&flags[..], &["--accept", &reviewed]].concat();
+    // A text that is no id cannot be accepted. Its row has to be corrected.
+    let said = shop.audit(&flags).await;
+    assert_eq!(findings(&said), [&losses[..1], &OPEN].concat());
+    assert_eq!(said.code, 5);
+
+    shop.lists.books().retain(|id| id != "null");
+    let said = shop.audit(&flags).await;
+    assert!(said.code == 0 && said.text.contains(r#""accepted": 20"#), "{said:?}");
 }
 
 #[tokio::test]
