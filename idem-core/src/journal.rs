@@ -1,4 +1,15 @@
 //! The journal: the effects of an operation, stored in its recovery point.
+//!
+//! Each effect has an entry. A checkpoint stores the journal, and is *confirmed* once its commit is known.
+//!
+//! * A *start record* is stored before a call. It makes the entry *open*: the effect may have started, and
+//!   has no result. An entry that neither is open nor has a result is *blank*.
+//! * An open entry is *uncalled* if this run knows that no call has followed its start record.
+//! * A result is *consumed* once the work of this run has got it, and *deferred* while it is consumed but not
+//!   confirmed.
+//! * A *finding* is a result from a person or a reconciliation. An entry has a *note* while it waits for a
+//!   finding, and until a run has read that.
+//! * A *void* is a call that cancels an earlier call at the provider.
 
 mod begin;
 pub(crate) mod effect;
@@ -67,6 +78,7 @@ pub(crate) struct Journal {
     frozen: Option<Arc<Frozen>>,
     /// The entries that are not frozen, in the order of their start.
     effects: Vec<Entry>,
+    /// The highest checkpoint number that is used.
     checkpoint: u64,
 }
 
@@ -75,7 +87,8 @@ impl Journal {
     pub(crate) fn resume(&mut self, route: Option<String>) {
         self.route = self.route.take().or(route);
         self.error = self.failure.take().or(self.error.take());
-        (self.is_reported_not_done, self.tries.is_left_to_person) = (false, false);
+        self.is_reported_not_done = false;
+        self.tries.is_left_to_person = false;
         self.freeze();
     }
 
@@ -225,7 +238,10 @@ impl Journal {
     /// Adds the result of an effect. It counts as known even if the commit of the next checkpoint fails.
     pub(crate) fn result(&mut self, name: &str, result: Box<RawValue>) {
         let entry = self.entry_for_run(name);
-        (entry.open, entry.result, entry.note, entry.is_unconfirmed) = (None, Some(result), None, true);
+        entry.open = None;
+        entry.result = Some(result);
+        entry.note = None;
+        entry.is_unconfirmed = true;
         self.error = None;
         self.tries.reset_after_result();
         self.pending_voids.retain(|void| void != name);
@@ -246,7 +262,9 @@ impl Journal {
     /// succeeded.
     pub(crate) fn doubt(&mut self, name: &str, expected: &str, done: bool) {
         let entry = self.entry_for_run(name);
-        (entry.open, entry.result, entry.is_unconfirmed) = (Some(Open::Never), None, true);
+        entry.open = Some(Open::Never);
+        entry.result = None;
+        entry.is_unconfirmed = true;
         let note = entry.note.get_or_insert_default();
         note.done |= done;
         note.expected = Some(expected[..expected.floor_char_boundary(160)].to_owned());
@@ -256,8 +274,9 @@ impl Journal {
     /// withdrawn.
     pub(crate) fn doubt_uncalled(&mut self, name: &str) {
         let entry = self.entry_for_run(name);
-        (entry.open, entry.note, entry.is_unconfirmed) =
-            (Some(Open::Never), Some(FindingNote::default()), true);
+        entry.open = Some(Open::Never);
+        entry.note = Some(FindingNote::default());
+        entry.is_unconfirmed = true;
     }
 
     /// Notes that the last checkpoint is committed.
@@ -282,7 +301,9 @@ impl Journal {
 
     /// Records that an effect happened, with its result, or that it did not happen.
     pub(crate) fn settle(&mut self, name: &str, result: Option<Box<RawValue>>) {
-        (self.failure, self.error, self.tries.is_left_to_person) = (None, None, false);
+        self.failure = None;
+        self.error = None;
+        self.tries.is_left_to_person = false;
         if result.is_some() {
             self.tries.reset_after_result();
             self.tries.foreign_responses = 0;

@@ -1,4 +1,9 @@
 //! Keeps the records as the state functions write them, and compares them with the store's records.
+//!
+//! A *walk* is a random series of calls, and the `World` holds the records that they should leave. The
+//! store's clock cannot be read, so the model infers it from the times in written records, and accepts any
+//! time in a `Window`. The *pace record* is claimed first and never written again, so it changes only if the
+//! harness moves the stored times. The *outcome* of a call is a word or two for the walk's tally.
 
 use std::{
     collections::HashSet,
@@ -35,11 +40,13 @@ const ROUND: usize = 16;
 
 /// The expected records and the store's records. They must always be equal.
 pub(super) struct Model {
+    /// Two handles of the same store.
     handles: [Arc<dyn Admin>; 2],
     world: World,
-    /// The key that shows the store's clock at the start of the walk. It is claimed for ten years.
-    pace: KeyId,
+    /// The key of the pace record, which shows the store's clock at the start. It is claimed for ten years.
+    pace_key: KeyId,
     clock: Clock,
+    /// The ids that were used so far, and must not be drawn again.
     operations: HashSet<OperationId>,
     attempts: HashSet<AttemptId>,
     calls: usize,
@@ -49,38 +56,42 @@ pub(super) struct Model {
 struct Clock {
     shown: SystemTime,
     seen: Instant,
-    understated: Duration,
+    /// The most by which the store may understate the rest of a lease.
+    max_understatement: Duration,
 }
 
 impl Clock {
     /// The times that the clock can show now.
     fn window(&self) -> Window {
         let after = self.shown + self.seen.elapsed() + SLACK;
-        Window { before: self.shown, after, understated: self.understated }
+        Window { before: self.shown, after, understated: self.max_understatement }
     }
 }
 
 impl Model {
-    pub(super) async fn start(handles: [Arc<dyn Admin>; 2], understated: Duration) -> Result<Self, String> {
-        let pace = key("lockstep", "pace");
-        let same = Fingerprint::of("lockstep").finish();
-        let request = ClaimRequest::new(pace.clone(), same, MAX_SPAN, Duration::ZERO)
+    pub(super) async fn start(
+        handles: [Arc<dyn Admin>; 2],
+        max_understatement: Duration,
+    ) -> Result<Self, String> {
+        let pace_key = key("lockstep", "pace");
+        let fingerprint = Fingerprint::of("lockstep").finish();
+        let request = ClaimRequest::new(pace_key.clone(), fingerprint, MAX_SPAN, Duration::ZERO)
             .map_err(|error| error.to_string())?;
         let seen = Instant::now();
         let outcome = handles[0].claim(&request).await.map_err(|error| causes(&error))?;
         let ClaimOutcome::Claimed(claim) = outcome else {
             return Err(format!("the store is not empty: {outcome:?}"));
         };
-        let record = look(&*handles[1], &pace).await?.ok_or("a claimed key has no record")?;
+        let record = look(&*handles[1], &pace_key).await?.ok_or("a claimed key has no record")?;
         let mut world = World::default();
         let shown = record.claimed_at;
-        world.put(&pace, Some(record));
+        world.put(&pace_key, Some(record));
         Ok(Self {
-            clock: Clock { shown, seen, understated },
+            clock: Clock { shown, seen, max_understatement },
             operations: HashSet::from([claim.fence().operation]),
             attempts: HashSet::from([request.attempt]),
             world,
-            pace,
+            pace_key,
             handles,
             calls: 0,
         })
@@ -93,7 +104,7 @@ impl Model {
         self.world.too_close(self.clock.shown, passed)
     }
 
-    /// Makes the call on both sides and compares them. Returns a short text with the call and its result.
+    /// Makes the call on both sides and compares them. Returns the name of the call and its outcome.
     pub(super) async fn go<H: Harness>(
         &mut self,
         harness: &H,
@@ -102,7 +113,7 @@ impl Model {
         let action = self.world.action(&next.act, self.clock.shown);
         let store = Arc::clone(&self.handles[usize::from(next.second)]);
         self.calls += 1;
-        let (call, word) = match &action {
+        let (call, outcome) = match &action {
             Action::Step(step) => (step.method().name(), self.step(step, &*store).await?),
             Action::Sweep(limit) => ("sweep", self.sweep(*limit, &*store).await?),
             Action::Stuck(limit) => ("stuck", self.stuck(*limit, &*store).await?),
@@ -115,7 +126,7 @@ impl Model {
         if self.calls.is_multiple_of(ROUND) {
             self.compare_all().await?;
         }
-        Ok((call, word))
+        Ok((call, outcome))
     }
 
     async fn step(&mut self, step: &Step, store: &dyn Admin) -> Result<&'static str, String> {
@@ -127,7 +138,7 @@ impl Model {
 
         let took = called.elapsed();
         let mut window = self.clock.window();
-        if let Some(now) = told(step, &reply, before.as_ref(), after.as_ref()) {
+        if let Some(now) = time_of_write(step, &reply, before.as_ref(), after.as_ref()) {
             if now < window.before || now > window.after {
                 return Err(format!(
                     "the record was written at {now:?}, and the store's clock is in {window:?}"
@@ -138,7 +149,7 @@ impl Model {
             window.after = now + took;
             self.clock = Clock { shown: now, seen: called, ..self.clock };
         }
-        let drawn = self.adopt(step, &reply, before.as_ref(), after.as_ref())?;
+        let drawn = self.adopt_drawn_ids(step, &reply, before.as_ref(), after.as_ref())?;
         let wrote = before != after;
         let (early, early_reply) = step.decide(before.clone(), window.before, &drawn);
         let (late, late_reply) = step.decide(before, window.after, &drawn);
@@ -151,7 +162,7 @@ impl Model {
     }
 
     /// Copies the random values that the store drew. They must be new.
-    fn adopt(
+    fn adopt_drawn_ids(
         &mut self,
         step: &Step,
         reply: &Reply,
@@ -187,10 +198,10 @@ impl Model {
     /// A sweep may choose which expired records it deletes, up to its limit. A second sweep deletes the rest, so that the choice
     /// does not change the rest of the walk.
     async fn sweep(&mut self, limit: u32, store: &dyn Admin) -> Result<&'static str, String> {
-        let word = self.sweep_once(limit, store).await?;
+        let outcome = self.sweep_once(limit, store).await?;
         self.sweep_once(u32::MAX, store).await?;
         self.compare_all().await?;
-        Ok(word)
+        Ok(outcome)
     }
 
     async fn sweep_once(&mut self, limit: u32, store: &dyn Admin) -> Result<&'static str, String> {
@@ -238,9 +249,10 @@ impl Model {
     /// does.
     pub(super) async fn elapse<H: Harness>(&mut self, harness: &H, by: Duration) -> Result<(), String> {
         harness.elapse(by).await;
-        let pace = look(&*self.handles[0], &self.pace).await?.ok_or("the pace record is missing")?;
-        let old = self.world.records.get(&self.pace).map(|record| record.claimed_at);
-        if old == Some(pace.claimed_at) {
+        let pace_record =
+            look(&*self.handles[0], &self.pace_key).await?.ok_or("the pace record is missing")?;
+        let expected = self.world.records.get(&self.pace_key).map(|record| record.claimed_at);
+        if expected == Some(pace_record.claimed_at) {
             self.clock.shown += by;
         } else {
             self.world.records.values_mut().for_each(|record| age(record, by));
@@ -262,7 +274,12 @@ async fn look(store: &dyn Admin, id: &KeyId) -> Result<Option<Record>, String> {
 }
 
 /// The time of the store's clock during this call, if the record that the call wrote shows it.
-fn told(step: &Step, reply: &Reply, before: Option<&Record>, after: Option<&Record>) -> Option<SystemTime> {
+fn time_of_write(
+    step: &Step,
+    reply: &Reply,
+    before: Option<&Record>,
+    after: Option<&Record>,
+) -> Option<SystemTime> {
     let after = after?;
     if before.is_some_and(|before| before.version == after.version && before.operation == after.operation) {
         return None;

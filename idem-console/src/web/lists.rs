@@ -1,4 +1,7 @@
 //! The results of a search, and the log of decisions.
+//!
+//! The `Frame` is what every page gets: the person, the console's base path, and the `Desk`, which reads the
+//! store. A `Case` is one operation as it was read, and a `Line` is its row in a list.
 
 use askama::Template;
 use axum::{
@@ -33,17 +36,21 @@ pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<
     let is_thorough = field(&fields, "thorough").is_some();
     let Found { items: cases, mut warnings } =
         Found::operations(&frame.desk, text, is_thorough).await.or_page(&frame)?;
+    // The queued jobs that match the text are listed beside the operations.
     let mut jobs = JobLine::beside(&frame.desk, text, &cases).await;
     warnings.append(&mut jobs.warnings);
     let account = Found::of_account(&frame.desk, text, &cases).await;
-    let has_more = [warnings.len(), jobs.items.len(), account.items.len(), account.warnings.len()] != [0; 4];
-    if let ([only], false) = (&cases[..], is_thorough || has_more) {
+    let has_warnings = !warnings.is_empty() || !account.warnings.is_empty();
+    let has_other_matches = !jobs.items.is_empty() || !account.items.is_empty();
+    let needs_list = is_thorough || has_warnings || has_other_matches;
+    if !needs_list && let [only] = &cases[..] {
         let place = format!("{}/operation/{}", frame.base, only.record.operation);
         return Ok(Redirect::to(&place).into_response());
     }
-    let others =
+    let other_names =
         jobs.items.iter().map(JobLine::label).chain(account.items.iter().map(|it| &*it.summary.name));
-    let count = cases.len() + others.filter(|name| cases.iter().all(|case| case.name() != *name)).count();
+    let without_case = other_names.filter(|name| cases.iter().all(|case| case.name() != *name)).count();
+    let count = cases.len() + without_case;
     let is_content_searched = Found::searches_content(text);
     let line = |case: &Case| Line { words: jobs.state_of(case), ..Line::of(case) };
     let found = cases.iter().map(|case| (line(case), case.twin_among(&cases))).collect();

@@ -1,6 +1,8 @@
 //! A completion whose statements are known in advance, so that waiting operations can share one transaction.
 //!
-//! `Patience` decides how long a run keeps trying to begin its transaction.
+//! An *attempt* commits the write set in such a shared transaction, a *group*, or else alone. The engine asks
+//! for a *repeat* if the outcome of an attempt was unknown, and it turns out to be rolled back. `Patience`
+//! decides how long a run keeps trying to begin its transaction.
 
 use std::{
     fmt,
@@ -116,16 +118,21 @@ impl WriteSet {
         let retention = operation.retention();
         let patience = operation.patience();
 
-        // Only the first attempt is given the response as it is stored, so it keeps that for the repeats.
-        let first = Arc::new(OnceLock::new());
-        let kept = Arc::clone(&first);
-        let commit = move |response| {
+        // Only the first attempt is given the response as it is stored. So it builds the `Completion`, and
+        // leaves that in a slot for the repeats.
+        let slot: Arc<OnceLock<Arc<Completion>>> = Arc::new(OnceLock::new());
+        let slot_for_repeats = Arc::clone(&slot);
+        let first_attempt = move |response| {
             let completion = Completion { store, claim, writes, has_job, response, retention, patience };
-            Box::pin(Arc::clone(first.get_or_init(|| Arc::new(completion))).commit())
+            let completion = Arc::clone(slot.get_or_init(|| Arc::new(completion)));
+            Box::pin(completion.commit())
         };
-        let mut repeats = 0..MAX_REPEATS;
-        let again = move || repeats.next().and(kept.get().cloned()).map(Completion::commit);
-        operation.complete_or_repeat(response, commit, again).await
+        let mut repeats_left = 0..MAX_REPEATS;
+        let repeat = move || {
+            repeats_left.next()?;
+            slot_for_repeats.get().cloned().map(Completion::commit)
+        };
+        operation.complete_or_repeat(response, first_attempt, repeat).await
     }
 
     /// Commits with the result of a [job](idem_core::Job), and returns it for the job's work to return.

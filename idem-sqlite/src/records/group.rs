@@ -2,6 +2,10 @@
 //!
 //! Write sets join these groups. If a group with write sets is rolled back, the store's own calls are
 //! repeated first, and then each write set runs alone.
+//!
+//! A call passes through two lists. Its caller adds it to `Queue::arrivals`, which all callers share. One
+//! task, the `Committer`, moves it to its own list `waiting`, and takes each group from the front of that.
+//! The task *retires* when both lists are empty, and the next call starts a new one.
 
 mod deferred;
 mod transaction;
@@ -53,8 +57,8 @@ pub(crate) struct Queue {
     database: Arc<Database>,
     pub(crate) leases: Leases,
     deferred_constraints: DeferredConstraints,
-    /// The calls that have arrived. This is `Some` while a `Committer` task serves the queue.
-    calls: Mutex<Option<VecDeque<Queued>>>,
+    /// The calls that the `Committer` has not taken yet. This is `Some` while such a task serves the queue.
+    arrivals: Mutex<Option<VecDeque<Queued>>>,
 }
 
 struct Queued {
@@ -98,7 +102,7 @@ impl Queue {
             database: Arc::clone(database),
             leases: Leases::new(database),
             deferred_constraints: DeferredConstraints::default(),
-            calls: Mutex::default(),
+            arrivals: Mutex::default(),
             creating_thread: Home::here(),
         }
     }
@@ -116,34 +120,33 @@ impl Queue {
     /// Adds a call to the next group. `writes` have to be sharable, and belong to a `Complete`.
     pub(crate) async fn join(self: &Arc<Self>, call: Call, writes: Option<Arc<Writes>>) -> Outcome {
         let ((reply, result), name) = (oneshot::channel(), call.name());
-        let is_first = {
-            let mut calls = self.calls();
-            let is_first = calls.is_none();
-            calls.get_or_insert_default().push_back(Queued {
+        let needs_committer = {
+            let mut arrivals = self.arrivals();
+            let needs_committer = arrivals.is_none();
+            arrivals.get_or_insert_default().push_back(Queued {
                 call,
                 writes,
                 is_repeat: false,
                 deadline: self.database.deadline(),
                 reply,
             });
-            is_first
+            needs_committer
         };
-        if is_first {
-            // The task ends when the queue is empty.
-            self.creating_thread
-                .runtime()
-                .spawn(Committer { queue: Arc::clone(self), waiting: VecDeque::new(), is_done: false }.run());
+        if needs_committer {
+            let committer =
+                Committer { queue: Arc::clone(self), waiting: VecDeque::new(), has_retired: false };
+            self.creating_thread.runtime().spawn(committer.run());
         }
         let stopped = || StoreError::new(StoreErrorKind::Unknown, name).because("its task has stopped");
         result.await.unwrap_or_else(|_| Outcome::Done(Err(stopped())))
     }
 
-    fn calls(&self) -> MutexGuard<'_, Option<VecDeque<Queued>>> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    fn arrivals(&self) -> MutexGuard<'_, Option<VecDeque<Queued>>> {
+        self.arrivals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn arrived(&self) -> VecDeque<Queued> {
-        self.calls().as_mut().map(std::mem::take).unwrap_or_default()
+    fn take_arrivals(&self) -> VecDeque<Queued> {
+        self.arrivals().as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     /// Returns the outcome of a claim that needs no write, such as a replay. A claim that would be told "in
@@ -160,14 +163,15 @@ impl Queue {
 /// The task that serves the queue: it takes the write lock, and commits the waiting calls as one group.
 struct Committer {
     queue: Arc<Queue>,
+    /// The calls that it has taken from the arrivals, and those of a group that has to be repeated.
     waiting: VecDeque<Queued>,
-    is_done: bool,
+    has_retired: bool,
 }
 
 impl Committer {
     async fn run(mut self) {
-        while !self.ends() {
-            let Some((first, needs_sync)) = self.next() else { continue };
+        while !self.retire_if_idle() {
+            let Some((first, needs_sync)) = self.peek() else { continue };
             let Some(write) = self.lock(&first, needs_sync).await.transpose() else { continue };
             let group = self.take_group(needs_sync);
             match write {
@@ -181,7 +185,7 @@ impl Committer {
     }
 
     fn take_group(&mut self, is_synced: bool) -> Vec<Queued> {
-        self.waiting.append(&mut self.queue.arrived());
+        self.waiting.append(&mut self.queue.take_arrivals());
         let is_repeat = self.waiting.front().is_some_and(|queued| queued.is_repeat);
         // A call that has arrived since the transaction began, and needs a sync, goes into the next group. No
         // new call joins a repeat, so that no write set can fail it again.
@@ -251,17 +255,19 @@ impl Committer {
     }
 
     /// Returns the key of the next call, and whether any call needs a sync.
-    fn next(&self) -> Option<(KeyId, bool)> {
-        let arrived = self.queue.calls();
+    fn peek(&self) -> Option<(KeyId, bool)> {
+        let arrived = self.queue.arrivals();
         let mut calls =
             self.waiting.iter().chain(arrived.iter().flatten()).map(|queued| &queued.call).peekable();
         Some((calls.peek()?.id().clone(), calls.any(Call::needs_sync)))
     }
 
-    fn ends(&mut self) -> bool {
-        self.is_done =
-            self.waiting.is_empty() && self.queue.calls().take_if(|calls| calls.is_empty()).is_some();
-        self.is_done
+    /// Gives up the queue if no call is left, and returns whether it has. The arrivals are checked and set to
+    /// `None` under one lock, so that no call is left without a task.
+    fn retire_if_idle(&mut self) -> bool {
+        self.has_retired =
+            self.waiting.is_empty() && self.queue.arrivals().take_if(|calls| calls.is_empty()).is_some();
+        self.has_retired
     }
 
     /// Waits for the write lock, and meanwhile serves the calls that need no write, without leaving the
@@ -281,7 +287,7 @@ impl Committer {
     }
 
     async fn serve_without_lock(&mut self) {
-        let arrived = self.queue.arrived();
+        let arrived = self.queue.take_arrivals();
         let claims = arrived.iter().filter(|queued| matches!(queued.call, Call::Claim(_)));
         let ids: Vec<_> = claims.map(|queued| queued.call.id()).collect();
         let mut records = None;
@@ -310,8 +316,8 @@ impl Committer {
 /// task.
 impl Drop for Committer {
     fn drop(&mut self) {
-        if !self.is_done {
-            self.queue.calls().take();
+        if !self.has_retired {
+            self.queue.arrivals().take();
         }
     }
 }

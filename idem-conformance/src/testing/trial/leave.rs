@@ -1,4 +1,9 @@
 //! The course of a trial whose client never retries, so that only the worker can finish its request.
+//!
+//! The `stage` holds the state that the store, the providers and the client of a trial share. Its `plan` is
+//! the fault of this trial, if it has one, and its `lines` are the story that a failed trial prints.
+//! `needs_finding` says that a provider has given an answer that no repeat gets past, so that only a
+//! reconciliation can finish the request.
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -33,11 +38,13 @@ impl<H: Harness> Trial<H> {
         }
         self.stage.change(|state| {
             state.path = Some(request.uri().path().to_owned());
+            // Without a retry, no later trial has to try the worker and the client in both orders.
             state.seen.has_client_left = true;
         });
         let response = self.begin(&|| exchange(app.clone(), request.clone())).await;
         self.stage.change(|state| state.lines.push("  the client leaves for good".to_owned()));
         self.leave_to_worker().await;
+        // Later calls to a provider are the test's own, and no longer those of the request.
         self.stage.change(|state| state.has_ended = true);
         response?.ok()
     }
@@ -60,7 +67,9 @@ impl<H: Harness> Trial<H> {
         }
         let stuck = self.read(self.harness.store().stuck(100).await);
         let is_in_doubt = stuck.iter().any(|stuck| stuck.in_doubt && keys.contains(&stuck.id));
-        if !is_in_doubt || self.stage.read(|state| state.plan.is_none() || state.needs_finding) {
+        // Only a fault excuses a doubt, and not one that a reconciliation has to settle.
+        let may_stay_in_doubt = self.stage.read(|state| state.plan.is_some() && !state.needs_finding);
+        if !is_in_doubt || !may_stay_in_doubt {
             self.stage.fail(format!(
                 "the worker has not finished the request{}; it needs the route, and a reconciliation for a call \
                  that no repeat gets past",
