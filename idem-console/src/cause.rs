@@ -1,16 +1,8 @@
 //! Reads the error that is stored with a message or an operation. No other module knows the core's sentences.
 
+use idem_core::Sentence;
+
 use crate::words::counted;
-
-/// How `JobError::Retry` begins. That advice is for a program.
-pub(crate) const RETRY: &str = "the job is not done; run it again with the same key: ";
-/// How the error of a message begins that a relay could not open.
-const SEALED: &str = "the message is sealed with the key ";
-/// How the text begins that a relay with encryption stores in place of a cause.
-const LEFT_OUT: &str = "the job is not done, and its cause is left out because of encryption";
-
-/// What `ErrorKind::EffectUnknown` says before the error of the call.
-const MAY_BE_DONE: &str = "the effect may have been done: ";
 
 /// Why the last try of a message has failed.
 pub(crate) struct Cause<'a> {
@@ -25,7 +17,9 @@ impl<'a> Cause<'a> {
     pub(crate) fn read(topic: &str, stored: &'a str) -> Self {
         match stored.split_once(": ") {
             Some((name, rest)) if job_of_topic(topic).is_some() && is_operation_name(name) => {
-                Self { stored, name: Some(name), text: rest.strip_prefix(RETRY).unwrap_or(rest) }
+                // The advice to run the job again is for a program.
+                let text = rest.strip_prefix(&Sentence::Retry.to_string()).unwrap_or(rest);
+                Self { stored, name: Some(name), text }
             }
             Some(_) | None => Self { stored, name: None, text: stored },
         }
@@ -37,7 +31,7 @@ impl<'a> Cause<'a> {
     }
 
     pub(crate) fn is_encrypted(&self) -> bool {
-        self.text.starts_with(LEFT_OUT)
+        self.text.starts_with(&Sentence::LeftOut.to_string())
     }
 
     /// Returns whether `--error` with this text selects the message. A part of the name would match by
@@ -85,7 +79,7 @@ impl<'a> ErrorFilter<'a> {
 
 /// Returns the last failure of an operation without the words that every unknown outcome has.
 pub(crate) fn without_advice(failure: &str) -> String {
-    failure.replacen(MAY_BE_DONE, "", 1)
+    failure.replacen(&format!("{}: ", Sentence::MayBeDone), "", 1)
 }
 
 /// The same for people, without the marks around the name of its effect.
@@ -107,7 +101,7 @@ pub(crate) fn is_operation_name(word: &str) -> bool {
 /// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
 pub(crate) fn without_digits(error: &str) -> String {
     // The id of a key of encryption is what a person needs.
-    if error.starts_with(SEALED) {
+    if error.starts_with(&format!("the message{}", Sentence::Sealed)) {
         return error.replace(char::is_control, " ");
     }
     let mut text = String::new();

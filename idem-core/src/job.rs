@@ -20,6 +20,7 @@ use crate::{
     event::{causes, with_advice_once},
     journal::value::round_trip,
     store::{JOB, JOB_RETENTION, StoredRequest},
+    values::sentence::Sentence,
     worker::job_names::JobIdentity,
 };
 pub use name::{AllowsDelay, Delayed, JobName};
@@ -248,7 +249,7 @@ fn with_job_retention(policy: Policy, longest_delay: Option<Duration>) -> Policy
 }
 
 fn retry_text(cause: &BoxError) -> String {
-    with_advice_once(&format!("the job is not done; run it again with the same key: {}", causes(&**cause)))
+    with_advice_once(&format!("{}{}", Sentence::Retry, causes(&**cause)))
 }
 
 fn failed(error: BoxError) -> JobError {

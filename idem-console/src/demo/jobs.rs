@@ -2,10 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use idem_core::{BoxError, Engine, Job, admin::copy::StoredMessage, store::Record};
+use idem_core::{BoxError, Engine, Job, Sentence, admin::copy::StoredMessage, store::Record};
 use uuid::Uuid;
-
-use crate::cause::RETRY;
 
 /// How many of the demo's dead letters are jobs.
 pub(super) const DEAD: usize = 6;
@@ -48,7 +46,7 @@ pub(super) fn queued(
         it.due_at = if tries > 0 { now + MINUTE } else { it.created_at };
         it.tries = tries;
         it.error = (tries > 0)
-            .then(|| Ok::<_, BoxError>(format!("{}: {RETRY}{cause}", job.id(&key)?.name())))
+            .then(|| Ok::<_, BoxError>(format!("{}: {}{cause}", job.id(&key)?.name(), Sentence::Retry)))
             .transpose()?;
         it.dead_at = (tries == 20).then(|| now - MINUTE * (20 - number));
         messages.push(it);

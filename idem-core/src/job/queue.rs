@@ -23,12 +23,11 @@ use crate::{
         queued::{AttemptError, JobEnd, JobRunner, Permits, QueuedJob},
     },
     store::{JOB, Key, StoredRequest},
+    values::sentence::Sentence,
 };
 
 const OTHER_INPUT: &str = "the key was used with another input, or its content was dropped or erased before the job had ended, so nothing ran";
 const STOPPED: &str = "the job is stopped, by an operator or because its runs have died; see `idem show`";
-const ENCRYPTED: &str = "the job is not done, and its cause is left out because of encryption; `idem show` or the \
-    log has it";
 
 impl<I, O> Job<I, O>
 where
@@ -191,7 +190,10 @@ impl<I: Serialize + DeserializeOwned + Send + 'static> JobRunner for Job<I, ()> 
             Err(JobError::Cancelled) => Ok(JobEnd::Cancelled),
             Err(JobError::OtherInput) => Err(AttemptError::Dead(named(OTHER_INPUT))),
             // The work's error may quote the input.
-            Err(_) if encrypts.load(Ordering::Relaxed) => Err(AttemptError::Failed(named(ENCRYPTED))),
+            Err(_) if encrypts.load(Ordering::Relaxed) => {
+                let cause = format!("{}; `idem show` or the log has it", Sentence::LeftOut);
+                Err(AttemptError::Failed(named(&cause)))
+            }
             // The next deploy may fix wrong code. No error leaves the job to the worker alone, which may lack
             // the job.
             Err(error @ (JobError::Retry(_) | JobError::InDoubt | JobError::Invalid(_))) => {

@@ -16,7 +16,7 @@ use crate::{
     journal::{EntryState, HANDLER, Label, Limits, Open, void_of},
     run::cancel_safety::shield,
     store::{RecoveryPoint, Repeat},
-    values::provider_key::ProviderKey,
+    values::{provider_key::ProviderKey, sentence::Sentence},
     verdict::{Facts, Reached, may_call},
 };
 
@@ -99,7 +99,7 @@ impl Run {
             }
             // The effect was not done this time, but an earlier call may have done it.
             Err(Fault::NotDone(error) | Fault::Unknown(error)) => {
-                Error::new(ErrorKind::EffectUnknown, "the effect may have been done").with_source(error)
+                Error::new(ErrorKind::EffectUnknown, Sentence::MayBeDone.to_string()).with_source(error)
             }
         };
         Err(error.reported())

@@ -10,6 +10,7 @@ mod sources;
 
 use std::{fmt, iter::once, sync::Arc};
 
+use super::sentence::Sentence;
 use crate::error::{StoreError, StoreErrorKind};
 use key::Key;
 
@@ -162,7 +163,7 @@ impl SealedValue {
 
 impl fmt::Display for SealedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the {} is sealed with the key {}", self.field, self.key_id)
+        write!(f, "the {}{}{}", self.field, Sentence::Sealed, self.key_id)
     }
 }
 
