@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem_console::{
-    __command::{Incidents, JobCounts, JobLine, Query},
+    __command::{JobCounts, JobLine, Query, incident_rows},
     Backlog, Condition, Desk, Listed, Waiting, utc,
 };
 use idem_core::Scope;
@@ -148,22 +148,15 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
     }
     let advice = if has_late_message { LATE_MESSAGE } else { "" };
     // A check runs every minute, and its exit code needs no cause.
-    let incidents = if check { None } else { Some(Incidents::of(desk).await) };
+    let incidents = if check { None } else { Some(incident_rows(desk).await) };
     let incidents = match incidents.transpose() {
-        Ok(incidents) => incidents.as_ref().map(table_of_incidents).unwrap_or_default(),
+        Ok(incidents) => incidents.map(table_of_incidents).unwrap_or_default(),
         Err(error) => format!("The incidents could not be read: {}\n", line(&error.to_string())),
     };
     Ok((table([&place, ""], rows) + advice + &incidents, code))
 }
 
-fn table_of_incidents(incidents: &Incidents) -> String {
-    let mut rows = Vec::new();
-    for (state, all) in &incidents.states {
-        rows.extend(all.iter().map(|it| {
-            let what = format!("{} {}", it.count, state.words(it.count));
-            [what, none(it.subject.clone()), it.since(incidents.now), it.cause()]
-        }));
-    }
+fn table_of_incidents(rows: Vec<[String; 4]>) -> String {
     if rows.is_empty() {
         return String::new();
     }

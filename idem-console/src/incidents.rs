@@ -16,7 +16,7 @@ use idem_core::{
 };
 use tracing::warn;
 
-pub use incident::{Incident, Trouble};
+pub(crate) use incident::{Incident, Trouble};
 use incident::{Reason, Work};
 
 use crate::{
@@ -37,13 +37,12 @@ const LETTERS: u32 = 1000;
 const SHOWN: usize = 6;
 
 /// All incidents, and what else waits.
-#[expect(missing_debug_implementations, reason = "references and causes must not reach a log")]
-#[non_exhaustive]
-pub struct Incidents {
+/// It has no `Debug`, because references and causes must not reach a log.
+pub(crate) struct Incidents {
     /// The states that have any, the most urgent first, each with its largest incident first.
-    pub states: Vec<(Trouble, Vec<Incident>)>,
+    pub(crate) states: Vec<(Trouble, Vec<Incident>)>,
     /// The time of the store.
-    pub now: SystemTime,
+    pub(crate) now: SystemTime,
     /// When each operation that needs a person has last run.
     pub(crate) last_runs: Vec<SystemTime>,
     /// The operations that wait only for the worker or their client.
@@ -63,10 +62,7 @@ struct Groups(BTreeMap<Trouble, BTreeMap<String, Incident>>);
 
 impl Incidents {
     /// Reads at most 200 records of each state, 1,000 dead letters and 1,000 jobs, and counts the rest.
-    ///
-    /// # Errors
-    /// `Store`.
-    pub async fn of(desk: &Desk) -> Result<Self, Refused> {
+    pub(crate) async fn of(desk: &Desk) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
         let stuck = desk.store.records().stuck(STUCK).await?;
         let outbox = desk.store.outbox_depth().await?;
@@ -100,6 +96,24 @@ impl Incidents {
     pub(crate) fn needs_person(&self) -> bool {
         self.states.iter().any(|(state, _)| *state != Trouble::Failing)
     }
+}
+
+/// Returns a row for each incident, the most urgent first: its size and state, its route or job (`-` if that
+/// is unknown), the time of its oldest work, and its cause.
+///
+/// # Errors
+/// `Store`.
+pub async fn incident_rows(desk: &Desk) -> Result<Vec<[String; 4]>, Refused> {
+    let incidents = Incidents::of(desk).await?;
+    let mut rows = Vec::new();
+    for (state, all) in &incidents.states {
+        rows.extend(all.iter().map(|it| {
+            let what = format!("{} {}", it.count, state.words(it.count));
+            let subject = it.subject.clone().unwrap_or_else(|| "-".to_owned());
+            [what, subject, it.since(incidents.now), it.cause()]
+        }));
+    }
+    Ok(rows)
 }
 
 impl Desk {

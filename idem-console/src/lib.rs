@@ -73,7 +73,7 @@ pub mod __command {
         audit::{Audit, AuditFiles, AuditFinding},
         batch::Proposal,
         found::Found,
-        incidents::{Incident, Incidents, Trouble},
+        incidents::incident_rows,
         jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
         label::escape_directions,
         letters::LetterGroup,

@@ -28,9 +28,7 @@ const LONGEST_REFERENCE: usize = 60;
 
 /// What is wrong with a piece of work, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
-#[expect(missing_docs, reason = "the states of the manual")]
-pub enum Trouble {
+pub(crate) enum Trouble {
     InDoubt,
     Stopped,
     Blocked,
@@ -39,18 +37,17 @@ pub enum Trouble {
 }
 
 /// Pieces of work with the same state, route or job, and cause.
+/// It has no `Debug`, because references and causes must not reach a log.
 #[derive(Clone)]
-#[non_exhaustive]
-#[expect(missing_debug_implementations, reason = "references and causes must not reach a log")]
-pub struct Incident {
+pub(crate) struct Incident {
     /// Names it in an address, where its cause must not stand.
     pub(crate) id: String,
     pub(crate) state: Trouble,
     /// The route, job or topic, if it is known.
-    pub subject: Option<String>,
+    pub(crate) subject: Option<String>,
     reason: Reason,
     /// The number of operations or messages.
-    pub count: usize,
+    pub(crate) count: usize,
     pub(crate) since: SystemTime,
     pub(crate) operations: HashSet<OperationId>,
     /// The references of its first operations.
@@ -98,7 +95,7 @@ impl Trouble {
     }
 
     /// The words that follow a count.
-    pub const fn words(self, count: usize) -> &'static str {
+    pub(crate) const fn words(self, count: usize) -> &'static str {
         match (self, count) {
             (Self::InDoubt, _) => "in doubt",
             (Self::Stopped, _) => "stopped",
@@ -183,7 +180,7 @@ impl Incident {
     }
 
     /// The cause for people. A `#` stands for a number or an id that differs among the work.
-    pub fn cause(&self) -> String {
+    pub(crate) fn cause(&self) -> String {
         match &self.reason {
             Reason::Recorded { text, .. } => clipped(text, LONGEST_CAUSE),
             Reason::NoneRecorded => "none recorded".to_owned(),
@@ -194,7 +191,7 @@ impl Incident {
     }
 
     /// The time of its oldest work in UTC, with the date unless that is today's.
-    pub fn since(&self, now: SystemTime) -> String {
+    pub(crate) fn since(&self, now: SystemTime) -> String {
         let (since, now) = (utc(&self.since), utc(&now));
         let start = if since.get(..10) == now.get(..10) { 11 } else { 0 };
         since.get(start..16).unwrap_or_default().replace('T', " ")

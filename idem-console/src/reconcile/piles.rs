@@ -76,7 +76,7 @@ impl Plan {
     }
 
     /// Counts the decided calls that are made again, and those that happened.
-    pub fn decided_calls(&self) -> (usize, usize) {
+    pub(crate) fn decided_calls(&self) -> (usize, usize) {
         let calls: usize = self.proposals.iter().map(|it| it.case.open().len()).sum();
         let happened: usize = self.proposals.iter().map(|it| it.ruling.results.len()).sum();
         (calls - happened, happened)
