@@ -22,6 +22,7 @@ jobs:
           - { step: tests, toolchain: stable }
           - { step: lint, toolchain: stable }
           - { step: documentation, toolchain: stable }
+          - { step: book, toolchain: stable }
           - { step: release, toolchain: stable }
           - { step: benches, toolchain: stable }
           - { step: verification, toolchain: stable }
@@ -42,6 +43,9 @@ jobs:
       - if: matrix.step == 'dependencies' || matrix.step == 'advisories'
         uses: taiki-e/install-action@v2
         with: { tool: cargo-deny }
+      - if: matrix.step == 'book'
+        uses: taiki-e/install-action@v2
+        with: { tool: mdbook@0.5.2 }
       - run: .ci/run ${{ matrix.step }}
   newest-dependencies:
     # Users do not get our Cargo.lock.
