@@ -16,6 +16,7 @@ mod effects;
 mod jobs;
 mod old_schedule;
 mod one_at_a_time;
+mod receipt;
 mod transactions;
 
 use std::{cell::RefCell, fmt::Display};

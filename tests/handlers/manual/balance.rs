@@ -1,4 +1,4 @@
-//! The delayed job of the README. `.ci/docs` checks that the page quotes this file.
+//! The movable date of the guide on jobs. `.ci/docs` checks that the page quotes this file.
 
 use std::time::{Duration, SystemTime};
 
