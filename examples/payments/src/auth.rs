@@ -1,19 +1,37 @@
-use axum::{extract::Request, extract::State, http::StatusCode, middleware::Next, response::Response};
-use idem::Problem;
+use axum::{Extension, extract::Request, extract::State, middleware::Next, response::Response};
 
-use crate::App;
+use crate::{App, error::AppError};
+
+/// Who has sent the request. Only layers read it.
+#[derive(Clone)]
+pub struct User {
+    email: String,
+    role: String,
+}
 
 /// It holds only the account's stable id, since its whole value is the scope.
 #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub struct Account(pub String);
 
-pub async fn authenticate(app: State<App>, mut request: Request, next: Next) -> Result<Response, Problem> {
+pub async fn authenticate(app: State<App>, mut request: Request, next: Next) -> Result<Response, AppError> {
     let header = request.headers().get("authorization").and_then(|value| value.to_str().ok());
     let token = header.and_then(|value| value.strip_prefix("Bearer "));
-    let query = sqlx::query_scalar("SELECT id FROM accounts WHERE token = $1").bind(token);
-    let Some(account) = query.fetch_optional(app.store.pool()).await? else {
-        return Err(Problem::new(StatusCode::UNAUTHORIZED, "The token is wrong"));
+    let query = sqlx::query_as("SELECT email, role, account FROM users WHERE token = $1").bind(token);
+    let Some((email, role, account)) = query.fetch_optional(app.store.pool()).await? else {
+        return Err(AppError::WrongToken);
     };
+    request.extensions_mut().insert(User { email, role });
     request.extensions_mut().insert(Account(account));
+    Ok(next.run(request).await)
+}
+
+pub async fn require_admin(
+    Extension(user): Extension<User>,
+    request: Request,
+    next: Next,
+) -> Result<Response, AppError> {
+    if user.role != "admin" {
+        return Err(AppError::NotAdmin(user.email));
+    }
     Ok(next.run(request).await)
 }

@@ -3,8 +3,8 @@ use std::time::Duration;
 use idem::{BoxError, Delayed, Effect, JobName, Operation, outbox::Message};
 use serde_json::json;
 
-use crate::App;
 use crate::webhook::{FREE_ORDER, SETTLE, TAKE_ORDER};
+use crate::{App, receipt::RECEIPT};
 
 /// How long a payment may stay pending.
 pub const DEADLINE: Duration = Duration::from_hours(1);
@@ -16,25 +16,25 @@ const IS_PENDING: &str = "SELECT 1 FROM payments WHERE id = $1 AND state = 'pend
 
 #[derive(serde::Serialize, serde::Deserialize)]
 enum Cancellation {
+    Cancelled,
     /// The payment has succeeded first.
     Paid,
-    /// `false` leaves nothing to book. It is stored as a bare boolean, so earlier results still decode.
-    #[serde(untagged)]
-    Cancelled(bool),
+    /// A webhook has booked the payment's outcome already.
+    NotPending,
 }
 
 pub async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxError> {
     // A second cancellation does no harm, so each call may read the row anew.
     let call = async |_| {
         if sqlx::query(IS_PENDING).bind(&id).fetch_optional(app.store.pool()).await?.is_none() {
-            return Ok(Cancellation::Cancelled(false));
+            return Ok(Cancellation::NotPending);
         }
-        Ok(if app.provider.cancel(&id).await? { Cancellation::Cancelled(true) } else { Cancellation::Paid })
+        Ok(if app.provider.cancel(&id).await? { Cancellation::Cancelled } else { Cancellation::Paid })
     };
     let (state, update_order) = match op.effect("cancel", Effect::repeatable(), call).await? {
         Cancellation::Paid => ("paid", TAKE_ORDER),
-        Cancellation::Cancelled(true) => ("failed", FREE_ORDER),
-        Cancellation::Cancelled(false) => return Ok(()),
+        Cancellation::Cancelled => ("failed", FREE_ORDER),
+        Cancellation::NotPending => return Ok(()),
     };
 
     // These are the webhook's statements, so whichever comes second changes nothing.
@@ -44,6 +44,9 @@ pub async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxEr
         let change = if state == "paid" && !has_order { "duplicate" } else { state };
         let payment = json!({ "id": id, "state": state });
         tx.emit(Message::json(format!("payment.{change}"), &payment)?.ordered_by(&id)?).await?;
+        if state == "paid" {
+            tx.emit(RECEIPT.message(&id, id.clone())?).await?;
+        }
     }
     Ok(tx.finish(()).await?)
 }

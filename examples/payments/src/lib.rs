@@ -1,20 +1,24 @@
 mod auth;
 pub mod deadline;
+mod error;
 pub mod events;
 mod payments;
 pub mod provider;
+pub mod receipt;
 mod refunds;
-mod webhook;
+pub mod webhook;
 
 use axum::{Router, middleware, routing::get, routing::post};
 use idem::{Engine, Idempotency, service::Service};
 
-use crate::{auth::Account, provider::Provider};
+use crate::{auth::Account, provider::Provider, receipt::Mailer};
 
 pub type Store = idem::SqliteStore;
 
+const PREFIX: &str = "/v1";
+
 pub const TABLES: &str = "
-CREATE TABLE IF NOT EXISTS accounts (id text PRIMARY KEY, token text UNIQUE);
+CREATE TABLE IF NOT EXISTS users (email text PRIMARY KEY, role text, account text, token text UNIQUE);
 CREATE TABLE IF NOT EXISTS orders (account text, id text, payment text UNIQUE, PRIMARY KEY (account, id));
 CREATE TABLE IF NOT EXISTS payments
     (id text PRIMARY KEY, account text, cents bigint, refunded bigint, state text, order_id text);
@@ -24,10 +28,12 @@ CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents big
 pub struct App {
     pub store: Store,
     pub provider: Provider,
+    pub mailer: Mailer,
 }
 
 pub fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
     let mut service = Service::new(&engine, &app.store, app.clone());
+    service.job(receipt::RECEIPT, receipt::send);
     service.job(deadline::CANCEL, deadline::cancel);
     service.reconcile_early(payments::CHARGE, async |open, app| {
         app.provider.find("charges", &open.case.provider_key).await
@@ -35,11 +41,15 @@ pub fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
     service.reconcile_early(refunds::REFUND, async |open, app| {
         app.provider.find("refunds", &open.case.provider_key).await
     });
+
     let idem = Idempotency::for_account::<Account>(engine);
+    let pay = service.route_under(PREFIX, "POST /payments", idem.resumable(payments::create));
+    let refund = service.route_under(PREFIX, "POST /payments/{id}/refunds", idem.resumable(refunds::create));
     let api = Router::new()
-        .merge(service.route("POST /payments", idem.resumable(payments::create)))
-        .merge(service.route("POST /payments/{id}/refunds", idem.resumable(refunds::create)))
+        .merge(pay)
+        .merge(refund.route_layer(middleware::from_fn(auth::require_admin)))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
         .layer(middleware::from_fn_with_state(app.clone(), auth::authenticate));
-    (api.route("/webhook", post(webhook::receive)).with_state(app), service)
+    let router = Router::new().nest(PREFIX, api).route("/webhook", post(webhook::receive));
+    (router.with_state(app), service)
 }

@@ -1,7 +1,7 @@
 use std::{env, time::Duration};
 
 use idem::{BoxError, Engine};
-use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, wire};
+use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, receipt::Mailer, wire};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
 
@@ -16,16 +16,18 @@ async fn main() -> Result<(), BoxError> {
     store.migrate().await?;
     store.check().await?;
     sqlx::raw_sql(TABLES).execute(store.pool()).await?;
-    let account = "INSERT INTO accounts VALUES ('acct_1', $1) ON CONFLICT (id) DO UPDATE SET token = $1";
-    sqlx::query(account).bind(token).execute(store.pool()).await?;
+    let first_user = "INSERT INTO users VALUES ('root@localhost', 'admin', 'acct_1', $1)
+        ON CONFLICT (email) DO UPDATE SET token = $1";
+    sqlx::query(first_user).bind(token).execute(store.pool()).await?;
 
     // A redirect would send a call again, without idem knowing of it.
     let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
     let http = http.timeout(Duration::from_secs(10)).build()?;
     let url = setting("PROVIDER_URL", "http://127.0.0.1:3001");
     let publisher = HttpPublisher { http: http.clone(), url: format!("{url}/events") };
+    let mailer = Mailer { http: http.clone(), url: url.clone() };
     let engine = Engine::new(store.clone());
-    let app = App { store, provider: Provider { http, url, webhook_secret } };
+    let app = App { store, provider: Provider { http, url, webhook_secret }, mailer };
     let (router, mut service) = wire(engine, app);
     service.publisher(publisher);
     let running = service.start();

@@ -1,10 +1,11 @@
 use std::time::{Duration, SystemTime};
 
-use axum::{Extension, Json, extract::State, http::StatusCode};
-use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName, outbox::Message};
+use axum::{Extension, Json, extract::State};
+use idem::{Effect, Operation, Reply, StoredResponse, engine::EffectName, outbox::Message};
 use serde_json::json;
 
-use crate::{App, auth::Account, deadline::CANCEL, deadline::DEADLINE, provider::Outcome};
+use crate::deadline::{CANCEL, DEADLINE};
+use crate::{App, auth::Account, error::AppError, provider::Outcome, receipt::RECEIPT};
 
 pub const CHARGE: EffectName<Outcome> = EffectName::new("charge");
 
@@ -25,15 +26,15 @@ pub async fn create(
     State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
     Json(Payment { order, card, cents }): Json<Payment>,
-) -> Result<Reply, Problem> {
+) -> Result<Reply, AppError> {
     if cents <= 0 {
-        return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
+        return Err(AppError::BadAmount);
     }
     let of_order = |sql| sqlx::query(sql).bind(&account).bind(&order);
     app.store
         .step(&mut op, "take order", async |tx| {
             if of_order(TAKE_ORDER).execute(&mut **tx).await?.rows_affected() == 0 {
-                return Err(Problem::new(StatusCode::CONFLICT, "The order has another payment").into());
+                return Err(AppError::OrderTaken.into());
             }
             Ok(())
         })
@@ -65,6 +66,9 @@ pub async fn create(
         .bind(&order)
         .execute(&mut *tx)
         .await?;
+    if state == "paid" {
+        tx.emit(RECEIPT.message(&id, id.clone())?).await?;
+    }
     if state == "pending" {
         tx.emit(CANCEL.message_at(&id, id.clone(), SystemTime::now() + DEADLINE)?).await?;
     }

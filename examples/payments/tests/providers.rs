@@ -1,5 +1,8 @@
 //! The tutorial's service with a provider and a receiver whose responses the test chooses.
 
+#[path = "earlier_copy/deadline.rs"]
+mod earlier_deadline;
+
 use std::{
     collections::{HashSet, VecDeque},
     sync::{Arc, Mutex},
@@ -8,11 +11,12 @@ use std::{
 use axum::{
     Json, Router,
     http::{HeaderMap, HeaderValue, StatusCode},
-    routing::get,
+    routing::{get, post},
 };
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use idem::{Effect, Engine, outbox::Relay, service::Running};
+use payments::receipt::{Mailer, RECEIPT};
 use payments::{App, Store, TABLES, deadline, events::HttpPublisher, provider::Provider, wire};
 use serde_json::{Value, json};
 
@@ -21,6 +25,8 @@ struct Shop {
     running: Running,
     url: String,
     provider: Provider,
+    app: App,
+    mails: Arc<Mutex<Vec<Value>>>,
     /// The keys that the provider has got.
     keys: Arc<Mutex<HashSet<HeaderValue>>>,
     _folder: tempfile::TempDir,
@@ -49,21 +55,28 @@ impl Shop {
         };
         let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
         let routes = Router::new().route("/charges/{key}", get(async || "[]")).fallback(answer);
+        let mails = Arc::<Mutex<Vec<Value>>>::default();
+        let inbox = Arc::clone(&mails);
+        let mail = async move |Json(mail): Json<Value>| inbox.lock().unwrap().push(mail);
+        let mailer =
+            Mailer { http: http.clone(), url: serve(Router::new().route("/mails", post(mail))).await };
         let provider = Provider { http, url: serve(routes).await, webhook_secret: "s".into() };
         let folder = tempfile::tempdir().unwrap();
         let store = Store::connect(&format!("sqlite://{}/shop.db", folder.path().display())).await.unwrap();
         store.migrate().await.unwrap();
-        for sql in [TABLES, "INSERT INTO accounts VALUES ('a', 't')"] {
+        for sql in [TABLES, "INSERT INTO users VALUES ('root@localhost', 'admin', 'a', 't')"] {
             sqlx::raw_sql(sql).execute(store.pool()).await.unwrap();
         }
-        let app = App { store: store.clone(), provider: provider.clone() };
-        let (router, service) = wire(Engine::new(store.clone()), app);
+        let app = App { store: store.clone(), provider: provider.clone(), mailer };
+        let (router, service) = wire(Engine::new(store.clone()), app.clone());
         Self {
             // The tests decide when background work runs.
             running: service.without_worker().without_relay().start(),
             url: serve(router).await,
             store,
             provider,
+            app,
+            mails,
             keys,
             _folder: folder,
         }
@@ -79,11 +92,11 @@ impl Shop {
     }
 
     async fn pay_with(&self, key: &str) -> u16 {
-        self.post("/payments", key, json!({ "order": "o1", "card": "visa", "cents": 500 })).await
+        self.post("/v1/payments", key, json!({ "order": "o1", "card": "visa", "cents": 500 })).await
     }
 
     async fn refund(&self, key: &str) -> u16 {
-        self.post("/payments/ch_1/refunds", key, json!(500)).await
+        self.post("/v1/payments/ch_1/refunds", key, json!(500)).await
     }
 
     async fn event(&self, id: &str, kind: &str, charge: Option<&str>) -> u16 {
@@ -99,6 +112,16 @@ impl Shop {
         self.store.__elapse(std::time::Duration::from_mins(minutes)).await.unwrap();
         let job = self.running.job(deadline::CANCEL);
         Relay::without_publisher(self.store.clone()).job(job).pass().await.unwrap();
+    }
+
+    /// Runs the queued receipts, and returns all mails so far.
+    async fn receipts(&self) -> Vec<Value> {
+        Relay::without_publisher(self.store.clone()).job(self.running.job(RECEIPT)).pass().await.unwrap();
+        self.mails.lock().unwrap().clone()
+    }
+
+    async fn execute(&self, sql: &'static str) {
+        sqlx::raw_sql(sql).execute(self.store.pool()).await.unwrap();
     }
 
     /// The states of the payments, and the topics of the events.
@@ -269,15 +292,25 @@ async fn shop_with_recorded_cancellation(recorded: Value) -> Shop {
 }
 
 #[tokio::test]
-async fn the_recorded_cancellations_of_an_earlier_copy_keep_their_meaning() {
+async fn the_recorded_cancellations_of_an_earlier_copy_keep_their_meaning_with_its_own_type() {
     for (recorded, booked) in [
-        (false, &["payment.pending", "pending"][..]),
-        (true, &["failed", "payment.failed", "payment.pending"]),
+        (json!(false), &["payment.pending", "pending"][..]),
+        (json!(true), &["failed", "payment.failed", "payment.pending"]),
+        (json!("Paid"), &["paid", "payment.paid", "payment.pending"]),
     ] {
-        let shop = shop_with_recorded_cancellation(json!(recorded)).await;
-        shop.running.job(deadline::CANCEL).run("ch_1", "ch_1".to_owned()).await.unwrap();
+        let shop = shop_with_recorded_cancellation(recorded).await;
+        let engine = Engine::new(shop.store.clone());
+        let job = deadline::CANCEL.job(&engine, shop.app.clone(), earlier_deadline::cancel);
+        job.run("ch_1", "ch_1".to_owned()).await.unwrap();
         assert_eq!(shop.booked().await, booked);
     }
+}
+
+#[tokio::test]
+async fn the_type_of_the_tutorial_cannot_finish_the_cancellation_of_an_earlier_copy() {
+    let shop = shop_with_recorded_cancellation(json!(true)).await;
+    shop.running.job(deadline::CANCEL).run("ch_1", "ch_1".to_owned()).await.unwrap_err();
+    assert_eq!(shop.booked().await, ["payment.pending", "pending"]);
 }
 
 #[tokio::test]
@@ -304,7 +337,7 @@ async fn a_deadline_books_a_success_as_a_duplicate_if_another_payment_has_taken_
 async fn a_key_cannot_be_cancelled_after_its_order_is_taken() {
     let shop = Shop::with(&[(429, "")]).await;
     assert_eq!(shop.pay().await, 503);
-    let request = shop.provider.http.delete(format!("{}/keys", shop.url)).bearer_auth("t");
+    let request = shop.provider.http.delete(format!("{}/v1/keys", shop.url)).bearer_auth("t");
     assert_eq!(request.header("idempotency-key", "p1").send().await.unwrap().status(), 409);
 }
 
@@ -322,8 +355,7 @@ fn the_recorded_results_of_an_earlier_copy_decode() {
 async fn a_charge_that_the_provider_does_not_list_yet_keeps_its_key() {
     let shop = Shop::with(&[(504, ""), (409, ""), (409, ""), (200, "succeeded")]).await;
     assert_eq!([shop.pay().await, shop.pay().await, shop.pay().await], [503; 3]);
-    let app = App { store: shop.store.clone(), provider: shop.provider.clone() };
-    let (_, worker, _) = wire(Engine::new(shop.store.clone()), app).1.start_in_trial();
+    let (_, worker, _) = wire(Engine::new(shop.store.clone()), shop.app.clone()).1.start_in_trial();
     assert_eq!(worker.grace(std::time::Duration::ZERO).pass().await.unwrap().settled, 1);
     assert_eq!((&*shop.booked().await[0], shop.keys.lock().unwrap().len()), ("paid", 1));
 }
@@ -359,4 +391,46 @@ async fn only_a_2xx_delivers_an_event() {
         let count: u8 = count.fetch_one(shop.store.pool()).await.unwrap();
         assert_eq!(count, published, "{status}");
     }
+}
+
+fn receipt() -> Value {
+    json!({ "to": ["root@localhost"], "subject": "Your receipt for ch_1" })
+}
+
+#[tokio::test]
+async fn the_handler_queues_one_receipt_for_the_admins_of_the_account() {
+    let shop = Shop::with(&[(200, "succeeded")]).await;
+    shop.execute("INSERT INTO users VALUES ('member@localhost', 'member', 'a', 'm')").await;
+    shop.execute("INSERT INTO users VALUES ('other@localhost', 'admin', 'b', 'o')").await;
+    assert_eq!([shop.pay().await, shop.pay().await], [201, 201]);
+    assert_eq!(shop.event("e1", "charge.succeeded", Some("ch_1")).await, 204);
+    assert_eq!(shop.receipts().await, [receipt()]);
+}
+
+#[tokio::test]
+async fn the_webhook_queues_a_receipt_only_for_a_success() {
+    let shop = Shop::with(&[(200, "requires_action")]).await;
+    assert_eq!([shop.pay().await, shop.event("e1", "charge.failed", Some("ch_1")).await], [202, 204]);
+    assert!(shop.receipts().await.is_empty());
+    for id in ["e2", "e2", "another event for the same change"] {
+        assert_eq!(shop.event(id, "charge.succeeded", Some("ch_1")).await, 204);
+    }
+    assert_eq!(shop.receipts().await, [receipt()]);
+}
+
+#[tokio::test]
+async fn a_retry_after_a_change_of_its_user_is_not_charged_again() {
+    let shop = Shop::with(&[(504, ""), (200, "succeeded")]).await;
+    assert_eq!(shop.pay().await, 503);
+    shop.execute("UPDATE users SET email = 'member@localhost', role = 'member'").await;
+    assert_eq!((shop.pay().await, shop.keys.lock().unwrap().len()), (201, 1));
+}
+
+#[tokio::test]
+async fn only_an_admin_refunds_and_the_refusal_is_not_stored() {
+    let shop = Shop::with(&[(200, "succeeded"), (200, "re_1: succeeded")]).await;
+    shop.execute("UPDATE users SET role = 'member'").await;
+    assert_eq!([shop.pay().await, shop.refund("r1").await], [201, 403]);
+    shop.execute("UPDATE users SET role = 'admin'").await;
+    assert_eq!(shop.refund("r1").await, 201);
 }

@@ -41,24 +41,28 @@ async fn the_service_pays_refunds_receives_publishes_and_stops() {
         (response.status().as_u16(), response.json::<Value>().await.unwrap())
     };
     let pay =
-        |key, card, cents| post("/payments", key, json!({ "order": key, "card": card, "cents": cents }));
+        |key, card, cents| post("/v1/payments", key, json!({ "order": key, "card": card, "cents": cents }));
 
     assert_eq!(pay("p1", "visa", -1).await.0, 400);
     let paid = pay("p1", "visa", 500).await;
     assert_eq!((paid.0, &paid), (201, &pay("p1", "visa", 500).await));
     let id = paid.1["id"].as_str().unwrap();
     assert_eq!(ledger.next_line().await.unwrap().unwrap(), format!("{id}: 500 cents"));
-    assert_eq!(ledger.next_line().await.unwrap().unwrap(), format!("payment.paid: {}", paid.1));
+    // The receipt and the event come in either order.
+    let mut sent = [ledger.next_line().await.unwrap().unwrap(), ledger.next_line().await.unwrap().unwrap()];
+    sent.sort();
+    let mail = json!({ "to": ["root@localhost"], "subject": format!("Your receipt for {id}") });
+    assert_eq!(sent, [format!("mail: {mail}"), format!("payment.paid: {}", paid.1)]);
     assert_eq!(pay("p2", "declined", 500).await.0, 402);
     assert_eq!([pay("p3", "visa", 13).await.0, pay("p3", "visa", 13).await.0], [503, 201]);
 
-    let path = format!("/payments/{id}/refunds");
+    let path = format!("/v1/payments/{id}/refunds");
     for (key, cents, status) in
         [("r1", 300, 201), ("r1", 300, 201), ("r2", 300, 422), ("r3", 13, 503), ("r3", 13, 409)]
     {
         assert_eq!(post(&path, key, json!(cents)).await.0, status, "{key}");
     }
-    assert_eq!(http.post(format!("{url}/payments")).send().await.unwrap().status(), 401);
+    assert_eq!(http.post(format!("{url}/v1/payments")).send().await.unwrap().status(), 401);
 
     let event = json!({ "id": "evt_1", "type": "charge.succeeded", "charge": id }).to_string();
     for (secret, status) in [("wrong", 401), ("demo", 204), ("demo", 204)] {

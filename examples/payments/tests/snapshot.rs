@@ -6,7 +6,7 @@ use axum::{Json, Router, routing::post};
 use idem::admin::{Filter, Recorded, Search as _};
 use idem::testing::{Harness as _, SqliteHarness};
 use idem::{BoxError, Effect, Engine, Job, Operation};
-use payments::{App, Store, TABLES, provider::Provider, wire};
+use payments::{App, Store, TABLES, provider::Provider, receipt::Mailer, wire};
 use serde_json::{Value, json};
 
 async fn snapshot(store: &Store) -> Result<String, BoxError> {
@@ -29,8 +29,8 @@ async fn serve(router: Router) -> Result<String, BoxError> {
 
 /// A change of this text has to be safe for operations that are open during the deploy.
 const PENDING_PAYMENT: &str = r#"
-Some("POST /payments") ["acct_1", "k1"] [1, 10, eb, 4, b9] [("take order", Some("null")), ("charge", Some("{\"Pending\":{\"id\":\"ch_1\"}}"))]
-Some("idem:job cancel payment") ["idem:job cancel payment", "ch_1"] [1, b, 6c, c, a] [("cancel", Some("true"))]
+Some("POST /v1/payments") ["acct_1", "k1"] [1, fc, c5, 87, 81] [("take order", Some("null")), ("charge", Some("{\"Pending\":{\"id\":\"ch_1\"}}"))]
+Some("idem:job cancel payment") ["idem:job cancel payment", "ch_1"] [1, b, 6c, c, a] [("cancel", Some("\"Cancelled\""))]
 "#;
 
 #[tokio::test]
@@ -43,13 +43,14 @@ async fn a_pending_payment_and_its_deadline_keep_their_records() -> Result<(), B
     let url = serve(provider).await?;
     let harness = SqliteHarness::start().await;
     let store = harness.sqlite();
-    for sql in [TABLES, "INSERT INTO accounts VALUES ('acct_1', 't')"] {
+    for sql in [TABLES, "INSERT INTO users VALUES ('root@localhost', 'admin', 'acct_1', 't')"] {
         sqlx::raw_sql(sql).execute(store.pool()).await?;
     }
+    let mailer = Mailer { http: reqwest::Client::new(), url: url.clone() };
     let provider = Provider { http: reqwest::Client::new(), url, webhook_secret: String::new() };
-    let (router, service) = wire(Engine::new(store.clone()), App { store: store.clone(), provider });
+    let (router, service) = wire(Engine::new(store.clone()), App { store: store.clone(), provider, mailer });
     let running = service.on_demand();
-    let request = reqwest::Client::new().post(serve(router).await? + "/payments").bearer_auth("t");
+    let request = reqwest::Client::new().post(serve(router).await? + "/v1/payments").bearer_auth("t");
     let order = json!({ "order": "o1", "card": "visa", "cents": 200 });
     request.header("idempotency-key", "k1").json(&order).send().await?.error_for_status()?;
     harness.elapse(Duration::from_hours(2)).await;

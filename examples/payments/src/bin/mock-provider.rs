@@ -1,4 +1,4 @@
-//! Plays the payment provider and the receiver of events, and prints what it does.
+//! Plays the payment provider, the mail service and the receiver of events, and prints what it does.
 //!
 //! It declines the card `declined`. For an amount of 13 cents it does the work, and then returns 504 once.
 //! A charge of the card `pending` succeeds later, if `WEBHOOK_SECRET` is set: the event goes to `WEBHOOK_URL`.
@@ -130,6 +130,7 @@ pub(crate) fn router() -> Router {
         .route("/{what}/{key}", get(find))
         .route("/charges/{id}/cancel", post(cancel))
         .route("/charges/{id}/status", get(fetch))
+        .route("/mails", post(async |body: String| println!("mail: {body}")))
         .route(
             "/events/{topic}",
             post(async |Path(topic): Path<String>, body: String| println!("{topic}: {body}")),

@@ -44,11 +44,11 @@ async fn a_healthy_day_passes_and_each_loss_fails_until_it_is_reviewed() {
         ("timeout", "visa", 13, 503),
     ] {
         let body = json!({ "order": key, "card": card, "cents": cents });
-        assert_eq!(service.post("/payments", key, body).await, status);
+        assert_eq!(service.post("/v1/payments", key, body).await, status);
     }
     let charge = sqlx::query_scalar("SELECT id FROM payments WHERE order_id = 'refunded'");
     let charge: String = charge.fetch_one(service.store.pool()).await.unwrap();
-    assert_eq!(service.post(&format!("/payments/{charge}/refunds"), "refund", json!(200)).await, 201);
+    assert_eq!(service.post(&format!("/v1/payments/{charge}/refunds"), "refund", json!(200)).await, 201);
     let said = audit().await;
     assert!(said.code == 0 && said.text.starts_with("open: "), "{said:?}");
     assert!(

@@ -28,7 +28,7 @@ fn step(words: &str) -> &'static str {
 
 async fn refund(service: &Tutorial, key: &str) -> u16 {
     let payment = service.bank.keys("/charges").remove(0);
-    service.post(&format!("/payments/{payment}/refunds"), key, json!(100)).await.as_u16()
+    service.post(&format!("/v1/payments/{payment}/refunds"), key, json!(100)).await.as_u16()
 }
 
 async fn run(folder: &Path, lines: &str) -> Said {

@@ -12,7 +12,7 @@ use axum::{
     routing::get,
 };
 use idem::{Engine, service::Running};
-use payments::{App, Store, TABLES, provider::Provider, wire};
+use payments::{App, Store, TABLES, provider::Provider, receipt::Mailer, wire};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
@@ -94,12 +94,15 @@ impl Tutorial {
 
         let store = Store::connect(&format!("sqlite://{}", file.display())).await.expect("a store");
         store.migrate().await.expect("migrated");
-        for sql in [TABLES, "INSERT OR IGNORE INTO accounts VALUES ('acct_1', 'token')"] {
+        for sql in
+            [TABLES, "INSERT OR IGNORE INTO users VALUES ('root@localhost', 'admin', 'acct_1', 'token')"]
+        {
             sqlx::raw_sql(sql).execute(store.pool()).await.expect("the tables");
         }
+        let mailer = Mailer { http: reqwest::Client::new(), url: url.clone() };
         let provider = Provider { http: reqwest::Client::new(), url, webhook_secret: "secret".into() };
         let engine = settings(Engine::new(store.clone()));
-        let app = App { store: store.clone(), provider };
+        let app = App { store: store.clone(), provider, mailer };
         let (router, service) = wire(engine.clone(), app.clone());
         let running = service.without_worker().without_relay().start();
         Self { store, engine, app, bank: Arc::default(), router, running, _provider: server }
@@ -121,13 +124,13 @@ impl Tutorial {
     }
 
     pub(super) async fn pay(&self, key: &str, order: &str) -> StatusCode {
-        self.post("/payments", key, json!({ "order": order, "card": "visa", "cents": 500 })).await
+        self.post("/v1/payments", key, json!({ "order": order, "card": "visa", "cents": 500 })).await
     }
 
     /// Refunds the whole first payment.
     pub(super) async fn refund(&self, key: &str) -> StatusCode {
         let payment = self.bank.keys("/charges").remove(0);
-        self.post(&format!("/payments/{payment}/refunds"), key, json!(500)).await
+        self.post(&format!("/v1/payments/{payment}/refunds"), key, json!(500)).await
     }
 
     pub(super) async fn post(&self, path: &str, key: &str, body: Value) -> StatusCode {
