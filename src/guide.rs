@@ -4,7 +4,7 @@
 //!
 //! # Other pages
 //!
-//! The rest of the manual is Markdown in the folder `docs` of this package, and the README lists every page.
+//! The rest of the manual is Markdown in the folder `docs` of this package. `SUMMARY.md` lists every page.
 //! `docs/reference` has features, settings, limits, problem types, metrics, the command and stored formats.
 //! `docs/performance.md` has the measurements.
 
