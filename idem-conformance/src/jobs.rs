@@ -100,7 +100,7 @@ list! { ($)
     worker {
         jobs_sweep_counts_every_row "the limit and the count of a sweep cover records, messages and markers"
         jobs_sweep_measures_the_outbox "a sweep calls `outbox::measure`, so that alerts work without a relay"
-        jobs_damaged_record_hides_no_other "`stuck` and `sweep` go on after a record that cannot be read"
+        jobs_damaged_record_hides_no_other "a damaged record is never missing, and `stuck` and `sweep` go on after it"
     }
 }
 

@@ -215,11 +215,14 @@ impl Scene {
     }
 
     pub(super) async fn claim_key(&self, id: KeyId) -> Claim {
-        let request = ClaimRequest::new(id, Fingerprint::of("jobs").finish(), LEASE, RETENTION);
-        let outcome = self.keys.claim(&request.expect("valid")).await.expect("a claim");
+        let outcome = self.keys.claim(&request(id)).await.expect("a claim");
         let ClaimOutcome::Claimed(claim) = outcome else { panic!("a new key is not free: {outcome:?}") };
         claim
     }
+}
+
+pub(super) fn request(id: KeyId) -> ClaimRequest {
+    ClaimRequest::new(id, Fingerprint::of("jobs").finish(), LEASE, RETENTION).expect("valid")
 }
 
 /// Gives a relay time limits that no slow machine reaches.

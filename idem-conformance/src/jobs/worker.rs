@@ -8,10 +8,10 @@ use std::{
     },
 };
 
-use idem_core::outbox::INBOX_RETENTION;
+use idem_core::{error::StoreErrorKind, outbox::INBOX_RETENTION, store::ClaimOutcome};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
 
-use super::scene::{DAY, SLACK, Scene, WEEK, any_topic};
+use super::scene::{DAY, SLACK, Scene, WEEK, any_topic, request};
 use crate::bench::{answer, key};
 
 pub(super) async fn jobs_sweep_counts_every_row(scene: &Scene) {
@@ -95,4 +95,39 @@ pub(super) async fn jobs_damaged_record_hides_no_other(scene: &Scene) {
     assert!(is_listed(before) && is_listed(after), "a damaged record hides another: {stuck:?}");
     let swept = scene.keys.sweep(100).await.expect("`sweep` must go on after a damaged record");
     assert_eq!(swept, 1, "a sweep takes the expired record, and leaves the damaged one");
+    sweep_passes_a_damaged_expired_record(scene).await;
+    damaged_response_is_not_missing(scene).await;
+}
+
+/// A request whose record counts as missing runs a second time.
+async fn damaged_response_is_not_missing(scene: &Scene) {
+    let id = key("jobs", "answered");
+    scene.keys.complete(&scene.claim_key(id.clone()).await, &answer("paid"), WEEK).await.expect("a write");
+    scene.hooks.damage_record(&id).await;
+    let found = scene.keys.find(&id).await;
+    let is_corrupt = found.as_ref().is_err_and(|error| error.kind() == StoreErrorKind::Corrupt);
+    assert!(is_corrupt, "`find` must fail with `Corrupt` for a damaged record: {found:?}");
+    match scene.keys.claim(&request(id)).await {
+        Err(error) if error.kind() == StoreErrorKind::Corrupt => {}
+        // A replay need not read the part that is damaged.
+        Ok(ClaimOutcome::Completed(response)) if response == answer("paid") => {}
+        other => panic!("`claim` must fail with `Corrupt` for a damaged record: {other:?}"),
+    }
+}
+
+async fn sweep_passes_a_damaged_expired_record(scene: &Scene) {
+    let ids = ["e", "f", "g", "h", "i"].map(|name| key("jobs", name));
+    for id in &ids {
+        scene.keys.complete(&scene.claim_key(id.clone()).await, &answer(""), DAY).await.expect("a write");
+    }
+    scene.elapse(WEEK).await;
+    let [_, _, damaged, _, _] = &ids;
+    scene.hooks.damage_record(damaged).await;
+    let swept =
+        scene.keys.sweep(100).await.expect("`sweep` must go on after a damaged record that has expired");
+    // The damaged record may go or stay.
+    assert!(
+        (4..=5).contains(&swept),
+        "a sweep takes the four expired records beside a damaged one, not {swept}"
+    );
 }

@@ -4,10 +4,11 @@ use uuid::Uuid;
 
 use super::defects::{
     Defect::{
-        Added, AlsoDeletes, AnyRecordIsInProgress, Changed, ClaimsTwice, CursorNeverGoesBack, DeadLetters,
-        DoubtIsUnknown, EmitsInPlain, FinishesWith201, FoundMessage, IgnoresRollback, JobsFilter, JobsPage,
-        LocksInSearch, NeverAbandoned, Request, RetriesThePublished, SkipsLowerNumbers, Spins, Sql,
-        StopsAtABacklog, StuckFailsOnDamage, SweepCountsRecords, SweepDoesNotMeasure, WorkCommits,
+        Added, AlsoDeletes, AnyRecordIsInProgress, Changed, ClaimReplacesDamage, ClaimsTwice,
+        CursorNeverGoesBack, DeadLetters, DoubtIsUnknown, EmitsInPlain, FindMissesDamage, FinishesWith201,
+        FoundMessage, IgnoresRollback, JobsFilter, JobsPage, LocksInSearch, NeverAbandoned, Request,
+        RetriesThePublished, SkipsLowerNumbers, Spins, Sql, StopsAtABacklog, StuckFailsOnDamage,
+        SweepCountsRecords, SweepDoesNotMeasure, SweepFailsOnDamage, SweepStopsAtDamage, WorkCommits,
     },
     Planted,
 };
@@ -118,4 +119,8 @@ pub(super) const JOBS: &[Planted] = &[
     (SweepCountsRecords, "jobs_sweep_counts_every_row", "the count of a sweep with a limit"),
     (SweepDoesNotMeasure, "jobs_sweep_measures_the_outbox", "`idem_outbox_waiting`"),
     (StuckFailsOnDamage, "jobs_damaged_record_hides_no_other", "must log a damaged record"),
+    (FindMissesDamage, "jobs_damaged_record_hides_no_other", "`find` must fail with `Corrupt`"),
+    (ClaimReplacesDamage, "jobs_damaged_record_hides_no_other", "`claim` must fail with `Corrupt`"),
+    (SweepFailsOnDamage, "jobs_damaged_record_hides_no_other", "a damaged record that has expired"),
+    (SweepStopsAtDamage, "jobs_damaged_record_hides_no_other", "beside a damaged one, not 2"),
 ];

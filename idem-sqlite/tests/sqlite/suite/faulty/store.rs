@@ -70,7 +70,15 @@ impl KeyStore for FaultyStore {
         })
     }
 
-    idem_core::__forward!(self, self.inner => claim look renew checkpoint complete release ended cancel_key
+    async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
+        if matches!(self.defect, Defect::ClaimReplacesDamage) {
+            let delete = sqlx::query("DELETE FROM idempotency_key WHERE operation = x'00' AND key = $1");
+            delete.bind(request.id.key().as_str()).execute(self.inner.pool()).await.unwrap();
+        }
+        self.inner.claim(request).await
+    }
+
+    idem_core::__forward!(self, self.inner => look renew checkpoint complete release ended cancel_key
         max_recovery_data);
 }
 
@@ -78,9 +86,23 @@ impl KeyStore for FaultyStore {
 impl Admin for FaultyStore {
     async fn sweep(&self, limit: u32) -> Result<u64, StoreError> {
         const RECORDS: &str = "SELECT count(*) FROM idempotency_key";
+        const DAMAGED: &str = "SELECT count(*) FROM idempotency_key
+            WHERE operation = x'00' AND status = 'completed' AND expires_at < unixepoch() * 1000000";
+        const BEFORE_DAMAGED: &str = "SELECT count(*) FROM idempotency_key
+            WHERE status = 'completed' AND key < (SELECT max(key) FROM idempotency_key WHERE operation = x'00')
+              AND expires_at < unixepoch() * 1000000";
         if matches!(self.defect, Defect::SweepDoesNotMeasure) {
             // The store measures only after a batch that is not full.
             return self.inner.sweep(0).await;
+        }
+        match self.defect {
+            Defect::SweepFailsOnDamage if self.number(DAMAGED).await > 0 => {
+                return Err(StoreError::new(StoreErrorKind::Corrupt, "sweep"));
+            }
+            Defect::SweepStopsAtDamage if self.number(DAMAGED).await > 0 => {
+                return self.inner.sweep(self.number(BEFORE_DAMAGED).await.try_into().unwrap()).await;
+            }
+            _ => {}
         }
         let before = self.number(RECORDS).await;
         let swept = self.inner.sweep(limit).await?;
@@ -103,7 +125,14 @@ impl Admin for FaultyStore {
         self.inner.import_rows(&rows).await
     }
 
-    idem_core::__forward!(self, self.inner => find resolve decisions drop_answers sweep_decisions erase_scope
+    async fn find(&self, id: &KeyId) -> Result<Option<Record>, StoreError> {
+        match self.inner.find(id).await {
+            Err(_) if matches!(self.defect, Defect::FindMissesDamage) => Ok(None),
+            found => found,
+        }
+    }
+
+    idem_core::__forward!(self, self.inner => resolve decisions drop_answers sweep_decisions erase_scope
         export_rows);
 }
 
