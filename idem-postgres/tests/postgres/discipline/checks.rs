@@ -1,5 +1,6 @@
 //! Tables that would forget keys.
 
+use idem_core::error::StoreErrorKind;
 use idem_postgres::{PostgresStore, Warning};
 use idem_test_support::{Postgres, postgres};
 
@@ -70,4 +71,15 @@ async fn a_role_that_may_not_read_the_subscriptions_passes_the_check() {
     let store = PostgresStore::with(pool_to(options, 2), settings(30_000)).await.unwrap();
     assert!(!warns(&store, Warning::Subscribed).await);
     assert!(warns(&store, Warning::UnloggedTable).await);
+}
+
+#[tokio::test]
+async fn a_server_without_a_built_in_function_is_called_unsupported() {
+    let server = Postgres::builder().start().await;
+    let rig = shop(&server).await;
+    rig.sql("ALTER FUNCTION pg_postmaster_start_time RENAME TO gone").await;
+    let error = PostgresStore::connect(&rig.database.url()).await.unwrap_err();
+    let text = error.to_string();
+    assert!(text.contains("pg_postmaster_start_time") && text.contains("not support this server"), "{text}");
+    assert!(error.kind() == StoreErrorKind::Invalid && !text.contains("retry"), "{text}");
 }
