@@ -214,7 +214,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "COLUMN", value_parser = column())]
         distribute: Option<Distribution>,
     },
-    /// Measure and compare stores, in a schema or folder that is removed afterwards
+    /// Compare stores, alone and with whole charges, in a schema or folder that is removed afterwards
     Bench(Bench),
     /// Print a script that completes this command in a shell
     Completions {

@@ -13,6 +13,7 @@ mod input;
 mod jobs;
 mod keyring;
 mod list;
+mod log;
 mod look;
 mod orders;
 mod outbox;
@@ -71,7 +72,7 @@ fn main() -> ExitCode {
         // The engine would report the trouble that the demo makes up.
         filter = filter.with_target("idem_core", LevelFilter::OFF);
     }
-    tracing_subscriber::fmt().with_writer(io::stderr).finish().with(filter).init();
+    tracing_subscriber::fmt().with_writer(|| log::Log).finish().with(filter).init();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     if !matches!(arguments.command, Some(Command::Bench(_))) {
         runtime.worker_threads(1);

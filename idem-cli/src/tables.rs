@@ -68,7 +68,7 @@ fn shards(distribution: Option<Distribution>) -> String {
     column.map(|column| format!("Citus distributes the keys by {column}.\n")).unwrap_or_default()
 }
 
-fn advice(warning: Warning) -> &'static str {
+pub(crate) fn advice(warning: Warning) -> &'static str {
     match warning {
         Warning::FullPageWritesOff => {
             "a crash of the machine can damage the tables; turn full_page_writes on"

@@ -1,6 +1,8 @@
 //! Tests and measures a database that the user names, in a schema or folder that exists only meanwhile.
 
 mod bench;
+mod charge;
+mod conditions;
 mod conformance;
 mod file;
 mod postgres;
@@ -10,12 +12,13 @@ use std::{
     io::{self, Write as _},
     panic::AssertUnwindSafe,
     path::PathBuf,
+    time::Duration,
 };
 
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
-use idem_postgres::Distribution;
-use sqlx::{AssertSqlSafe, PgPool, postgres::PgPoolOptions};
+use idem_postgres::{Distribution, PostgresStore};
+use sqlx::{AssertSqlSafe, PgPool};
 use tokio::signal;
 use uuid::Uuid;
 
@@ -23,6 +26,9 @@ use crate::{Output, arguments::Database, exit, only_postgres, reach};
 pub(crate) use bench::bench;
 pub(crate) use conformance::conformance;
 use postgres::Schema;
+
+/// Thousands of callers may wait for the few connections.
+const POOL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A place for stores that no service uses.
 enum Scratch {
@@ -42,7 +48,8 @@ impl Scratch {
             }
             Some(_) | None => {
                 let (_, options) = reach(database).await?;
-                let pool = PgPoolOptions::new().max_connections(16).connect_with(options).await?;
+                let pool = PostgresStore::pool_options().max_connections(16).acquire_timeout(POOL_TIMEOUT);
+                let pool = pool.acquire_slow_threshold(POOL_TIMEOUT).connect_with(options).await?;
                 Ok(Self::Postgres(Schema::create(pool, name, by).await?))
             }
         }

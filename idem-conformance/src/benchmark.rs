@@ -16,23 +16,29 @@
 //!
 //! Callers use the store directly, without an engine, and each waits for its outcome before its next call. So
 //! latencies are those at the given number in flight, not at a given rate. The stores take turns for three
-//! rounds, and the round with the median rate is reported. A wrong outcome or an error ends the run.
+//! rounds, and the round with the median rate is reported, with the range of all three and the ratio to the
+//! first store. A wrong outcome or an error ends the run.
 
 mod chart;
 mod measurement;
 mod report;
+mod table;
 mod workload;
 
-use std::{any::type_name, fmt, sync::Arc, time::Duration};
+use std::{any::type_name, collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use idem_core::{BoxError, admin::Admin, error::Invalid};
+use futures_util::future::BoxFuture;
+use idem_core::{BoxError, KeyId, admin::Admin, error::Invalid};
 pub use measurement::{Measurement, Workload};
 pub use report::Report;
 
 use crate::{Harness, MemoryHarness};
 
 const ROUNDS: usize = 3;
+
+/// Makes a whole charge of this kind under a new key.
+type Charge = Arc<dyn Fn(Workload, KeyId) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync>;
 
 /// Measures the store of `H` beside the memory store, and prints a table. Progress goes to standard error.
 ///
@@ -62,6 +68,8 @@ pub fn run<H: Harness>() -> Report {
 #[must_use]
 pub struct Benchmark {
     stores: Vec<(String, Box<dyn Subject>)>,
+    /// By the name of their store.
+    charges: BTreeMap<String, Charge>,
     in_flight: Vec<usize>,
     each: Duration,
     progress: Box<dyn FnMut(&str) + Send>,
@@ -71,7 +79,7 @@ impl Benchmark {
     /// Creates a benchmark without stores.
     pub fn new() -> Self {
         let (in_flight, each) = (vec![1, 8, 64, 256], Duration::from_secs(5));
-        Self { stores: Vec::new(), in_flight, each, progress: Box::new(|_| ()) }
+        Self { stores: Vec::new(), charges: BTreeMap::new(), in_flight, each, progress: Box::new(|_| ()) }
     }
 
     /// Adds a store, which is [emptied](Harness::emptied) between rounds. A name that is taken gets a number.
@@ -94,6 +102,13 @@ impl Benchmark {
             unique = format!("{name} {number}");
         }
         self.stores.push((unique, Box::new((harness, wrap))));
+        self
+    }
+
+    /// Also measures whole charges for the store that was added last. Not a stable interface.
+    #[doc(hidden)]
+    pub fn __with_charges(mut self, charge: Charge) -> Self {
+        self.charges.extend(self.stores.last().map(|(name, _)| (name.clone(), charge)));
         self
     }
 
@@ -143,14 +158,16 @@ impl Benchmark {
     /// # Cancel safety
     /// A dropped call aborts its tasks and drops the harnesses.
     pub async fn run(self) -> Result<Report, BoxError> {
-        let Self { mut stores, in_flight, each, mut progress } = self;
+        let Self { mut stores, charges, in_flight, each, mut progress } = self;
         if stores.is_empty() {
             return Err(Invalid::new("stores", "at least one").seen(0).into());
         }
         let names: Vec<_> = stores.iter().map(|(name, _)| name.clone()).collect();
-        let time = each / u32::try_from(ROUNDS * Workload::ALL.len())?;
+        let workloads = Workload::ALL.len() + if charges.is_empty() { 0 } else { Workload::CHARGES.len() };
+        let time = each / u32::try_from(ROUNDS * workloads)?;
         let (mut turn, turns) = (0, in_flight.len() * ROUNDS * stores.len());
         let mut rounds = Vec::new();
+        let mut failures = BTreeMap::new();
         for callers in in_flight.into_iter().flat_map(|callers| [callers; ROUNDS]) {
             for (name, subject) in std::mem::take(&mut stores) {
                 turn += 1;
@@ -158,6 +175,21 @@ impl Benchmark {
                 let store = subject.store();
                 let round = workload::round(&name, store, callers, time).await;
                 rounds.extend(round.map_err(|error| format!("{name}, {callers} in flight: {error}"))?);
+                let kinds =
+                    charges.get(&name).map(|charge| Workload::CHARGES.map(|it| (it, Arc::clone(charge))));
+                for kind in kinds.into_iter().flatten() {
+                    // The engine refuses what the store cannot take, which is a finding about this load alone.
+                    let load = (name.clone(), callers, kind.0);
+                    if failures.contains_key(&load) {
+                        continue;
+                    }
+                    match workload::charges(&name, subject.store(), kind, callers, time).await {
+                        Ok(round) => rounds.push(round),
+                        Err(error) => {
+                            drop(failures.insert(load, format!("{name}, {callers} in flight: {error}")))
+                        }
+                    }
+                }
                 stores.push((name, subject.emptied().await));
             }
             // No store always runs in the wake of the same other one.
@@ -166,7 +198,11 @@ impl Benchmark {
         let row =
             |it: &Measurement| (it.workload, it.in_flight, names.iter().position(|name| *name == it.store));
         rounds.sort_by(|one, other| row(one).cmp(&row(other)).then(one.rate.total_cmp(&other.rate)));
-        Ok(Report { measurements: rounds.into_iter().skip(ROUNDS / 2).step_by(ROUNDS).collect() })
+        let rows =
+            rounds.chunk_by(|one, other| row(one) == row(other)).filter(|rounds| rounds.len() == ROUNDS);
+        let rows = rows.filter_map(Measurement::of_rounds);
+        let (measurements, charges) = rows.partition(|it| Workload::ALL.contains(&it.workload));
+        Ok(Report { measurements, charges, failures: failures.into_values().collect() })
     }
 }
 

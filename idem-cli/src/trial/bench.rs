@@ -7,17 +7,33 @@ use std::{
     sync::Arc,
 };
 
-use idem_conformance::{Harness, MemoryHarness, SqliteHarness, benchmark::Benchmark};
-use idem_core::{BoxError, error::Invalid};
+use idem_conformance::{
+    Harness, MemoryHarness, SqliteHarness,
+    benchmark::{Benchmark, Report},
+};
+use idem_core::{BoxError, Engine, admin::Admin, error::Invalid};
 use idem_redis_cache::{Hints, NegativeCache};
+use serde_json::{Map, Value};
 use uuid::Uuid;
 
-use super::{Scratch, in_scratch, postgres::Trial};
+use super::{
+    Scratch,
+    charge::{Shop, Store},
+    conditions::Conditions,
+    in_scratch,
+    postgres::Trial,
+};
 use crate::{
     Output,
     arguments::{Bench, Database},
     exit,
 };
+
+const RULE: &str = "\
+Keep the keys in the database that has your own tables. Choose SQLite while your service runs on one machine, and
+Postgres when it runs on several or has to survive the loss of one. Speed decides only if a store books fewer charges
+than you need at your peak, even with a write set.
+";
 
 pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> Output {
     let Bench { stores, redis, in_flight, each, svg, distribute } = arguments;
@@ -32,22 +48,19 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
         caches.push(Some(hints(&url).await?));
     }
     in_scratch(&databases, distribute, async |scratches| {
+        let mut conditions = Vec::new();
+        // The stores of SQLite's charges, whose files have to stay until the end.
+        let mut files = Vec::new();
         for scratch in scratches {
             for hints in caches.clone() {
-                benchmark = match scratch {
-                    Scratch::Memory => add(benchmark, "memory", MemoryHarness::start().await, hints),
-                    Scratch::Sqlite(folder) => {
-                        add(benchmark, "sqlite", SqliteHarness::in_folder(folder).await?, hints)
-                    }
-                    Scratch::Postgres(schema) => {
-                        let name = if schema.by.is_some() { "citus" } else { "postgres" };
-                        add(benchmark, name, Trial::create(schema).await?, hints)
-                    }
-                };
+                let is_bare = hints.is_none();
+                let found;
+                (benchmark, found) = add_scratch(benchmark, scratch, hints, &mut files).await?;
+                conditions.push(is_bare.then_some(found));
             }
         }
         let report = benchmark.run().await?;
-        let text = if json { report.json() + "\n" } else { report.to_string() };
+        let text = describe(&report, &conditions, json)?;
         if let Some(path) = &svg
             && let Err(error) = fs::write(path, report.svg())
         {
@@ -93,8 +106,62 @@ async fn hints(url: &str) -> Result<Hints, BoxError> {
     Ok(hints)
 }
 
+/// Adds the store of a scratch place, and its charges if it can book them.
+async fn add_scratch(
+    benchmark: Benchmark,
+    scratch: &Scratch,
+    hints: Option<Hints>,
+    files: &mut Vec<SqliteHarness>,
+) -> Result<(Benchmark, Conditions), BoxError> {
+    match scratch {
+        Scratch::Memory => {
+            Ok((add(benchmark, "memory", MemoryHarness::start().await, hints), Conditions::of_memory()))
+        }
+        Scratch::Sqlite(folder) => {
+            // The other harness replaces its file after each round.
+            let file = SqliteHarness::in_folder(folder).await?;
+            let store = file.sqlite();
+            let engine = Engine::new(cached(file.store(), hints.clone()));
+            files.push(file);
+            let conditions = Conditions::of_sqlite(&store, folder).await?;
+            let charges = Shop::open(Store::Sqlite(store), "orders").await?.charges(engine);
+            let benchmark = add(benchmark, "sqlite", SqliteHarness::in_folder(folder).await?, hints);
+            Ok((benchmark.__with_charges(charges), conditions))
+        }
+        Scratch::Postgres(schema) => {
+            let trial = Trial::create(schema).await?;
+            let conditions = Conditions::of_postgres(&trial.store).await?;
+            // The cost of a charge on Citus depends on how the application distributes its own tables.
+            if schema.by.is_some() {
+                return Ok((add(benchmark, "citus", trial, hints), conditions));
+            }
+            let engine = Engine::new(cached(trial.store(), hints.clone()));
+            let shop =
+                Shop::open(Store::Postgres(trial.store.clone()), &format!("{}_orders", trial.table)).await?;
+            Ok((add(benchmark, "postgres", trial, hints).__with_charges(shop.charges(engine)), conditions))
+        }
+    }
+}
+
 fn add(benchmark: Benchmark, name: &str, harness: impl Harness, hints: Option<Hints>) -> Benchmark {
-    let Some(hints) = hints else { return benchmark.store(name, harness) };
-    let cache = move |store| Arc::new(NegativeCache::new(store, hints.clone())) as _;
-    benchmark.wrapped(&format!("{name}+redis"), harness, cache)
+    let name = if hints.is_some() { format!("{name}+redis") } else { name.to_owned() };
+    benchmark.wrapped(&name, harness, move |store| cached(store, hints.clone()))
+}
+
+fn cached(store: Arc<dyn Admin>, hints: Option<Hints>) -> Arc<dyn Admin> {
+    let Some(hints) = hints else { return store };
+    Arc::new(NegativeCache::new(store, hints))
+}
+
+/// There are `conditions` for each store in the order of the report, but none for a store behind Redis.
+fn describe(report: &Report, conditions: &[Option<Conditions>], json: bool) -> Result<String, BoxError> {
+    let names = report.measurements.iter().map(|it| &it.store);
+    let stores = names.zip(conditions).filter_map(|(name, conditions)| Some((name, conditions.as_ref()?)));
+    if json {
+        let mut object: Map<String, Value> = serde_json::from_str(&report.json())?;
+        object.insert("stores".to_owned(), stores.map(|(name, it)| it.json(name)).collect());
+        return Ok(format!("{}\n", Value::Object(object)));
+    }
+    let stores: Vec<_> = stores.map(|(name, conditions)| format!("{name}: {conditions}")).collect();
+    Ok(format!("{report}\n{}\n\n{RULE}", stores.join("\n")))
 }

@@ -17,7 +17,7 @@ use super::{
     Scratch, execute, in_scratch,
     postgres::{Schema, Trial},
 };
-use crate::{Output, arguments::Database, exit};
+use crate::{Output, arguments::Database, exit, log};
 
 /// Runs the published suite for keys, or the one for jobs.
 pub(crate) async fn conformance(database: &Database, by: Option<Distribution>, of_jobs: bool) -> Output {
@@ -29,7 +29,7 @@ pub(crate) async fn conformance(database: &Database, by: Option<Distribution>, o
         }
         let mut failed = 0;
         for case in cases() {
-            let passes = scratch.passes(case).await?;
+            let passes = quietly(scratch.passes(case), |passes| !passes).await?;
             failed += usize::from(!passes);
             let result = if passes { "ok    " } else { "FAILED" };
             writeln!(io::stderr(), "{result} {}: {}", case.name, case.promise)?;
@@ -47,7 +47,7 @@ async fn check_jobs(scratch: &Scratch, caveat: &str) -> Output {
     let mut failed = 0;
     let mut skipped = 0;
     for (name, promise) in jobs::CASES {
-        let verdict = scratch.verdict(name).await?;
+        let verdict = quietly(scratch.verdict(name), |verdict| verdict == Verdict::Failed).await?;
         failed += usize::from(verdict == Verdict::Failed);
         skipped += usize::from(verdict == Verdict::Skipped);
         match verdict {
@@ -60,6 +60,19 @@ async fn check_jobs(scratch: &Scratch, caveat: &str) -> Output {
     let checked = jobs::CASES.len() - skipped;
     let summary = format!("{} of {checked} promises hold; {skipped} skipped.\n{caveat}", checked - failed);
     Ok((summary, if failed > 0 { exit::FAILED } else { exit::DONE }))
+}
+
+/// Shows the log of a case only if the case fails, since cases stage doubts, dead letters and damage.
+async fn quietly<T: Copy>(
+    case: impl Future<Output = Result<T, BoxError>>,
+    has_failed: fn(T) -> bool,
+) -> Result<T, BoxError> {
+    log::hold_anew();
+    let result = case.await;
+    if result.as_ref().map_or(true, |result| has_failed(*result)) {
+        log::show()?;
+    }
+    result
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -4,6 +4,7 @@
 mod jobs;
 
 use std::{
+    io::{self, IsTerminal as _, Write as _},
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -14,10 +15,17 @@ use idem_core::{
     admin::{Admin, Search},
 };
 use idem_postgres::{Distribution, PostgresStore, Settings};
-use sqlx::PgPool;
+use sqlx::{PgPool, Row as _};
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use super::execute;
+use crate::printable;
+
+const DENIED: &str = "42501";
+const NEEDS_CREATE: &str = "This command works in a schema of its own, so its role needs the right CREATE on the \
+                            database. Grant that, or use a database that the role owns";
+const TIME_TO_STOP: Duration = Duration::from_secs(10);
 
 /// The first scratch schema of this process, since `Harness::start` takes no argument.
 static FIRST: OnceLock<Schema> = OnceLock::new();
@@ -35,18 +43,48 @@ impl Schema {
         pool: PgPool,
         name: String,
         by: Option<Distribution>,
-    ) -> Result<Self, sqlx::Error> {
-        execute(&pool, format!("CREATE SCHEMA {name}")).await?;
+    ) -> Result<Self, BoxError> {
+        warn_of_publications(&pool).await;
+        match execute(&pool, format!("CREATE SCHEMA {name}")).await {
+            Err(sqlx::Error::Database(refusal)) if refusal.code().as_deref() == Some(DENIED) => {
+                return Err(format!("{}. {NEEDS_CREATE}", refusal.message()).into());
+            }
+            created => created?,
+        }
         let schema = Self { pool, name, by };
         FIRST.get_or_init(|| schema.clone());
         Ok(schema)
     }
 }
 
+/// Every new table joins a publication for all tables, and a subscriber stops at a table that it lacks.
+#[expect(clippy::disallowed_methods, reason = "a person takes real time")]
+async fn warn_of_publications(pool: &PgPool) {
+    // A role that may not read the catalogue only loses the warning.
+    let rows =
+        sqlx::raw_sql("SELECT pubname::text FROM pg_publication WHERE puballtables").fetch_all(pool).await;
+    let names: Vec<String> = rows.iter().flatten().filter_map(|row| row.try_get(0).ok()).collect();
+    if names.is_empty() {
+        return;
+    }
+    let say = |text: &str| drop(writeln!(io::stderr(), "{}", printable(text)));
+    say(&format!(
+        "warning: this database publishes all its tables, in {names:?}. A logical subscriber will stop at the scratch \
+         tables of this command, and get no later change until you repair it. Use another database of this server."
+    ));
+    if io::stderr().is_terminal() {
+        say(&format!(
+            "Nothing is changed yet. Press Ctrl-C within {} seconds to stop.",
+            TIME_TO_STOP.as_secs()
+        ));
+        sleep(TIME_TO_STOP).await;
+    }
+}
+
 /// One table in the schema, for one case of the suite or one store of a bench.
 pub(super) struct Trial {
-    store: PostgresStore,
-    table: String,
+    pub(super) store: PostgresStore,
+    pub(super) table: String,
 }
 
 impl Trial {

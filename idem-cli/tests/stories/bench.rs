@@ -1,9 +1,10 @@
 //! `idem bench` compares stores, and leaves the user's data alone.
 
-use idem_test_support::Redis;
+use idem_test_support::{Postgres, Redis};
+use sqlx::Executor as _;
 use tokio::io::AsyncBufReadExt as _;
 
-use super::{BufReader, Command, Stdio, Value, World, fs};
+use super::{BufReader, Command, Stdio, Value, World, fs, idem};
 
 pub(crate) async fn trial_schemas(world: &World) -> i64 {
     let count = sqlx::query_scalar("SELECT count(*) FROM pg_namespace WHERE nspname LIKE 'idem_trial%'");
@@ -38,6 +39,26 @@ async fn stores_are_compared_in_one_run() {
         let [rate, p50, p99] = ["rate", "p50_seconds", "p99_seconds"].map(|it| row[it].as_f64().unwrap());
         assert!(rate > 0.0 && p50 <= p99 && row["in_flight"] == 4, "{row}");
     }
+    let charges = json["charges"].as_array().unwrap();
+    let charged: Vec<_> = charges.iter().map(|row| row["store"].as_str().unwrap()).collect();
+    assert_eq!(charged, names[2..6].repeat(2), "{}", json["failed_charges"]);
+    assert_eq!([&charges[0]["workload"], &charges[4]["workload"]], ["begin", "write_set"]);
+    for stores in rows.chunks(6).chain(charges.chunks(4)) {
+        let rates =
+            |row: &Value| ["slowest_rate", "rate", "fastest_rate"].map(|it| row[it].as_f64().unwrap());
+        let first = rates(&stores[0]);
+        assert!(stores[0]["ratio"].is_null());
+        for row in &stores[1..] {
+            let own = rates(row);
+            assert!(
+                own.is_sorted() && (row["ratio"].as_f64().unwrap() - own[1] / first[1]).abs() < 1e-6,
+                "{row}"
+            );
+            assert_eq!(row["is_noise"], own[0] <= first[2] && first[0] <= own[2], "{row}");
+        }
+    }
+    let stores: Vec<_> = json["stores"].as_array().unwrap().iter().map(|it| &it["store"]).collect();
+    assert_eq!(stores, ["memory", "sqlite", "postgres"]);
     assert!(said.error.contains("] postgres+redis, 4 in flight"), "{said:?}");
     assert_eq!(fs::read_to_string(chart).unwrap().matches("<circle").count(), rows.len());
     assert_eq!(fs::read_to_string(file).unwrap(), "SQLite would refuse to open this");
@@ -50,6 +71,97 @@ async fn without_a_store_it_measures_the_database() {
     let said = World::new().await.idem(&["bench", "--each", "0s", "--in-flight", "1", "--json"]).await;
     let json: Value = serde_json::from_str(&said.text).unwrap();
     assert_eq!(json["text"].as_str().unwrap().matches("postgres").count(), 3, "{said:?}");
+}
+
+#[tokio::test]
+async fn each_store_has_its_version_and_verdict_and_a_refusal_changes_no_exit_code() {
+    let start = |fsync| Postgres::builder().setting("fsync", fsync).start();
+    let (synced, unsynced) = tokio::join!(start("on"), start("off"));
+    let folder = tempfile::tempdir().unwrap();
+    let file = format!("sqlite://{}/shop.db", folder.path().display());
+    let arguments = ["bench", &file, &synced.url(), &unsynced.url(), "--each", "0s", "--in-flight", "1"];
+    let said = idem("memory", &arguments).await;
+    assert_eq!(said.code, 0, "{said:?}");
+    let line = |store: &str| said.text.lines().find(|line| line.starts_with(store)).expect(&said.text);
+    assert!(line("sqlite: SQLite 3.").ends_with("Fit for keys."), "{said:?}");
+    assert!(line("postgres: Postgres 1").contains("Fit for keys; commits wait for no standby"), "{said:?}");
+    let refused = line("postgres 2: Postgres 1");
+    assert!(refused.contains(&unsynced.addr()) && refused.contains("Not fit for keys"), "{said:?}");
+    assert!(refused.contains("fsync is off"), "{said:?}");
+    assert_eq!(said.text.lines().filter(|line| line.starts_with("write_set")).count(), 3, "{said:?}");
+    assert!(said.text.trim_end().ends_with("even with a write set."), "{said:?}");
+}
+
+#[tokio::test]
+async fn charges_that_the_store_refuses_lose_their_rows_and_change_no_exit_code() {
+    let world = World::new().await;
+    let refuse = "CREATE FUNCTION refuse() RETURNS event_trigger LANGUAGE plpgsql AS $$
+        DECLARE name text;
+        BEGIN
+          FOR name IN SELECT object_identity FROM pg_event_trigger_ddl_commands()
+                      WHERE object_identity LIKE '%\\_orders' LOOP
+            EXECUTE format('ALTER TABLE %s ADD CHECK (false)', name);
+          END LOOP;
+        END $$;
+        CREATE EVENT TRIGGER refuse ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION refuse()";
+    world.pool.execute(refuse).await.unwrap();
+    let said = world.idem(&["bench", "--each", "0s", "--in-flight", "4", "--json"]).await;
+    assert_eq!(said.code, 0, "{said:?}");
+    let json: Value = serde_json::from_str(&said.text).unwrap();
+    let rows = ["measurements", "charges", "failed_charges"].map(|it| json[it].as_array().unwrap().len());
+    assert_eq!(rows, [3, 0, 2], "{said:?}");
+    assert!(
+        json["failed_charges"][0].as_str().unwrap().starts_with("postgres, 4 in flight: begin: "),
+        "{said:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_publication_for_all_tables_gets_a_warning_and_the_command_goes_on() {
+    let world = World::new().await;
+    let bench = async || world.idem(&["bench", "--each", "0s", "--in-flight", "1", "--json"]).await;
+    world.pool.execute("CREATE PUBLICATION keys FOR TABLE idempotency_key").await.unwrap();
+    assert!(!bench().await.error.contains("publishes"));
+    world.pool.execute("CREATE PUBLICATION everything FOR ALL TABLES").await.unwrap();
+    let said = bench().await;
+    let warning = r#"warning: this database publishes all its tables, in ["everything"]"#;
+    assert!(said.error.starts_with(warning) && !said.error.contains("Ctrl-C"), "{said:?}");
+    assert!(said.code == 0 && serde_json::from_str::<Value>(&said.text).is_ok(), "{said:?}");
+}
+
+/// `script` of util-linux gives the command a terminal.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn on_a_terminal_the_warning_can_be_answered_with_ctrl_c() {
+    use tokio::io::AsyncWriteExt as _;
+
+    let world = World::new().await;
+    world.pool.execute("CREATE PUBLICATION everything FOR ALL TABLES").await.unwrap();
+    let mut script = Command::new("script");
+    script.args(["-qec", r#"exec "$IDEM" conformance"#, "/dev/null"]).env("IDEM", env!("CARGO_BIN_EXE_idem"));
+    script.env("SHELL", "/bin/sh").env("DATABASE_URL", world.database.url());
+    let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+    for words in ["publishes all its tables", "Press Ctrl-C within 10 seconds"] {
+        let line = lines.next_line().await.unwrap().unwrap();
+        assert!(line.contains(words), "{line}");
+    }
+    child.stdin.as_mut().unwrap().write_all(b"\x03").await.unwrap();
+    while !lines.next_line().await.unwrap().unwrap().contains("idem: interrupted") {}
+    assert_eq!(child.wait().await.unwrap().code(), Some(1));
+    assert_eq!(trial_schemas(&world).await, 0);
+}
+
+#[tokio::test]
+async fn a_role_that_may_not_create_a_schema_is_told_so() {
+    let server = Postgres::builder().start().await;
+    let world = World::of(server.database().await).await;
+    let url = world.url_of_role("SELECT").await;
+    for command in ["bench", "conformance"] {
+        let said = idem(&url, &[command]).await;
+        assert!(said.code == 1 && said.error.contains("needs the right CREATE on the database"), "{said:?}");
+        assert!(!said.error.contains("at line"), "{said:?}");
+    }
 }
 
 #[tokio::test]

@@ -37,6 +37,9 @@ fn all_promises_about_jobs_hold(said: &Said, lacking: &str) {
     let summary = format!("{checked} of {checked} promises hold; 1 skipped.");
     assert_eq!((said.code, said.text.trim()), (0, &*summary), "{}", said.error);
     assert!(said.error.contains(&format!("skipped, since the store or its harness lacks `{lacking}`")));
+    let others: Vec<_> =
+        said.error.lines().filter(|it| !it.starts_with("ok ") && !it.starts_with("jobs_")).collect();
+    assert_eq!(others, [""; 0], "a case that passes shows no log");
 }
 
 #[tokio::test]

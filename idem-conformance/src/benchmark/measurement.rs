@@ -1,6 +1,6 @@
 //! What is measured, and the figures of one round.
 
-use std::time::Duration;
+use std::{ops::RangeInclusive, time::Duration};
 
 /// What one operation of a measurement is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -12,10 +12,17 @@ pub enum Workload {
     Replays,
     /// One of 1,000 claims of the same new key. One gets it, and the others are told to wait.
     Contended,
+    /// A whole charge through the engine, booked with `begin`. Only `idem bench` measures it.
+    #[doc(hidden)]
+    Begin,
+    /// The same, booked with a write set.
+    #[doc(hidden)]
+    WriteSet,
 }
 
 impl Workload {
     pub(super) const ALL: [Self; 3] = [Self::NewKeys, Self::Replays, Self::Contended];
+    pub(super) const CHARGES: [Self; 2] = [Self::Begin, Self::WriteSet];
 
     /// Returns the name in tables and JSON.
     pub const fn name(self) -> &'static str {
@@ -23,6 +30,8 @@ impl Workload {
             Self::NewKeys => "new_keys",
             Self::Replays => "replays",
             Self::Contended => "contended",
+            Self::Begin => "begin",
+            Self::WriteSet => "write_set",
         }
     }
 }
@@ -41,8 +50,22 @@ pub struct Measurement {
     pub operations: usize,
     /// Operations a second, from the start of the first call to the end of the last.
     pub rate: f64,
+    /// The rates from the slowest round to the fastest.
+    pub rates: RangeInclusive<f64>,
     /// The median latency.
     pub p50: Duration,
     /// The 99th percentile of the latency, by nearest rank.
     pub p99: Duration,
+}
+
+impl Measurement {
+    /// Takes the round with the median rate, from rounds that are sorted by rate.
+    pub(super) fn of_rounds(rounds: &[Self]) -> Option<Self> {
+        let rates = rounds.first()?.rate..=rounds.last()?.rate;
+        Some(Self { rates, ..rounds.get(rounds.len() / 2)?.clone() })
+    }
+
+    pub(super) fn has_load_of(&self, other: &Self) -> bool {
+        self.workload == other.workload && self.in_flight == other.in_flight
+    }
 }

@@ -1,10 +1,10 @@
-//! The figures of a benchmark, as a table and as JSON.
+//! The figures of a benchmark, as text and as JSON.
 
 use std::fmt;
 
 use serde_json::json;
 
-use super::{Measurement, chart::Chart};
+use super::{Measurement, chart::Chart, table::Table};
 
 /// The result of a benchmark. `Display` gives a table.
 #[derive(Clone, Debug)]
@@ -12,25 +12,27 @@ use super::{Measurement, chart::Chart};
 pub struct Report {
     /// Sorted by workload, by the number in flight, and by the order in which the stores were added.
     pub measurements: Vec<Measurement>,
+    /// The whole charges of `idem bench`, in the same order.
+    pub(super) charges: Vec<Measurement>,
+    /// Why some of these have no row.
+    pub(super) failures: Vec<String>,
 }
 
 impl Report {
     /// Returns a JSON object with the table in `text`, and `measurements`. Each of these has `store`,
-    /// `workload`, `in_flight`, `operations`, `rate`, `p50_seconds` and `p99_seconds`.
+    /// `workload`, `in_flight`, `operations`, `rate`, `slowest_rate`, `fastest_rate`, `p50_seconds` and
+    /// `p99_seconds`. It also has the `ratio` to the first store, which is `null` for that one, and `is_noise`,
+    /// which says that the ranges of the two overlap.
     pub fn json(&self) -> String {
-        let measurements = self.measurements.iter().map(|it| {
-            json!({
-                "store": it.store,
-                "workload": it.workload.name(),
-                "in_flight": it.in_flight,
-                "operations": it.operations,
-                "rate": it.rate,
-                "p50_seconds": it.p50.as_secs_f64(),
-                "p99_seconds": it.p99.as_secs_f64(),
-            })
-        });
-        let text = self.to_string();
-        json!({ "measurements": measurements.collect::<Vec<_>>(), "text": text.trim_end() }).to_string()
+        let rows = |measurements| Table(measurements).rows().map(|row| row.json()).collect::<Vec<_>>();
+        let text = format!("{}{}", Table(&self.measurements), legend(&self.measurements));
+        json!({
+            "measurements": rows(&self.measurements),
+            "charges": rows(&self.charges),
+            "failed_charges": self.failures,
+            "text": text.trim_end(),
+        })
+        .to_string()
     }
 
     /// Returns a chart as an SVG document.
@@ -41,18 +43,34 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = self.measurements.iter().map(|it| it.store.chars().count()).fold(5, usize::max);
-        writeln!(f, "WORKLOAD   IN FLIGHT  {:width$}  OPERATIONS/S    MEDIAN      99 %", "STORE")?;
-        for Measurement { store, workload, in_flight, rate, p50, p99, .. } in &self.measurements {
-            let workload = workload.name();
+        write!(f, "{}", Table(&self.measurements))?;
+        if !self.charges.is_empty() {
             writeln!(
                 f,
-                "{workload:9}  {in_flight:9}  {store:width$}  {rate:12.0}  {p50:>8.1?}  {p99:>8.1?}"
+                "\nThose are calls of the store alone. These are whole charges, through the engine:\n"
             )?;
+            write!(f, "{}", Table(&self.charges))?;
         }
-        if cfg!(debug_assertions) {
-            writeln!(f, "This is a debug build. Measure with --release.")?;
+        for failure in &self.failures {
+            writeln!(f, "Charges failed on {failure}")?;
         }
-        Ok(())
+        f.write_str(&legend(&[&self.measurements[..], &self.charges].concat()))
     }
+}
+
+/// Explains the marks that these measurements get.
+fn legend(measurements: &[Measurement]) -> String {
+    let rows = || Table(measurements).rows();
+    let lines = [
+        (
+            rows().any(|row| row.is_noise()),
+            "noise: the range overlaps that of the first store, so this run does not show which is faster.\n",
+        ),
+        (
+            rows().any(|row| row.has_few_operations()),
+            "*: the slowest of fewer than 100 operations. Measure for longer.\n",
+        ),
+        (cfg!(debug_assertions), "This is a debug build. Measure with --release.\n"),
+    ];
+    lines.into_iter().filter_map(|(applies, line)| applies.then_some(line)).collect()
 }

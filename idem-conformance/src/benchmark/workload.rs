@@ -19,7 +19,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 
-use super::{Measurement, Workload};
+use super::{Charge, Measurement, Workload};
 
 const MAX_OPERATIONS: usize = 200_000;
 const CLAIMS_PER_CONTENDED_KEY: usize = 1000;
@@ -33,29 +33,36 @@ pub(super) async fn round(
     in_flight: usize,
     time: Duration,
 ) -> Result<[Measurement; 3], BoxError> {
-    let seed = || u128::from_be_bytes(OperationId::random().to_bytes());
-    let new = Load {
-        store,
-        workload: Workload::NewKeys,
-        in_flight,
-        time,
-        seed: seed(),
-        keys: MAX_OPERATIONS,
-        scope: Scope::new("bench")?,
-        same: Fingerprint::of("bench").body(b"{\"amount\":1000}").finish(),
-        answer: StoredResponse::new(201, vec![b'x'; 200])?,
-    };
-    // Opens connections and prepares statements.
-    Load { seed: seed(), time: time / 10, ..new.clone() }.measure(name).await?;
+    let new = Load::of_new_keys(store, in_flight, time)?;
+    new.warm_up(name).await?;
     let written = new.measure(name).await?;
     let replays = Load { workload: Workload::Replays, keys: written.operations, ..new.clone() };
     let contended = Load { workload: Workload::Contended, seed: seed(), ..new };
     Ok([written, replays.measure(name).await?, contended.measure(name).await?])
 }
 
+/// Measures whole charges of one kind for `time`.
+pub(super) async fn charges(
+    name: &str,
+    store: Arc<dyn Admin>,
+    (workload, charge): (Workload, Charge),
+    in_flight: usize,
+    time: Duration,
+) -> Result<Measurement, BoxError> {
+    let load = Load { workload, charge: Some(charge), ..Load::of_new_keys(store, in_flight, time)? };
+    load.warm_up(name).await?;
+    load.measure(name).await
+}
+
+fn seed() -> u128 {
+    u128::from_be_bytes(OperationId::random().to_bytes())
+}
+
 #[derive(Clone)]
 struct Load {
     store: Arc<dyn Admin>,
+    /// Takes the place of the calls to the store.
+    charge: Option<Charge>,
     workload: Workload,
     in_flight: usize,
     time: Duration,
@@ -69,6 +76,26 @@ struct Load {
 }
 
 impl Load {
+    fn of_new_keys(store: Arc<dyn Admin>, in_flight: usize, time: Duration) -> Result<Self, BoxError> {
+        Ok(Self {
+            store,
+            charge: None,
+            workload: Workload::NewKeys,
+            in_flight,
+            time,
+            seed: seed(),
+            keys: MAX_OPERATIONS,
+            scope: Scope::new("bench")?,
+            same: Fingerprint::of("bench").body(b"{\"amount\":1000}").finish(),
+            answer: StoredResponse::new(201, vec![b'x'; 200])?,
+        })
+    }
+
+    /// Opens connections and prepares statements.
+    async fn warm_up(&self, name: &str) -> Result<(), BoxError> {
+        Self { seed: seed(), time: self.time / 10, ..self.clone() }.measure(name).await.map(drop)
+    }
+
     async fn measure(&self, name: &str) -> Result<Measurement, BoxError> {
         let measured = timeout(self.time + PATIENCE, self.drive(name)).await;
         let measured = measured.unwrap_or_else(|_| Err("no answer within a minute".into()));
@@ -85,7 +112,12 @@ impl Load {
         }
         let (mut latencies, mut owners) = (Vec::new(), Vec::new());
         while let Some(ended) = callers.join_next().await {
-            let (spent, won) = ended??;
+            let ended = ended?;
+            if ended.is_err() && self.charge.is_some() {
+                // The engine would go on with the charges of aborted callers, beside the next round.
+                while callers.join_next().await.is_some() {}
+            }
+            let (spent, won) = ended?;
             latencies.extend(spent);
             owners.extend(won);
         }
@@ -110,7 +142,16 @@ impl Load {
             latencies.get((operations * percent).div_ceil(100).saturating_sub(1)).copied().unwrap_or_default()
         });
         let rate = operations as f64 / elapsed.max(Duration::from_nanos(1)).as_secs_f64();
-        Measurement { store: name.to_owned(), workload, in_flight, operations, rate, p50, p99 }
+        Measurement {
+            store: name.to_owned(),
+            workload,
+            in_flight,
+            operations,
+            rate,
+            rates: rate..=rate,
+            p50,
+            p99,
+        }
     }
 
     /// Returns the latency of each operation, and the contended keys that this caller has won.
@@ -123,15 +164,7 @@ impl Load {
         while let number @ ..MAX_OPERATIONS = next.fetch_add(1, Ordering::Relaxed) {
             let request = self.request(number)?;
             let begun = Instant::now();
-            match (self.workload, self.store.claim(&request).await?) {
-                (Workload::NewKeys, ClaimOutcome::Claimed(claim)) => {
-                    self.store.complete(&claim, &self.answer, RETENTION).await?;
-                }
-                (Workload::Replays, ClaimOutcome::Completed(answer)) if answer == self.answer => {}
-                (Workload::Contended, ClaimOutcome::Claimed(claim)) => won.push(claim),
-                (Workload::Contended, ClaimOutcome::InProgress { .. }) => {}
-                (_, wrong) => return Err(format!("a wrong answer: {wrong:?}").into()),
-            }
+            won.extend(self.operate(&request).await?);
             let ended = Instant::now();
             latencies.push(ended - begun);
             if ended >= until {
@@ -143,9 +176,28 @@ impl Load {
         Ok((latencies, won))
     }
 
+    /// Makes one operation. Returns the claim of a contended key that it has won.
+    async fn operate(&self, request: &ClaimRequest) -> Result<Option<Claim>, BoxError> {
+        if let Some(charge) = &self.charge {
+            return charge(self.workload, request.id.clone()).await.map(|()| None);
+        }
+        match (self.workload, self.store.claim(request).await?) {
+            (Workload::NewKeys, ClaimOutcome::Claimed(claim)) => {
+                self.store.complete(&claim, &self.answer, RETENTION).await?;
+            }
+            (Workload::Replays, ClaimOutcome::Completed(answer)) if answer == self.answer => {}
+            (Workload::Contended, ClaimOutcome::Claimed(claim)) => return Ok(Some(claim)),
+            (Workload::Contended, ClaimOutcome::InProgress { .. }) => {}
+            (_, wrong) => return Err(format!("a wrong answer: {wrong:?}").into()),
+        }
+        Ok(None)
+    }
+
     fn request(&self, number: usize) -> Result<ClaimRequest, BoxError> {
         let key = match self.workload {
-            Workload::NewKeys | Workload::Replays => number % self.keys,
+            Workload::NewKeys | Workload::Replays | Workload::Begin | Workload::WriteSet => {
+                number % self.keys
+            }
             Workload::Contended => number / CLAIMS_PER_CONTENDED_KEY,
         };
         // An odd factor keeps keys distinct, and scatters them over an index as those of clients are.

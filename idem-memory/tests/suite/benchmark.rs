@@ -113,3 +113,19 @@ async fn a_wrong_store_gets_no_figures() {
         assert!(error.contains(cause), "{error}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn equal_stores_differ_by_noise_and_a_slower_one_by_its_ratio() {
+    let report = measure(&[Defect::None, Defect::None, Defect::SlowTail]).await.unwrap();
+    let text = report.to_string();
+    let replays = text.lines().filter(|line| line.starts_with("replays            1"));
+    let replays: Vec<_> = replays.map(|line| line.split_once("ms* ").unwrap().1.trim()).collect();
+    assert_eq!(replays[..2], ["100 to 100", "100 to 100     1.00 noise"], "{text}");
+    let slow = &report.measurements[8];
+    assert!(slow.rates.contains(&slow.rate) && *slow.rates.end() < 80.0, "{slow:?}");
+    assert!(replays[2].ends_with(&format!(" {:.2}", slow.rate / 100.0)), "{text}");
+    assert!(text.contains("\nnoise: ") && text.contains("\n*: the slowest of fewer than 100"), "{text}");
+    let marked = text.lines().filter(|line| line.contains("ms* ")).count();
+    assert_eq!(marked, report.measurements.iter().filter(|it| it.operations < 100).count());
+    assert!(marked < report.measurements.len());
+}
