@@ -42,6 +42,9 @@ const CONNECTIONS: u32 = 32;
 const TABLES: [&str; 6] = ["loopback", "sqlite", "syncs", "link", "provider", "standby"];
 /// The time of a call in the table `provider`.
 const PROVIDER: Duration = Duration::from_millis(300);
+/// The time of a round trip to another zone, and to another region.
+const NEAR: Duration = Duration::from_millis(1);
+const FAR: Duration = Duration::from_millis(20);
 
 struct Plan {
     fsync: &'static str,
@@ -111,6 +114,12 @@ async fn measure(plan: Plan) {
             return;
         }
     }
+    if is_asked("distances") || plan.each.is_zero() {
+        Box::pin(distances(&plan, &direct, &pool)).await;
+        if !plan.each.is_zero() {
+            return;
+        }
+    }
     let is_wanted = |table: &str| is_asked(table) || !TABLES.into_iter().any(is_asked);
     let mut ratios = Vec::new();
     if is_wanted("loopback") {
@@ -126,9 +135,9 @@ async fn measure(plan: Plan) {
         slow_syncs::run_slowed();
     }
     if is_wanted("link") {
-        let link = Link::to(format!("{}:{}", direct.get_host(), direct.get_port()), Duration::from_millis(1));
+        let (link, linked) = linked(&direct);
         heading(&plan, "Postgres with 1 ms more for each round trip");
-        table(&plan, direct.clone().host("127.0.0.1").port(link.port), &pool, Some(&link)).await;
+        table(&plan, linked, &pool, Some(&link)).await;
     }
     if is_wanted("provider") {
         heading(&plan, "Postgres on loopback, with a provider that takes 300 ms");
@@ -138,11 +147,32 @@ async fn measure(plan: Plan) {
         compare(&plan, Job::Charge, [("recipe", &recipe), ("idem", &ours)], Some(&pool), None).await;
     }
     if is_wanted("standby") {
-        let standby = Standby::of(&direct, &pool).await;
+        let standby = Standby::of(&direct, &pool, NEAR).await;
         heading(&plan, "Postgres with a synchronous standby, 1 ms away");
         charges(&plan, direct, &pool, None).await;
         standby.end(&pool).await;
     }
+}
+
+/// A link that puts the server 1 ms away, and the options that lead through it.
+fn linked(direct: &PgConnectOptions) -> (Link, PgConnectOptions) {
+    let link = Link::to(format!("{}:{}", direct.get_host(), direct.get_port()), NEAR);
+    let options = direct.clone().host("127.0.0.1").port(link.port);
+    (link, options)
+}
+
+/// Compares the charges with a standby, if the service or the standby is further away than in the table `standby`.
+async fn distances(plan: &Plan, direct: &PgConnectOptions, pool: &PgPool) {
+    let standby = Standby::of(direct, pool, NEAR).await;
+    let (link, linked) = linked(direct);
+    heading(plan, "Postgres 1 ms away, with a synchronous standby 1 ms further");
+    charges(plan, linked, pool, Some(&link)).await;
+    standby.end(pool).await;
+
+    let standby = Standby::of(direct, pool, FAR).await;
+    heading(plan, "Postgres with a synchronous standby, 20 ms away");
+    charges(plan, direct.clone(), pool, None).await;
+    standby.end(pool).await;
 }
 
 async fn shop(server: &Postgres) -> (Database, PgPool) {

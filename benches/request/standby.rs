@@ -16,8 +16,8 @@ pub(crate) struct Standby {
 }
 
 impl Standby {
-    pub(crate) async fn of(server: &PgConnectOptions, pool: &PgPool) -> Self {
-        let link = Link::to(format!("{}:{}", server.get_host(), server.get_port()), Duration::from_millis(1));
+    pub(crate) async fn of(server: &PgConnectOptions, pool: &PgPool, away: Duration) -> Self {
+        let link = Link::to(format!("{}:{}", server.get_host(), server.get_port()), away);
         let folder = tempfile::tempdir().expect("a folder");
         let mut command = Command::new("pg_receivewal");
         command.args(["--synchronous", "--no-loop", "--host=127.0.0.1", "--username", server.get_username()]);

@@ -150,7 +150,7 @@ impl Connections {
 
     /// Whether the connections lead to the server and not to a pooler.
     pub(crate) fn is_direct(&self) -> bool {
-        self.0.opener.is_direct()
+        self.server().is_direct()
     }
 
     pub(crate) fn citus(&self) -> &Citus {
@@ -160,7 +160,7 @@ impl Connections {
     /// Makes the store behave as behind a pooler that does not track prepared statements.
     #[cfg(feature = "__test")]
     pub(crate) fn disable_named_statements(&self) {
-        self.0.opener.is_pooled.store(true, Ordering::Relaxed);
+        self.server().is_pooled.store(true, Ordering::Relaxed);
         self.0.opener.has_named_statements.store(false, Ordering::Relaxed);
     }
 
@@ -217,7 +217,7 @@ impl Connections {
 impl Shared {
     /// Whether calls of any scopes can share a batch. On Citus only the calls of one scope can.
     fn has_batches(&self) -> bool {
-        self.opener.is_direct() && !self.opener.citus.is_distributed()
+        self.opener.server.is_direct() && !self.opener.citus.is_distributed()
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

@@ -9,7 +9,10 @@ pub(super) mod role;
 pub(super) mod standby;
 
 use std::{
-    sync::{OnceLock, PoisonError, atomic::AtomicI64},
+    sync::{
+        OnceLock, PoisonError,
+        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -49,6 +52,7 @@ pub(crate) struct Server {
     pub(super) call_timeout: Duration,
     pub(crate) standby: Standby,
     pub(super) roles: Roles,
+    pub(super) is_pooled: AtomicBool,
     /// The real name of the database, once it was asked for. A pooler may give the database another name.
     pub(super) database: OnceLock<String>,
     /// The start time of the primary that a new connection has last reached, or 0.
@@ -72,6 +76,7 @@ impl Server {
             call_timeout,
             standby,
             roles: Roles::default(),
+            is_pooled: AtomicBool::new(false),
             database: OnceLock::new(),
             started: 0.into(),
             last_probe: Mutex::default(),
@@ -79,6 +84,11 @@ impl Server {
             last_primary_probe: LastTime::default(),
             last_refusal: LastTime::default(),
         }
+    }
+
+    /// Whether the connections lead to the server and not to a pooler.
+    pub(super) fn is_direct(&self) -> bool {
+        !self.is_pooled.load(Relaxed)
     }
 
     /// The time limit for a reply that takes the server no work. A slower reply means a dead connection.

@@ -7,6 +7,7 @@ mod hosts;
 mod maintenance;
 mod paths;
 mod poolers;
+mod positions;
 mod recovery;
 mod reindex;
 mod standbys;

@@ -54,7 +54,6 @@ pub(super) struct Opener {
     /// A second pool, which connects with the options and hooks of the application's pool.
     connector: PgPool,
     settings: Vec<(&'static str, String)>,
-    pub(super) is_pooled: AtomicBool,
     pub(super) has_named_statements: AtomicBool,
 }
 
@@ -78,14 +77,8 @@ impl Opener {
             citus: Citus::new(sql::distributed(&settings.table)),
             connector,
             settings: all,
-            is_pooled: AtomicBool::new(false),
             has_named_statements: false.into(),
         }
-    }
-
-    /// Whether the connections lead to the server and not to a pooler.
-    pub(super) fn is_direct(&self) -> bool {
-        !self.is_pooled.load(Ordering::Relaxed)
     }
 
     pub(super) fn lifetime(&self) -> Duration {
@@ -145,7 +138,7 @@ impl Opener {
     }
 
     pub(super) async fn connect(&self) -> Result<PoolConnection<Postgres>, Failure> {
-        if self.is_direct() {
+        if self.server.is_direct() {
             let options = self.server.options();
             self.connector.set_connect_options(
                 options.options(self.settings.iter().map(|(name, value)| (name, value))),
@@ -167,7 +160,7 @@ impl Opener {
                 Err(sqlx::Error::Database(_)) => false,
                 are_tracked => are_tracked.map_err(Failure::unsent)?,
             };
-            if !self.is_pooled.swap(true, Ordering::Relaxed) {
+            if !self.server.is_pooled.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     size = self.server.pool.options().get_max_connections(),
                     "Postgres is behind a pooler, whose limit is unknown; the pools of all processes have to fit into \

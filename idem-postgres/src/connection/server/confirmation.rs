@@ -32,7 +32,7 @@ impl Server {
         sharing: Sharing,
         deadline: Instant,
     ) -> Result<(), Failure> {
-        let confirmed = self.standby.confirm(connection, origin, sharing, deadline).await;
+        let confirmed = self.standby.confirm(connection, origin, sharing, self.is_direct(), deadline).await;
         // Connections to a pooler outlive a server, so nothing else may reveal the new primary.
         if let Err(Unconfirmed::OtherServer { started }) = confirmed {
             self.note_primary(started);

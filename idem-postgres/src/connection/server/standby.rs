@@ -5,6 +5,7 @@
 //!
 //! A pooler chooses the server anew after each commit, so a confirmation also names the server that gives it.
 
+mod positions;
 mod queue;
 
 use std::{
@@ -24,6 +25,7 @@ use sqlx::{
 use tokio::time::{Instant, timeout_at};
 
 use crate::connection::{Failure, micros};
+use positions::Positions;
 use queue::Queue;
 
 /// The number of standbys that a commit waits for.
@@ -36,13 +38,21 @@ pub(crate) const MAY_CONFIRM: &str = "
 (SELECT bool_and(has_function_privilege(oid, 'EXECUTE')) FROM pg_proc
  WHERE proname IN ('pg_logical_emit_message', 'pg_stat_get_wal_senders', 'pg_current_wal_flush_lsn'))";
 
+/// The time of the server's start, as [`Origin`] has it.
+const STARTED: &str = "('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint";
+
+/// The highest position in this column of the senders that as many standbys have reached as a commit needs.
+fn reached(lsn: &str) -> String {
+    format!(
+        "(array_agg({lsn} ORDER BY {lsn} DESC NULLS LAST) FILTER (WHERE sync_state IN ('sync', 'quorum')))[{NEEDED}]"
+    )
+}
+
 /// A commit waits for the standbys only if its transaction wrote WAL, and then it waits for all WAL before
 /// it. The message is rolled back, so logical decoding never delivers it. It is left out if the standbys are
 /// seen to be up to date. The whole text is one round trip, which a pooler does not divide.
 static CONFIRM: LazyLock<String> = LazyLock::new(|| {
-    let reached = format!(
-        "(array_agg(lsn ORDER BY lsn DESC NULLS LAST) FILTER (WHERE sync_state IN ('sync', 'quorum')))[{NEEDED}]"
-    );
+    let reached = reached("lsn");
     let senders = "(SELECT sync_state,
       CASE current_setting('synchronous_commit') WHEN 'remote_write' THEN write_lsn ELSE flush_lsn END AS lsn
       FROM pg_stat_get_wal_senders()) s";
@@ -58,7 +68,7 @@ static CONFIRM: LazyLock<String> = LazyLock::new(|| {
          COMMIT;
          SELECT ({NEEDED})::bigint, ({reached} - '0/0')::bigint, count(*) - count(sync_state),
            (extract(epoch FROM clock_timestamp() - statement_timestamp()) * 1000000)::bigint,
-           ('x' || encode(timestamptz_send(pg_postmaster_start_time()), 'hex'))::bit(64)::bigint,
+           {STARTED},
            current_setting('synchronous_commit') <> 'remote_write'
          FROM {senders}"
     )
@@ -114,6 +124,7 @@ pub(crate) struct Standby {
     /// can.
     usual: AtomicI64,
     longest: i64,
+    positions: Positions,
     queue: Queue,
 }
 
@@ -121,7 +132,8 @@ impl Standby {
     pub(super) fn new(call_timeout: Duration) -> Self {
         let longest = micros(call_timeout / 10);
         let queue = Queue::new(call_timeout);
-        Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest, queue }
+        let positions = Positions::default();
+        Self { is_named: false.into(), is_awaited: true.into(), usual: 0.into(), longest, positions, queue }
     }
 
     /// Learns from a row that has the column [`STANDBYS`](crate::sql::STANDBYS).
@@ -145,12 +157,14 @@ impl Standby {
     }
 
     /// Sends nothing if there was and is no synchronous standby. After a failure the connection has to be
-    /// closed.
+    /// closed. Only a connection that `is_direct` reads the positions first, since a pooler may not know the
+    /// prepared statement.
     pub(super) async fn confirm(
         &self,
         connection: &mut PgConnection,
         origin: Origin,
         sharing: Sharing,
+        is_direct: bool,
         deadline: Instant,
     ) -> Result<(), Unconfirmed> {
         let is_named = origin.had_standby || self.is_named.load(Relaxed);
@@ -158,7 +172,15 @@ impl Standby {
             return Ok(());
         }
         let server = (sharing == Sharing::Shared).then_some(origin.started);
-        let shared = Box::pin(self.queue.share(server, self.repeat(connection, origin)));
+        let own = async {
+            if is_direct && self.positions.confirm(connection, origin.started).await {
+                return Ok(Some(origin.started));
+            }
+            let covered = self.repeat(connection, origin).await?;
+            self.positions.set_visible(covered.is_some());
+            Ok(covered)
+        };
+        let shared = Box::pin(self.queue.share(server, own));
         timeout_at(deadline, shared).await.unwrap_or(Err(Unconfirmed::Late))
     }
 

@@ -9,7 +9,7 @@ use std::{
 use futures_util::future::join_all;
 use idem_core::{KeyStore as _, admin::Admin as _, error::StoreErrorKind};
 use idem_postgres::{PostgresStore, Replication, Warning};
-use idem_test_support::{Postgres, Proxy, contains, postgres};
+use idem_test_support::{Postgres, Proxy, postgres};
 use uuid::Uuid;
 
 use super::{Path, in_the_end, interrupted, name_standby, paths::count, pause, settings, shop};
@@ -17,6 +17,9 @@ use crate::rig::{Rig, asks, id, kind, pool, pool_to, statements_of_calls};
 
 /// A part of the statement that confirms a commit.
 pub(super) const CONFIRMATION: &str = "SAVEPOINT confirm";
+
+/// A part of the statement that only reads the positions.
+pub(super) const READ: &str = "array_agg(flush_lsn";
 
 /// `pg_receivewal`, which confirms WAL as a standby does.
 pub(super) struct Standby(Child, PathBuf);
@@ -35,9 +38,13 @@ impl Standby {
         standby
     }
 
-    fn freeze(&self) {
-        let stop = format!("kill -STOP {}", self.0.id());
-        assert!(Command::new("sh").args(["-c", &stop]).status().unwrap().success());
+    pub(super) fn freeze(&self) {
+        self.signal("STOP");
+    }
+
+    pub(super) fn signal(&self, name: &str) {
+        let kill = format!("kill -{name} {}", self.0.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
     }
 }
 
@@ -161,13 +168,14 @@ async fn transactions_that_commit_together_share_confirmations() {
     let store =
         PostgresStore::with(pool_to(proxy.options(&rig.database), 16), settings(60_000)).await.unwrap();
     let mut sent = TOGETHER;
+    let confirms = |sql: &str| sql.contains(CONFIRMATION) || sql.contains(READ);
     for _ in 0..1000 {
-        let before = proxy.count(contains(CONFIRMATION));
+        let before = proxy.count(confirms);
         let open = join_all((0..TOGETHER).map(|_| store.pool().begin())).await;
         for committed in join_all(open.into_iter().map(|tx| store.commit(tx.unwrap()))).await {
             committed.unwrap();
         }
-        sent = proxy.count(contains(CONFIRMATION)) - before;
+        sent = proxy.count(confirms) - before;
         if sent < TOGETHER {
             break;
         }
