@@ -186,7 +186,7 @@ impl Benchmark {
                     match workload::charges(&name, subject.store(), kind, callers, time).await {
                         Ok(round) => rounds.push(round),
                         Err(error) => {
-                            drop(failures.insert(load, format!("{name}, {callers} in flight: {error}")))
+                            drop(failures.insert(load, format!("{name}, {callers} in flight: {error}")));
                         }
                     }
                 }

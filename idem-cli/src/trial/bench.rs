@@ -124,7 +124,7 @@ async fn add_scratch(
             let engine = Engine::new(cached(file.store(), hints.clone()));
             files.push(file);
             let conditions = Conditions::of_sqlite(&store, folder).await?;
-            let charges = Shop::open(Store::Sqlite(store), "orders").await?.charges(engine);
+            let charges = Shop::open(Store::Sqlite(store), "orders", true).await?.charges(engine);
             let benchmark = add(benchmark, "sqlite", SqliteHarness::in_folder(folder).await?, hints);
             Ok((benchmark.__with_charges(charges), conditions))
         }
@@ -136,8 +136,9 @@ async fn add_scratch(
                 return Ok((add(benchmark, "citus", trial, hints), conditions));
             }
             let engine = Engine::new(cached(trial.store(), hints.clone()));
+            let orders = format!("{}_orders", trial.table);
             let shop =
-                Shop::open(Store::Postgres(trial.store.clone()), &format!("{}_orders", trial.table)).await?;
+                Shop::open(Store::Postgres(trial.store.clone()), &orders, conditions.is_direct).await?;
             Ok((add(benchmark, "postgres", trial, hints).__with_charges(shop.charges(engine)), conditions))
         }
     }

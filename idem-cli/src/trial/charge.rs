@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::BoxFuture;
 use idem_conformance::benchmark::Workload;
 use idem_core::{
-    BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, StoredResponse, engine::Answer,
+    BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, StoredResponse,
+    engine::{Answer, RunError},
 };
 use idem_postgres::PostgresStore;
 use idem_sqlite::SqliteStore;
@@ -21,6 +22,8 @@ const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 pub(super) struct Shop {
     store: Store,
     insert: Arc<str>,
+    /// Whether that statement may stay prepared, which a pooler may not allow.
+    is_persistent: bool,
 }
 
 #[derive(Clone)]
@@ -41,10 +44,10 @@ macro_rules! with_either {
 
 impl Shop {
     /// Creates the table `orders`, whose name has to be safe in SQL.
-    pub(super) async fn open(store: Store, orders: &str) -> Result<Self, BoxError> {
+    pub(super) async fn open(store: Store, orders: &str, is_persistent: bool) -> Result<Self, BoxError> {
         let create = AssertSqlSafe(format!("CREATE TABLE {orders} (charge text)"));
-        with_either!(&store, store => drop(sqlx::raw_sql(create).execute(store.pool()).await?));
-        Ok(Self { store, insert: format!("INSERT INTO {orders} VALUES ($1)").into() })
+        with_either!(&store, store => sqlx::raw_sql(create).execute(store.pool()).await.map(|_| ()))?;
+        Ok(Self { store, insert: format!("INSERT INTO {orders} VALUES ($1)").into(), is_persistent })
     }
 
     /// The `engine` has to be that of the shop's store.
@@ -58,7 +61,7 @@ impl Shop {
             let response = StoredResponse::json(201, &charge)?;
             let insert = AssertSqlSafe(self.insert);
             Ok::<_, BoxError>(with_either!(self.store, store => {
-                let order = sqlx::query(insert).bind(&charge);
+                let order = sqlx::query(insert).bind(&charge).persistent(self.is_persistent);
                 if workload == Workload::WriteSet {
                     store.write_set(op).execute(order).complete(response).await?
                 } else {
@@ -69,7 +72,10 @@ impl Shop {
             }))
         };
         let answer = engine.run(id, Fingerprint::of("bench").finish(), &Policy::default(), work).await;
-        let answer = answer.map_err(|error| error.to_string())?;
+        let answer = match answer {
+            Err(RunError::Work(error)) => return Err(error),
+            answer => answer.map_err(|error| error.to_string())?,
+        };
         if matches!(answer, Answer::Executed(_)) {
             Ok(())
         } else {

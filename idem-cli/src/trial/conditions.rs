@@ -7,6 +7,7 @@ use idem_postgres::{Checked, PostgresStore, Replication};
 use idem_sqlite::SqliteStore;
 use serde_json::{Value, json};
 
+use super::postgres::place;
 use crate::{table::line, tables::advice};
 
 pub(super) struct Conditions {
@@ -16,13 +17,15 @@ pub(super) struct Conditions {
     place: String,
     /// What `check` has found, or why it has refused the store.
     check: Result<Vec<String>, String>,
+    /// Whether it is certain that no pooler is in the way.
+    pub(super) is_direct: bool,
 }
 
 impl Conditions {
     pub(super) fn of_memory() -> Self {
         let version = format!("idem {}", env!("CARGO_PKG_VERSION"));
         let check = Err("it forgets every key when the process ends".to_owned());
-        Self { version, place: "this process".to_owned(), check }
+        Self { version, place: "this process".to_owned(), check, is_direct: true }
     }
 
     pub(super) async fn of_sqlite(store: &SqliteStore, scratch: &Path) -> Result<Self, BoxError> {
@@ -30,7 +33,7 @@ impl Conditions {
         let folder = scratch.canonicalize()?;
         let place = folder.parent().unwrap_or(&folder).display().to_string();
         let check = store.check().await.map(|()| Vec::new()).map_err(|error| error.to_string());
-        Ok(Self { version: format!("SQLite {version}"), place, check })
+        Ok(Self { version: format!("SQLite {version}"), place, check, is_direct: true })
     }
 
     pub(super) async fn of_postgres(store: &PostgresStore) -> Result<Self, BoxError> {
@@ -38,11 +41,10 @@ impl Conditions {
         let row = sqlx::raw_sql("SELECT current_setting('server_version')").fetch_one(store.pool()).await?;
         let version: &str = sqlx::Row::try_get(&row, 0)?;
         let version = format!("Postgres {}", version.split(' ').next().unwrap_or(version));
-        let options = store.pool().connect_options();
-        let host = options.get_socket().map_or(options.get_host().into(), |it| it.display().to_string());
-        let place = format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default());
-        let check = store.check().await.map(|checked| findings(&checked)).map_err(|error| error.to_string());
-        Ok(Self { version, place, check })
+        let checked = store.check().await;
+        let is_direct = checked.as_ref().is_ok_and(|checked| !checked.has_pooler);
+        let check = checked.map(|checked| findings(&checked)).map_err(|error| error.to_string());
+        Ok(Self { version, place: place(store.pool()), check, is_direct })
     }
 
     pub(super) fn json(&self, store: &str) -> Value {
@@ -68,10 +70,8 @@ impl fmt::Display for Conditions {
 
 /// What changes the figures, and the warnings.
 fn findings(checked: &Checked) -> Vec<String> {
-    let standby = match checked.replication {
-        Replication::Synchronous => "commits wait for a standby",
-        _ => "commits wait for no standby",
-    };
+    let is_synchronous = checked.replication == Replication::Synchronous;
+    let standby = if is_synchronous { "commits wait for a standby" } else { "commits wait for no standby" };
     let pooler = checked.has_pooler.then_some("behind a pooler");
     let warnings = checked.warnings.iter().map(|warning| format!("warning: {}", advice(*warning)));
     [standby].into_iter().chain(pooler).map(ToOwned::to_owned).chain(warnings).collect()

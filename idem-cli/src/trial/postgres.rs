@@ -57,6 +57,13 @@ impl Schema {
     }
 }
 
+/// The server and the database, without the login.
+pub(super) fn place(pool: &PgPool) -> String {
+    let options = pool.connect_options();
+    let host = options.get_socket().map_or(options.get_host().into(), |it| it.display().to_string());
+    format!("{host}:{}/{}", options.get_port(), options.get_database().unwrap_or_default())
+}
+
 /// Every new table joins a publication for all tables, and a subscriber stops at a table that it lacks.
 #[expect(clippy::disallowed_methods, reason = "a person takes real time")]
 async fn warn_of_publications(pool: &PgPool) {
@@ -68,13 +75,14 @@ async fn warn_of_publications(pool: &PgPool) {
         return;
     }
     let say = |text: &str| drop(writeln!(io::stderr(), "{}", printable(text)));
+    let place = place(pool);
     say(&format!(
-        "warning: this database publishes all its tables, in {names:?}. A logical subscriber will stop at the scratch \
+        "warning: {place} publishes all its tables, in {names:?}. A logical subscriber will stop at the scratch \
          tables of this command, and get no later change until you repair it. Use another database of this server."
     ));
     if io::stderr().is_terminal() {
         say(&format!(
-            "Nothing is changed yet. Press Ctrl-C within {} seconds to stop.",
+            "Nothing is changed there yet. Press Ctrl-C within {} seconds to stop.",
             TIME_TO_STOP.as_secs()
         ));
         sleep(TIME_TO_STOP).await;

@@ -1,6 +1,6 @@
 //! `idem bench` compares stores, and leaves the user's data alone.
 
-use idem_test_support::{Postgres, Redis};
+use idem_test_support::{Pooler, Postgres, Redis};
 use sqlx::Executor as _;
 use tokio::io::AsyncBufReadExt as _;
 
@@ -40,8 +40,8 @@ async fn stores_are_compared_in_one_run() {
         assert!(rate > 0.0 && p50 <= p99 && row["in_flight"] == 4, "{row}");
     }
     let charges = json["charges"].as_array().unwrap();
-    let charged: Vec<_> = charges.iter().map(|row| row["store"].as_str().unwrap()).collect();
-    assert_eq!(charged, names[2..6].repeat(2), "{}", json["failed_charges"]);
+    let booking: Vec<_> = charges.iter().map(|row| row["store"].as_str().unwrap()).collect();
+    assert_eq!(booking, names[2..6].repeat(2), "{}", json["failed_charges"]);
     assert_eq!([&charges[0]["workload"], &charges[4]["workload"]], ["begin", "write_set"]);
     for stores in rows.chunks(6).chain(charges.chunks(4)) {
         let rates =
@@ -110,10 +110,22 @@ async fn charges_that_the_store_refuses_lose_their_rows_and_change_no_exit_code(
     let json: Value = serde_json::from_str(&said.text).unwrap();
     let rows = ["measurements", "charges", "failed_charges"].map(|it| json[it].as_array().unwrap().len());
     assert_eq!(rows, [3, 0, 2], "{said:?}");
+    assert!(json["failed_charges"][0].as_str().unwrap().contains("violates check constraint"), "{said:?}");
     assert!(
         json["failed_charges"][0].as_str().unwrap().starts_with("postgres, 4 in flight: begin: "),
         "{said:?}"
     );
+}
+
+#[tokio::test]
+async fn charges_are_measured_behind_a_pooler() {
+    let server = Postgres::builder().setting("fsync", "on").start().await;
+    let database = server.database().await;
+    let pooler = Pooler::to(&database).await;
+    let said = idem(&pooler.url(), &["bench", "--each", "0s", "--in-flight", "1,8", "--json"]).await;
+    let json: Value = serde_json::from_str(&said.text).expect(&said.error);
+    assert_eq!(json["charges"].as_array().unwrap().len(), 4, "{}", json["failed_charges"]);
+    assert!(json["stores"][0]["check"].to_string().contains("behind a pooler"), "{said:?}");
 }
 
 #[tokio::test]
@@ -124,8 +136,11 @@ async fn a_publication_for_all_tables_gets_a_warning_and_the_command_goes_on() {
     assert!(!bench().await.error.contains("publishes"));
     world.pool.execute("CREATE PUBLICATION everything FOR ALL TABLES").await.unwrap();
     let said = bench().await;
-    let warning = r#"warning: this database publishes all its tables, in ["everything"]"#;
-    assert!(said.error.starts_with(warning) && !said.error.contains("Ctrl-C"), "{said:?}");
+    let warning = format!(r#"/{} publishes all its tables, in ["everything"]"#, world.database.name());
+    assert!(
+        said.error.lines().next().unwrap().contains(&warning) && !said.error.contains("Ctrl-C"),
+        "{said:?}"
+    );
     assert!(said.code == 0 && serde_json::from_str::<Value>(&said.text).is_ok(), "{said:?}");
 }
 
