@@ -51,7 +51,8 @@ pub trait JobHarness: OutboxHarness {
         false
     }
 
-    /// Changes the stored record of this key so that the store cannot read it.
+    /// Changes the stored record of this key so that the store cannot read it. A case calls it for several
+    /// records, which may be open, completed or expired.
     async fn damage_record(&self, _id: &KeyId) -> bool {
         false
     }

@@ -103,7 +103,9 @@ pub(super) async fn jobs_damaged_record_hides_no_other(scene: &Scene) {
 async fn damaged_response_is_not_missing(scene: &Scene) {
     let id = key("jobs", "answered");
     scene.keys.complete(&scene.claim_key(id.clone()).await, &answer("paid"), WEEK).await.expect("a write");
-    scene.hooks.damage_record(&id).await;
+    if !scene.hooks.damage_record(&id).await {
+        return scene.skip("damage_record");
+    }
     let found = scene.keys.find(&id).await;
     let is_corrupt = found.as_ref().is_err_and(|error| error.kind() == StoreErrorKind::Corrupt);
     assert!(is_corrupt, "`find` must fail with `Corrupt` for a damaged record: {found:?}");
@@ -122,7 +124,9 @@ async fn sweep_passes_a_damaged_expired_record(scene: &Scene) {
     }
     scene.elapse(WEEK).await;
     let [_, _, damaged, _, _] = &ids;
-    scene.hooks.damage_record(damaged).await;
+    if !scene.hooks.damage_record(damaged).await {
+        return scene.skip("damage_record");
+    }
     let swept =
         scene.keys.sweep(100).await.expect("`sweep` must go on after a damaged record that has expired");
     // The damaged record may go or stay.

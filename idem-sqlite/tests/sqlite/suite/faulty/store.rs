@@ -95,14 +95,11 @@ impl Admin for FaultyStore {
             // The store measures only after a batch that is not full.
             return self.inner.sweep(0).await;
         }
-        match self.defect {
-            Defect::SweepFailsOnDamage if self.number(DAMAGED).await > 0 => {
-                return Err(StoreError::new(StoreErrorKind::Corrupt, "sweep"));
-            }
-            Defect::SweepStopsAtDamage if self.number(DAMAGED).await > 0 => {
-                return self.inner.sweep(self.number(BEFORE_DAMAGED).await.try_into().unwrap()).await;
-            }
-            _ => {}
+        if matches!(self.defect, Defect::SweepFailsOnDamage) && self.number(DAMAGED).await > 0 {
+            return Err(StoreError::new(StoreErrorKind::Corrupt, "sweep"));
+        }
+        if matches!(self.defect, Defect::SweepStopsAtDamage) && self.number(DAMAGED).await > 0 {
+            return self.inner.sweep(self.number(BEFORE_DAMAGED).await.try_into().unwrap()).await;
         }
         let before = self.number(RECORDS).await;
         let swept = self.inner.sweep(limit).await?;
