@@ -34,18 +34,18 @@ impl Reader {
         reader
     }
 
+    /// After a first read has succeeded, the next confirmation does not skip its reads.
     async fn until_a_read_confirms(&self) {
         in_the_end(async {
             for number in 0.. {
-                let before = self.proxy.count(contains(CONFIRMATION));
+                let expected = (self.reads() + 1, self.proxy.count(contains(CONFIRMATION)));
                 let claimed = self.store.claim(&asks(&id(&format!("warm{number}")))).await;
-                if claimed.is_ok() && self.proxy.count(contains(CONFIRMATION)) == before {
+                if claimed.is_ok() && (self.reads(), self.proxy.count(contains(CONFIRMATION))) == expected {
                     return;
                 }
             }
         })
         .await;
-        assert!(self.reads() > 0);
     }
 
     fn reads(&self) -> usize {
@@ -126,6 +126,7 @@ async fn a_read_that_the_server_refuses_falls_back_to_the_full_confirmation() {
         }
     })
     .await;
+    reader.until_a_read_confirms().await;
     let fail = format!("DEALLOCATE {name}; PREPARE {name} AS SELECT 1::bigint / 0, 0::bigint, 0::bigint");
     sqlx::raw_sql(sqlx::AssertSqlSafe(fail)).execute(&mut *tx).await.unwrap();
     let before = (reader.reads(), reader.proxy.count(contains(CONFIRMATION)));
