@@ -94,6 +94,21 @@ async fn the_charge_of_a_client_that_leaves_is_booked() {
 }
 
 #[tokio::test]
+async fn a_user_who_changes_before_the_retry_pays_once() {
+    crash_test(SqliteHarness::start().await, async |trial| {
+        let bank = trial.provider("bank");
+        let (router, _running) = start(trial, providers(trial, bank.clone())).await?;
+        let request = request("/v1/payments", "k1", payment("o1", 200))?;
+        trial.send_once(&router, &request).await;
+        execute(trial, "UPDATE users SET email = 'clerk@localhost', role = 'clerk'").await?;
+        assert_eq!(trial.send(&router, &request).await.status(), 201);
+        assert_eq!((bank.ledger().len(), balance(trial).await?), (1, 200));
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_second_payment_gets_a_receipt_of_its_own() {
     crash_test(SqliteHarness::start().await, async |trial| {
         let (router, _running) = start(trial, providers(trial, trial.provider("bank"))).await?;
