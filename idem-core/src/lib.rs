@@ -82,8 +82,6 @@ pub use job::{AllowsDelay, Delayed, Job, JobError, JobName};
 pub use journal::effect::{Effect, Fault};
 pub use run::operation::Operation;
 pub use store::{KeyStore, state::tombstone::KeyStatus};
-#[doc(hidden)]
-pub use values::sentence::Sentence;
 #[cfg(not(all(test, idem_schedules)))]
 #[doc(hidden)]
 pub use values::trace_context;

@@ -18,6 +18,12 @@ pub(crate) mod request;
 #[cfg(not(all(test, idem_schedules)))]
 #[doc(hidden)]
 mod runtime;
+#[doc(hidden)]
+pub mod sentence {
+    //! The path by which the console imports [`Sentence`]. Not a stable interface.
+
+    pub use crate::values::sentence::Sentence;
+}
 pub mod state;
 
 pub mod transaction {

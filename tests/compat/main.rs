@@ -25,6 +25,7 @@ mod names;
 mod programs;
 mod queued;
 mod release;
+mod root;
 mod shop;
 mod stored;
 mod vectors;

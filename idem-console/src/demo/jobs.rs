@@ -2,7 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use idem_core::{BoxError, Engine, Job, Sentence, admin::copy::StoredMessage, store::Record};
+use idem_core::{
+    BoxError, Engine, Job,
+    admin::copy::StoredMessage,
+    store::{Record, sentence::Sentence},
+};
 use uuid::Uuid;
 
 /// How many of the demo's dead letters are jobs.
