@@ -3,6 +3,7 @@
 mod check;
 mod migrate;
 mod replication;
+mod tls;
 mod warning;
 
 pub use check::Checked;

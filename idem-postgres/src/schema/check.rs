@@ -12,6 +12,7 @@ use crate::{
         Warning,
         migrate::{Applied, VERSION, unlisted},
         replication::{Replication, examine},
+        tls::warn_of_clear_text,
     },
     store::PostgresStore,
 };
@@ -80,6 +81,10 @@ const NEWEST: i32 = 189_999;
 impl PostgresStore {
     /// Checks the server's settings, the tables, and the privileges of this role. Call it once when your
     /// service starts.
+    ///
+    /// It also logs a warning if the server offers TLS and the store's connections have none, as when sqlx
+    /// 0.9 is built without a TLS feature. It does not warn on loopback, behind a pooler, or with
+    /// `sslmode=disable`. That warning is not part of the result.
     ///
     /// # Errors
     /// `Invalid` with the problem and its solution in the message, if one of these is true:
@@ -176,6 +181,7 @@ impl PostgresStore {
         if let Some(limit) = connection_limit.filter(|limit| *limit < size) {
             tracing::warn!(limit, size, "the pool is larger than Postgres allows this role; make it smaller");
         }
+        Box::pin(warn_of_clear_text(self)).await;
         Ok(Checked {
             connection_limit,
             has_pooler: !self.connections.is_direct(),

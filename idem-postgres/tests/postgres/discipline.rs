@@ -11,6 +11,7 @@ mod positions;
 mod recovery;
 mod reindex;
 mod standbys;
+mod tls;
 
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},

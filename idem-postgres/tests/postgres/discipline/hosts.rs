@@ -79,6 +79,7 @@ async fn a_lack_of_tls_is_named() {
     let text = error.to_string();
     // Which side lacks it depends on the features of the build.
     let is_ours = text.contains("tls-rustls") && error.kind() == StoreErrorKind::Invalid;
+    assert!(!is_ours || text.contains("sqlx 0.9"), "{text}");
     assert!(is_ours || text.contains("server does not support TLS"), "{text}");
 }
 
