@@ -20,7 +20,7 @@ pub(crate) mod write_retry;
 
 use std::{
     sync::{
-        Arc, Mutex as StdMutex, PoisonError,
+        Arc, Mutex as StdMutex, OnceLock, PoisonError,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -90,6 +90,8 @@ pub(crate) struct Run {
     /// Every call counts as a repeat, because an earlier call may have left no trace in the record.
     treats_calls_as_repeats: AtomicBool,
     failure: StdMutex<Option<Failure>>,
+    /// The status of the work's response, if an adapter has reported it.
+    pub(crate) status: OnceLock<u16>,
     started: Instant,
     permit: StdMutex<Option<Permit>>,
     /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work
@@ -207,6 +209,7 @@ impl Run {
             may_lack_writes: AtomicBool::new(false),
             treats_calls_as_repeats: AtomicBool::new(false),
             failure: StdMutex::new(None),
+            status: OnceLock::new(),
             started: sent,
             permit: StdMutex::new(Some(permit)),
             calls: Arc::new(Semaphore::new(1)),

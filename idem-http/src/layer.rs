@@ -6,6 +6,7 @@
 use std::{
     mem,
     pin::Pin,
+    sync::{Arc, Once},
     task::{Context, Poll},
 };
 
@@ -18,6 +19,7 @@ use tower::{Layer, Service};
 use crate::{
     Idempotency, Rejection, ResponseBody,
     ending_override::ending_with,
+    request::route::route,
     response::refusal::overrule,
     run::{
         Failed, boxed,
@@ -26,6 +28,10 @@ use crate::{
     },
 };
 
+const UNTAKEN: &str = "a handler inside a resumable layer has succeeded without taking its operation, so after a \
+    crash or a 5xx its calls and writes would be repeated; take the operation with `OperationSlot` or \
+    `take_operation`, or remove `.resumable()` from the layer";
+
 /// A tower layer that runs the inner service once for each key, and replays the stored response to retries.
 ///
 /// Create it with [`Idempotency::layer`]. Everything inside the layer counts as the handler and runs at most
@@ -33,37 +39,46 @@ use crate::{
 /// done. A 405 without a body and without `Allow` counts as the response of a router, and leaves the key
 /// free.
 ///
+/// After a crash, a panic or any 5xx, retries get 409 until an operator or a reconciliation decides, even if
+/// the service has only rolled back a transaction. `docs/guides/existing.md` compares the alternatives.
+///
 /// Use [`resumable`](Self::resumable) for a service that takes its operation with
 /// [`take_operation`](crate::take_operation) and records what it does.
 #[derive(Debug)]
 pub struct IdempotencyLayer {
     idem: Idempotency,
     is_resumable: bool,
+    untaken_warning: Arc<Once>,
 }
 
 impl Idempotency {
     /// Returns a layer with these settings. Use it when your HTTP service is a tower service and not an axum
     /// handler.
     ///
-    /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. PUT and
-    /// DELETE are idempotent by definition. If you cover them, a retry gets the first response again, but the
-    /// requests do not become safer.
+    /// The layer covers POST and PATCH, unless [`covered_if`](Self::covered_if) sets another rule. With any
+    /// other method, it ignores the key. So cover PUT or DELETE too if such a handler does something that
+    /// must not be repeated, such as a refund.
     #[track_caller]
     pub fn layer(&self) -> IdempotencyLayer {
-        IdempotencyLayer { idem: self.clone().for_wrapper::<IdempotencyLayer>(true), is_resumable: false }
+        let idem = self.clone().for_wrapper::<IdempotencyLayer>(true);
+        IdempotencyLayer { idem, is_resumable: false, untaken_warning: Arc::new(Once::new()) }
     }
 }
 
 impl Clone for IdempotencyLayer {
     fn clone(&self) -> Self {
         self.idem.settings.wiring.report_clone();
-        Self { idem: self.idem.clone(), ..*self }
+        Self { idem: self.idem.clone(), untaken_warning: Arc::clone(&self.untaken_warning), ..*self }
     }
 }
 
 impl IdempotencyLayer {
     /// Use this for a service that records what it does. After a crash or a 5xx, the next request with the
     /// key runs it again.
+    ///
+    /// The service has to take its operation, with [`take_operation`](crate::take_operation) or axum's
+    /// extractor `OperationSlot`, and make its calls and writes through it. Otherwise the next run repeats
+    /// them. The layer logs one warning if a service responds with 2xx and has not taken its operation.
     #[must_use]
     pub fn resumable(self) -> Self {
         Self { is_resumable: true, ..self }
@@ -116,11 +131,12 @@ where
         // Only the instance that was polled is ready. So this instance is called, and a clone replaces it.
         let next = self.inner.clone();
         let mut ready = mem::replace(&mut self.inner, next);
-        let IdempotencyLayer { idem, is_resumable } = self.layer.clone();
+        let IdempotencyLayer { idem, is_resumable, untaken_warning } = self.layer.clone();
         let (parts, body) = request.into_parts();
         let is_write = matches!(parts.method, Method::POST | Method::PATCH);
         let is_covered = (is_write || idem.settings.covered.is_some()) && idem.settings.covers(&parts);
         let from_worker = parts.extensions.get::<Slot>().is_some_and(|slot| slot.from_worker.is_some());
+        let route = (is_covered && is_resumable).then(|| route(&parts)).flatten();
         let request = Request::from_parts(parts, body);
         if !is_covered {
             let response = ready.call(request);
@@ -154,6 +170,9 @@ where
                 response = ending_with(Ending::NotDone, response);
             }
             let Some(operation) = untaken else { return Ok(response) };
+            if response.status().is_success() {
+                untaken_warning.call_once(|| tracing::warn!(route, "{UNTAKEN}"));
+            }
             match overrule(operation, response.status()).await {
                 Some(rejection) => Err(Failed::Blocked(rejection)),
                 // The worker's request may lack a header that the client sent and that an extractor needs.

@@ -79,6 +79,7 @@
 //! | timeout | It returns 408 while the handler continues. The retry gets the handler's response. |
 //! | rate and concurrency limits, load shedding | They return 429 or 503 before the key is claimed. |
 //! | CORS | Allow the header of the key, and list [`EXPOSED_HEADERS`]. A preflight request needs no key. |
+//! | redirects with 307 or 308, such as from `/charges/` to `/charges` | They belong outside, and so does a route that only redirects. Inside, the redirect uses up the key, and the client gets 422 when it follows the redirect. |
 //! | compression of responses | The stored bytes are not compressed. Each retry gets the encoding that it accepts. |
 //! | decompression of requests | The fingerprint is made from the decompressed bytes, so a retry may use another encoding. |
 //! | a transaction for each request, or any other work after the handler | **It belongs inside [`Idempotency::layer`].** Around the handler, it commits after the response is stored, or never if the client hangs up: retries then get a success for rows that were rolled back. To commit rows and response together, use the store's `begin` in the handler. |

@@ -58,7 +58,7 @@ where
         Ok(Answer::Replayed(stored)) => answer(&stored, "true"),
         Ok(Answer::NotKept) => answer(&StoredResponse::not_kept(200), "false"),
         Ok(Answer::Mismatch) => Err(Status::invalid_argument("the key was used for another request")),
-        Ok(Answer::InDoubt { .. }) => Err(Status::unknown("the outcome is being checked; keep the key")),
+        Ok(Answer::InDoubt { .. }) => Err(Status::unknown("the outcome awaits a decision; keep the key")),
         Ok(Answer::InProgress { retry_after }) => {
             let mut status = Status::unavailable("a call with this key is in progress");
             status.metadata_mut().insert("grpc-retry-pushback-ms", (retry_after.as_millis() as u64).into());

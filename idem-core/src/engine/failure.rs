@@ -47,9 +47,10 @@ pub(super) fn explain(
         // An extractor may have refused the request. That is the client's mistake, and no failure of the
         // service.
         WorkResult::NotDone | WorkResult::NotStarted => noted?,
-        WorkResult::TryAgain => {
-            noted.unwrap_or_else(|| of_work("the work answered that the client has to retry"))
-        }
+        WorkResult::TryAgain => noted.unwrap_or_else(|| {
+            let status = run.status.get().map(|status| format!(" (status {status})")).unwrap_or_default();
+            Failure::of_work(&format!("the work answered that the client has to retry{status}"), false)
+        }),
         WorkResult::Completed => {
             Failure::of(&Error::new(ErrorKind::Invalid, "the work returned the proof of another operation"))
         }

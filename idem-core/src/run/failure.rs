@@ -81,6 +81,13 @@ impl CurrentRun {
         run.awaits_finding.load(Ordering::Relaxed).then(|| run.claim.fence().token)
     }
 
+    /// Notes the status of the work's response, which explains a failure that has no other cause.
+    pub fn note_status(&self, status: u16) {
+        if let Some(run) = &self.0 {
+            run.status.get_or_init(|| status);
+        }
+    }
+
     /// Runs `work` so that [`report_failure`] finds the run.
     pub async fn scope<F: Future>(self, work: F) -> F::Output {
         match self.0 {

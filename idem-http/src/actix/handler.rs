@@ -54,6 +54,9 @@ impl Idempotency {
     /// Wraps any handler, so that it never starts twice while its key is kept. After a crash, a panic or a
     /// 408, 425, 429 or 5xx response, the operation is in doubt. If an extractor refuses, the key stays free.
     ///
+    /// The work has to end before the handler returns. Work inside the body of a streamed response stops when
+    /// the client leaves, although the request counts as carried out.
+    ///
     /// A request without a key runs without protection, unless a key is
     /// [`required`](crate::Idempotency::required).
     #[track_caller]
@@ -99,6 +102,9 @@ pub struct AtMostOnce<H, Args> {
 impl<H, Args> AtMostOnce<H, Args> {
     /// Also stores and replays responses with the status 408, 425, 429 and 5xx. By default they leave the
     /// operation in doubt.
+    ///
+    /// Use it only if an error of the handler always means that nothing was done. A 500 after a charge would
+    /// leave the charge unbooked, and the client's next key would pay again.
     #[must_use]
     pub fn errors_are_final(self) -> Self {
         Self { errors_are_final: true, ..self }

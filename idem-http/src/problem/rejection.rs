@@ -207,7 +207,7 @@ impl Rejection {
                 "A request with this key is in progress. Send the request again later, with the same key."
             }
             Self::InDoubt { .. } => {
-                "An earlier request with this key may have taken effect. Its outcome is being checked. Try again later with the same key."
+                "An earlier request with this key failed or was interrupted, and may have taken effect. It is not repeated until its outcome is known, which may need a person. Keep the key: try again later, or ask the operator of this service for the outcome."
             }
             Self::Mismatch => {
                 "This key belongs to an earlier request that does not match this one and may have been carried out. If this is a retry, keep the key: send the original request, or ask the operator of this service for its outcome."

@@ -7,7 +7,7 @@ use http::{Method, Response, StatusCode, header, response::Parts};
 use http_body::Body;
 use idem_core::{
     BoxError, StoredResponse,
-    engine::{Ending, Reported, is_try_again},
+    engine::{CurrentRun, Ending, Reported, is_try_again},
     error::{ErrorKind, Invalid},
 };
 
@@ -44,6 +44,7 @@ impl Judge {
         C::Error: Into<BoxError>,
     {
         let (mut parts, body) = response.into_parts();
+        CurrentRun::get().note_status(parts.status.as_u16());
         // Only this library may set `Idempotent-Replayed`.
         parts.headers.remove(IDEMPOTENT_REPLAYED);
         let overrides = parts.extensions.remove::<EndingOverride>().unwrap_or_default();

@@ -321,6 +321,9 @@ async fn a_missing_credential_is_no_answer_for_the_client() {
         let worker = worker(&bench, &idem, charges(idem.resumable(handler)));
         assert_eq!(pass(&worker).await, UNSETTLED);
         assert_eq!(bench.state("k").await, "in_progress", "the client can finish the request");
+        let notes = idem_core::admin::Notes::of(&bench.record("k").await.expect("there is a record"));
+        let expected = format!("the work answered that the client has to retry (status {refusal})");
+        assert_eq!(notes.failure(), Some(&*expected));
     }
 }
 

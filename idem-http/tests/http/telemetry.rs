@@ -9,7 +9,7 @@ use axum::{
     Router,
     body::Body,
     http::{Extensions, Request, StatusCode},
-    routing::post,
+    routing::{MethodRouter, post},
 };
 use idem_core::{
     BoxError, Effect, Error, Fault, Operation, StoredResponse, error::Invalid, store::transaction::Step,
@@ -143,6 +143,41 @@ fn each_5xx_has_one_line_with_record_effect_and_cause() {
             "{fault}: {text}"
         );
     }
+}
+
+#[test]
+fn the_line_of_a_bare_5xx_has_its_status() {
+    let text = logged(async {
+        let bench = Bench::new();
+        send(&bench.app(bench.idem(), |_| StatusCode::BAD_GATEWAY), keyed("k")).await;
+    });
+    assert!(text.contains("the work answered that the client has to retry (status 502)"), "{text}");
+}
+
+#[test]
+fn a_resumable_layer_warns_once_of_a_success_without_the_operation() {
+    let warnings = |handler: MethodRouter, is_resumable: bool| {
+        let text = logged(async {
+            let layer = Bench::new().idem().layer();
+            let layer = if is_resumable { layer.resumable() } else { layer };
+            let app = Router::new().route("/charges", handler).route_layer(layer);
+            send(&app, charge().body(Body::empty()).expect("a request")).await;
+            for key in ["a", "a", "b"] {
+                send(&app, keyed(key)).await;
+            }
+        });
+        text.lines().filter(|line| line.contains("OperationSlot")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let lines = warnings(post(async || StatusCode::CREATED), true);
+    assert!(
+        matches!(&lines[..], [line] if line.contains(" WARN ") && line.contains("POST /charges")),
+        "{lines:?}"
+    );
+
+    let takes = async |extensions: Extensions| Ok::<_, Problem>(drop(take_operation(&extensions)?));
+    assert_eq!(warnings(post(takes), true), [""; 0]);
+    assert_eq!(warnings(post(async || StatusCode::FORBIDDEN), true), [""; 0]);
+    assert_eq!(warnings(post(async || StatusCode::CREATED), false), [""; 0]);
 }
 
 async fn failed_step(op: &mut Operation, error: BoxError) -> Error {
