@@ -51,8 +51,8 @@ pub mod jobs {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/keys.md")]
 pub mod keys {}
-#[doc = include_str!("links.md")]
-#[doc = include_str!("../docs/guides/migrate.md")]
+/// Moving from your own table of keys is part of `docs/guides/existing.md`, whose code is
+/// `examples/existing_app.rs`.
 pub mod migrate {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/operate.md")]

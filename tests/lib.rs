@@ -15,10 +15,10 @@ mod snippets {
     struct Client;
     #[doc = include_str!("../docs/guides/commits.md")]
     struct Commits;
+    #[doc = include_str!("../docs/guides/existing.md")]
+    struct Existing;
     #[doc = include_str!("../docs/guides/keys.md")]
     struct Keys;
-    #[doc = include_str!("../docs/guides/migrate.md")]
-    struct Migrate;
     #[doc = include_str!("../docs/guides/operate.md")]
     struct Operate;
     #[doc = include_str!("../docs/guides/jobs.md")]

@@ -476,3 +476,49 @@ async fn an_old_request_does_not_override_a_newer_date() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn the_worker_gets_the_condition_of_an_old_request() {
+    async fn choose(
+        mut op: Operation,
+        State(store): State<SqliteStore>,
+        headers: http::HeaderMap,
+        day: String,
+    ) -> Answer {
+        let version = headers.get("if-match").map(|it| it.to_str().unwrap().trim_matches('"').to_owned());
+        let sql =
+            "UPDATE bookings SET day = $1, version = version + 1 WHERE version = coalesce($2 + 0, version)";
+        let changed = store
+            .step(&mut op, "choose", async |tx| {
+                Ok(sqlx::query(sql).bind(day).bind(version).execute(&mut **tx).await?.rows_affected())
+            })
+            .await?;
+        end(op, if changed == 0 { 412 } else { 200 }).await
+    }
+
+    exhibit(SqliteHarness::start, "…the confirmed day", async |trial, is_wrong| {
+        let store = trial.harness().sqlite();
+        sqlx::raw_sql("CREATE TABLE bookings AS SELECT 0 AS version, '' AS day")
+            .execute(store.pool())
+            .await?;
+        let mut service = Service::new(&trial.engine(), &store, store.clone());
+        let idem = idem(trial).store_requests();
+        let idem = if is_wrong { idem } else { idem.store_header(http::header::IF_MATCH) };
+        let app: Router = service.route("POST /", idem.resumable(choose)).with_state(store.clone());
+        trial.start(service);
+        let choice = |day: &str, version: i64| {
+            let request = http::Request::post("/").header("idempotency-key", day);
+            request.header("if-match", format!("\"{version}\"")).body(day.to_owned())
+        };
+
+        trial.send_once(&app, &choice("Tuesday", 0)?).await;
+        let seen = sqlx::query_scalar("SELECT version FROM bookings").fetch_one(store.pool()).await?;
+        assert_eq!(app.clone().oneshot(choice("Friday", seen)?).await?.status(), 200);
+        let status = trial.send(&app, &choice("Tuesday", 0)?).await.status();
+        let day: String = sqlx::query_scalar("SELECT day FROM bookings").fetch_one(store.pool()).await?;
+        assert_eq!(day, "Friday", "the confirmed day");
+        assert_eq!(status, if seen == 0 { 412 } else { 200 });
+        Ok(())
+    })
+    .await;
+}

@@ -248,30 +248,6 @@ mod errors {
     }
 }
 
-mod migrate {
-    use super::*;
-
-    handlers_of!("migrate");
-
-    #[tokio::test]
-    async fn only_an_old_key_gets_the_old_answer() {
-        const OLD: &str = "CREATE TABLE my_idempotency_key AS
-            SELECT '42' AS account, 'order-1' AS key, 200 AS status, 'old'::bytea AS body";
-        for (key, body) in [("order-1", "old"), ("order-2", r#""new""#)] {
-            crash_test(postgres().await, async |trial| {
-                let app = app(trial, &tables(trial, OLD).await, |op, store| {
-                    charge(op, State(store), Json("new".into()))
-                });
-                let mut request = request("{}");
-                request.headers_mut().insert("idempotency-key", key.parse()?);
-                assert_eq!(trial.send(&app, &request).await.body(), body);
-                Ok(())
-            })
-            .await;
-        }
-    }
-}
-
 mod rows {
     use idem::Error;
 

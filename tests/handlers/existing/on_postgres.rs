@@ -1,0 +1,37 @@
+//! The keys and the tables are in one Postgres database, and the repository uses tokio-postgres.
+
+#![expect(dead_code, reason = "the example's own repository is for SQLite")]
+
+use idem::{PostgresStore as SqliteStore, testing::PostgresHarness as Keys};
+use idem_test_support::postgres;
+
+shop_and_tests!();
+
+#[path = "postgres_repository.rs"]
+mod repository;
+
+type Pool = sqlx::PgPool;
+
+async fn keys() -> Keys {
+    Keys::connect(&postgres().url()).await.unwrap()
+}
+
+fn store_of(keys: &Keys) -> SqliteStore {
+    keys.postgres()
+}
+
+/// Returns the URLs of the keys and of the tables.
+async fn urls(keys: &Keys, _folder: &std::path::Path) -> (String, String) {
+    let store = keys.postgres();
+    let name: String =
+        sqlx::query_scalar("SELECT current_database()::text").fetch_one(store.pool()).await.unwrap();
+    let server = postgres().url();
+    let joint = if server.contains('?') { '&' } else { '?' };
+    let tables = format!("{server}{joint}dbname={name}");
+    (format!("{tables}&options=-csearch_path%3Didem_store"), tables)
+}
+
+#[expect(clippy::unused_async, reason = "SQLite connects at once")]
+async fn repository_at(url: &str) -> Arc<dyn Repository> {
+    Arc::new(repository::PostgresRepository(url.to_owned()))
+}

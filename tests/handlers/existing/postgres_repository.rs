@@ -1,0 +1,120 @@
+//! The example's repository on tokio-postgres, without an adapter. Each transaction has its own connection.
+
+use std::time::SystemTime;
+
+use async_trait::async_trait;
+use serde::Serialize;
+use tokio_postgres::{Client, NoTls};
+
+use super::{DataError, Refund, Refusal, Repository, Reservation};
+
+pub(super) struct PostgresRepository(pub(super) String);
+
+impl From<tokio_postgres::Error> for DataError {
+    fn from(error: tokio_postgres::Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+impl PostgresRepository {
+    /// Dropping the client rolls the transaction back.
+    async fn begin(&self) -> Result<Client, DataError> {
+        let (client, connection) = tokio_postgres::connect(&self.0, NoTls).await?;
+        tokio::spawn(connection);
+        client.batch_execute("BEGIN").await?;
+        Ok(client)
+    }
+}
+
+async fn commit_with(tx: Client, id: &str, result: String) -> Result<(), DataError> {
+    tx.execute("INSERT INTO done (id, result) VALUES ($1, $2)", &[&id, &result]).await?;
+    Ok(tx.batch_execute("COMMIT").await?)
+}
+
+async fn commit<T: Serialize>(tx: Client, id: &str, value: T) -> Result<T, DataError> {
+    let result = serde_json::to_string(&Ok::<_, Refusal>(&value)).unwrap();
+    commit_with(tx, id, result).await?;
+    Ok(value)
+}
+
+#[async_trait]
+impl Repository for PostgresRepository {
+    async fn restock(&self, id: String, item: &str, units: u32) -> Result<i64, DataError> {
+        let tx = self.begin().await?;
+        let add = "UPDATE stock SET units = units + $2 WHERE item = $1 RETURNING units";
+        let row = tx.query_opt(add, &[&item, &i64::from(units)]).await?;
+        commit(tx, &id, row.ok_or(DataError::Refused(Refusal::UnknownItem))?.get(0)).await
+    }
+
+    async fn reserve(
+        &self,
+        id: String,
+        account: i64,
+        deadline: SystemTime,
+    ) -> Result<Reservation, DataError> {
+        let tx = self.begin().await?;
+        let cart = tx.query_opt("DELETE FROM carts WHERE account = $1 RETURNING item", &[&account]).await?;
+        let item: String = cart.ok_or(DataError::Refused(Refusal::EmptyCart))?.get(0);
+        let take = "UPDATE stock SET units = units - 1 WHERE item = $1 AND units > 0 RETURNING cents";
+        let cents = tx.query_opt(take, &[&item]).await?.ok_or(DataError::Refused(Refusal::SoldOut))?.get(0);
+        commit(tx, &id, Reservation { item, cents, deadline }).await
+    }
+
+    async fn release(&self, id: String, held: &Reservation) -> Result<(), DataError> {
+        let tx = self.begin().await?;
+        tx.execute("UPDATE stock SET units = units + 1 WHERE item = $1", &[&held.item]).await?;
+        commit(tx, &id, ()).await
+    }
+
+    async fn book(
+        &self,
+        id: String,
+        account: i64,
+        held: &Reservation,
+        charge: &str,
+    ) -> Result<String, DataError> {
+        let order = uuid::Uuid::new_v4().to_string();
+        let tx = self.begin().await?;
+        let add = "INSERT INTO orders VALUES ($1, $2, $3, $4, $5)";
+        tx.execute(add, &[&order, &account, &held.item, &charge, &held.cents]).await?;
+        commit(tx, &id, order).await
+    }
+
+    async fn reserve_refund(&self, id: String, refund: &Refund) -> Result<String, DataError> {
+        let tx = self.begin().await?;
+        let take = "UPDATE orders SET refundable = refundable - $2 WHERE id = $1 AND refundable >= $2 \
+            RETURNING charge";
+        let row = tx.query_opt(take, &[&refund.order, &i64::from(refund.cents)]).await?;
+        commit(tx, &id, row.ok_or(DataError::Refused(Refusal::NotRefundable))?.get(0)).await
+    }
+
+    async fn release_refund(&self, id: String, refund: &Refund) -> Result<(), DataError> {
+        let tx = self.begin().await?;
+        let give_back = "UPDATE orders SET refundable = refundable + $2 WHERE id = $1";
+        tx.execute(give_back, &[&refund.order, &i64::from(refund.cents)]).await?;
+        commit(tx, &id, ()).await
+    }
+
+    async fn book_refund(&self, id: String, refund: &Refund, refund_id: &str) -> Result<(), DataError> {
+        let tx = self.begin().await?;
+        let add = "INSERT INTO refunds VALUES ($1, $2, $3)";
+        tx.execute(add, &[&refund_id, &refund.order, &i64::from(refund.cents)]).await?;
+        commit(tx, &id, ()).await
+    }
+
+    async fn remember_refusal(&self, id: &str, refusal: &Refusal) -> Result<(), DataError> {
+        let result = serde_json::to_string(&Err::<(), _>(refusal)).unwrap();
+        commit_with(self.begin().await?, id, result).await
+    }
+
+    async fn recall(&self, id: &str) -> Result<Option<String>, DataError> {
+        let row = self.begin().await?.query_opt("SELECT result FROM done WHERE id = $1", &[&id]).await?;
+        Ok(row.map(|row| row.get(0)))
+    }
+
+    async fn old_response(&self, account: &str, keys: [&str; 2]) -> Result<Option<(i32, String)>, DataError> {
+        let find = "SELECT status, body FROM old_keys WHERE account = $1 AND key IN ($2, $3)";
+        let row = self.begin().await?.query_opt(find, &[&account, &keys[0], &keys[1]]).await?;
+        row.map(|row| Ok((row.try_get(0)?, row.try_get(1)?))).transpose()
+    }
+}
