@@ -55,9 +55,14 @@ pub use state::{Command, Record, RepeatUntil, State, Transition};
 
 /// A store of idempotency keys: six atomic, repeatable writes, two reads, and one notice.
 ///
+/// To write a store, start from `examples/custom_store.rs` in the repository or in the package `idem-keys`. It
+/// is a whole store on a database with compare-and-swap, and runs the conformance suite. Such a store leaves
+/// every rule to [`state::claim`] and [`state::write`]. `docs/guides/store.md` has the steps.
+///
 /// # Contract
 ///
-/// For authors of stores. The suite in `idem-conformance` checks the whole contract.
+/// For authors of stores. The suite in `idem-conformance` checks this contract, except that a commit survives
+/// a crash of the database.
 ///
 /// * Each write is one linearizable step for its `(scope, key)`, and is committed before the method returns.
 ///   [`state`] defines the outcomes and the records. Every store has to produce the same ones.

@@ -23,3 +23,4 @@ mod requests;
 mod rig;
 mod rows;
 mod rules;
+mod with_servers;
