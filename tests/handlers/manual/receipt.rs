@@ -1,4 +1,4 @@
-//! The README's server with its queued job. `.ci/docs` checks that the page quotes this file.
+//! The README's server with the job of docs/guides/first-job.md. `.ci/docs` checks that the page quotes this file.
 
 use std::time::Duration;
 
