@@ -1,5 +1,7 @@
 //! The keys and the tables are in one Postgres database, and the repository uses tokio-postgres.
 
+#![allow(dead_code, reason = "the example's own repository is for SQLite")]
+
 use idem::{PostgresStore as SqliteStore, testing::PostgresHarness as Keys};
 use idem_test_support::postgres;
 
