@@ -64,10 +64,10 @@ async fn concurrent_customers_and_their_duplicates_buy_only_what_is_in_stock() {
 }
 
 #[tokio::test]
-async fn an_error_of_the_data_layer_does_not_free_the_key() {
+async fn after_an_error_of_the_data_layer_the_client_is_not_told_that_nothing_was_done() {
     let rig = Rig::new().await;
     rig.hide_commit_of("restock");
-    assert_eq!(rig.send(restock()).await.0, 503);
+    assert!(rig.send(restock()).await.1.contains("outcome-unknown"));
     assert_eq!(rig.send(restock()).await, (200, "11".to_owned()));
     assert_eq!(rig.books().await, (vec![], 0, 11));
 }
