@@ -30,7 +30,8 @@ use crate::{
 
 const UNTAKEN: &str = "a handler inside a resumable layer has succeeded without taking its operation, so after a \
     crash or a 5xx its calls and writes would be repeated; take the operation with `OperationSlot` or \
-    `take_operation`, or remove `.resumable()` from the layer";
+    `take_operation`, or remove `.resumable()` from the layer. Check its other routes too, since this is \
+    logged once";
 
 /// A tower layer that runs the inner service once for each key, and replays the stored response to retries.
 ///
