@@ -337,8 +337,8 @@ fn refuse(refusal: &Refusal) -> Problem {
     match refusal {
         Refusal::UnknownItem => Problem::new(StatusCode::NOT_FOUND, "No such item"),
         Refusal::EmptyCart => Problem::new(StatusCode::NOT_FOUND, "The cart is empty"),
-        Refusal::SoldOut => Problem::new(StatusCode::CONFLICT, "Sold out"),
-        Refusal::NotRefundable => Problem::new(StatusCode::CONFLICT, "Not refundable"),
+        Refusal::SoldOut => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Sold out"),
+        Refusal::NotRefundable => Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Not refundable"),
     }
 }
 

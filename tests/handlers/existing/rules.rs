@@ -59,7 +59,7 @@ async fn concurrent_customers_and_their_duplicates_buy_only_what_is_in_stock() {
     let (first, duplicates) = statuses.split_at(8);
     assert_eq!(first, duplicates);
     let count = |status| first.iter().filter(|it| **it == status).count();
-    assert_eq!((count(201), count(409)), (5, 3));
+    assert_eq!((count(201), count(422)), (5, 3));
     assert_eq!(rig.books().await, (vec![500; 5], 5, 0));
 }
 
@@ -92,7 +92,7 @@ async fn two_partial_refunds_are_both_booked_and_a_third_is_too_much() {
     rig.hide_commit_of("book_refund");
     assert_eq!(rig.send(refund("first", 200)).await.0, 503);
     assert_eq!(rig.send(refund("second", 200)).await.0, 201);
-    assert_eq!(rig.send(refund("third", 200)).await.0, 409);
+    assert_eq!(rig.send(refund("third", 200)).await.0, 422);
     rig.work().await;
     assert_eq!(rig.send(refund("first", 200)).await.0, 201);
     assert_eq!(rig.books().await.0, [-200, -200]);
@@ -122,7 +122,7 @@ async fn a_stale_owner_takes_nothing_after_its_successor_has_refused() {
 
     rig.tables.run("UPDATE stock SET units = 1").await;
     stalled.wait().await;
-    assert_eq!(stale.await.unwrap().0, 409);
+    assert_eq!(stale.await.unwrap().0, 422);
     assert_eq!(rig.books().await, (vec![], 0, 1));
 }
 
