@@ -24,6 +24,7 @@
 #![expect(clippy::future_not_send, reason = "a request of actix-web stays on its thread")]
 
 mod convert;
+mod erased;
 mod finish;
 mod handler;
 mod local;

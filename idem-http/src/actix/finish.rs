@@ -3,11 +3,11 @@
 use std::{panic::AssertUnwindSafe, sync::Arc};
 
 use actix_web::{
-    App, FromRequest, HttpMessage as _, HttpRequest, HttpResponse, Responder,
+    App, FromRequest, HttpMessage as _, HttpResponse, Responder,
     body::MessageBody,
     dev::{Extensions, Service as _, ServiceFactory, ServiceRequest, ServiceResponse},
     test::{TestRequest, init_service},
-    web::{self, Payload, ServiceConfig},
+    web::{self, ServiceConfig},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
@@ -24,7 +24,9 @@ use tokio::{
 };
 use tracing::{Instrument as _, Span};
 
-use super::{AtMostOnce, Idempotency, OperationHandler, Restore, Resumable, convert, pipe::Pipe};
+use super::{
+    AtMostOnce, Idempotency, OperationHandler, Restore, Resumable, convert, erased::AnyHandler, pipe::Pipe,
+};
 use crate::{discovery, run::slot::Slot};
 
 type ServiceResult = Result<Response<Pipe>, BoxError>;
@@ -102,19 +104,24 @@ impl Idempotency {
         let rules = self.rules.clone().restore(|scope, extensions| drop(extensions.insert(scope.clone())));
         rules.direct_finisher(tower::service_fn(call))
     }
+}
 
-    fn for_worker(
-        &self,
-        path: &str,
-        handler: impl actix_web::Handler<(HttpRequest, Payload), Output = HttpResponse> + Send + Sync,
-        data: impl Fn(&mut ServiceConfig) + Send + Sync + 'static,
-    ) -> (Option<String>, Handler) {
+/// Adds the data that a handler reads to the worker's application.
+pub(super) type Configure = Box<dyn Fn(&mut ServiceConfig) + Send + Sync>;
+
+impl Wrapped<Configure> for AnyHandler {
+    fn for_worker(&self, path: &str, data: Configure) -> (Option<String>, Handler) {
         let path = path.to_owned();
-        let worker_data = Arc::clone(&self.worker_data);
+        let handler = self.clone();
+        let worker_data = Arc::clone(&self.idem.worker_data);
         let app = move || {
             App::new().route(&path, web::to(handler.clone())).configure(&*worker_data).configure(&data)
         };
-        (self.rules.settings.completable.clone(), self.finisher(app, Routes::Wrapped))
+        (self.idem.rules.settings.completable.clone(), self.idem.finisher(app, Routes::Wrapped))
+    }
+
+    fn stores_requests(&self) -> bool {
+        self.idem.rules.settings.stores_requests
     }
 }
 
@@ -125,7 +132,7 @@ where
     S: Fn(&mut ServiceConfig) + Send + Sync + 'static,
 {
     fn for_worker(&self, path: &str, data: S) -> (Option<String>, Handler) {
-        self.idem.for_worker(path, self.clone(), data)
+        self.clone().erased().for_worker(path, Box::new(data))
     }
 
     fn stores_requests(&self) -> bool {
@@ -140,7 +147,7 @@ where
     S: Fn(&mut ServiceConfig) + Send + Sync + 'static,
 {
     fn for_worker(&self, path: &str, data: S) -> (Option<String>, Handler) {
-        self.idem.for_worker(path, self.clone(), data)
+        self.clone().erased().for_worker(path, Box::new(data))
     }
 
     fn stores_requests(&self) -> bool {

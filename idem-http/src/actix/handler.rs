@@ -7,9 +7,10 @@ use std::{fmt, marker::PhantomData, sync::Arc};
 
 use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, web::Payload};
 use futures_util::future::LocalBoxFuture;
+use http::Response;
 use idem_core::{Effect, Operation, engine::Ending};
 
-use super::{Idempotency, convert, local::Call};
+use super::{Idempotency, convert, erased::AnyHandler, local::Call, pipe::Pipe};
 use crate::{
     Rejection, ending_override::EndingOverride, idempotency::start_record::FirstStartRecord,
     problem::rejection::Style, response::refusal::refused, run::Failed,
@@ -137,15 +138,22 @@ where
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, errors_are_final, .. } = self.clone();
+        let call = Self::call_of(&idem, handler, errors_are_final);
+        idem.respond(request, payload.into_inner(), call)
+    }
+}
+
+impl<H: Handler<Args, Output: Responder>, Args: FromRequest + 'static> AtMostOnce<H, Args> {
+    fn call_of(idem: &Idempotency, handler: H, errors_are_final: bool) -> Call {
         let start_record = idem.rules.settings.first_start_record.clone();
-        let call: Call = Box::new(move |operation, request, mut payload, head| {
+        Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
                 let start_record = if operation.is_some() { start_record } else { FirstStartRecord::Unknown };
                 let arguments = match start_record.watch(Args::from_request(&request, &mut payload)).await {
                     Ok(arguments) => arguments,
                     Err(error) => {
                         let refusal = head.convert(HttpResponse::from_error(error));
-                        return Ok(refused(operation, refusal, Ending::NotStarted).await);
+                        return Ok(refuse(operation, refusal, Ending::NotStarted).await);
                     }
                 };
                 if let Some(mut operation) = operation {
@@ -158,8 +166,15 @@ where
                 }
                 Ok(response)
             })
-        });
-        Box::pin(idem.respond(request, payload.into_inner(), call))
+        })
+    }
+
+    pub(super) fn erased(self) -> AnyHandler
+    where
+        H: Send + Sync,
+    {
+        let Self { idem, handler, errors_are_final, .. } = self;
+        AnyHandler::new(idem, Arc::new(move |idem| Self::call_of(idem, handler.clone(), errors_are_final)))
     }
 }
 
@@ -171,7 +186,13 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
         let Self { idem, handler, .. } = self.clone();
-        let call: Call = Box::new(move |operation, request, mut payload, head| {
+        idem.respond(request, payload.into_inner(), Self::call_of(handler))
+    }
+}
+
+impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Resumable<H, Args> {
+    fn call_of(handler: H) -> Call {
+        Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
                 // Only a request that is not covered gets here without an operation.
                 let Some(operation) = operation else {
@@ -182,14 +203,29 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
                     Ok(arguments) => handler.run(operation, arguments).await,
                     Err(error) => {
                         let refusal = head.convert(HttpResponse::from_error(error));
-                        return Ok(refused(Some(operation), refusal, Ending::NotDone).await);
+                        return Ok(refuse(Some(operation), refusal, Ending::NotDone).await);
                     }
                 };
                 Ok(head.convert(responder.respond_to(&request).map_into_boxed_body()))
             })
-        });
-        Box::pin(idem.respond(request, payload.into_inner(), call))
+        })
     }
+
+    pub(super) fn erased(self) -> AnyHandler
+    where
+        H: Send + Sync,
+    {
+        let Self { idem, handler, .. } = self;
+        AnyHandler::new(idem, Arc::new(move |_| Self::call_of(handler.clone())))
+    }
+}
+
+fn refuse(
+    operation: Option<Operation>,
+    refusal: Response<Pipe>,
+    ending: Ending,
+) -> LocalBoxFuture<'static, Response<Pipe>> {
+    Box::pin(refused(operation, refusal, ending))
 }
 
 impl<H: Clone, Args> Clone for AtMostOnce<H, Args> {

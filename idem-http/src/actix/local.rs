@@ -71,7 +71,16 @@ impl Idempotency {
         Ok(request)
     }
 
-    pub(super) async fn respond(self, theirs: HttpRequest, payload: Payload, call: Call) -> HttpResponse {
+    pub(super) fn respond(
+        self,
+        theirs: HttpRequest,
+        payload: Payload,
+        call: Call,
+    ) -> LocalBoxFuture<'static, HttpResponse> {
+        Box::pin(self.run(theirs, payload, call))
+    }
+
+    async fn run(self, theirs: HttpRequest, payload: Payload, call: Call) -> HttpResponse {
         let request = match self.request(&theirs, payload) {
             Ok(request) => request,
             Err(problem) => return (*problem).into(),

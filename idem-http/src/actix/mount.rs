@@ -6,15 +6,15 @@ use std::{
 };
 
 use actix_web::{
-    FromRequest, Handler, HttpRequest, HttpResponse, Resource, Responder,
+    FromRequest, Handler, Resource, Responder,
     dev::{AppService, HttpServiceFactory},
     guard,
     http::Method,
-    web::{self, Data, Payload, ServiceConfig},
+    web::{self, Data},
 };
 use idem_core::{Engine, service::Mount, worker::Worker};
 
-use super::{AtMostOnce, OperationHandler, Resumable};
+use super::{AtMostOnce, OperationHandler, Resumable, erased::AnyHandler, finish::Configure};
 use crate::idempotency::declared::DeclaredRoute;
 
 /// A route that [`Service::route`](idem_core::service::Service::route) has returned. Create it outside the
@@ -46,12 +46,7 @@ use crate::idempotency::declared::DeclaredRoute;
 pub struct ServiceRoute(Arc<dyn Fn() -> Resource + Send + Sync>);
 
 impl ServiceRoute {
-    fn new<S: Send + Sync + 'static>(
-        method: &str,
-        path: &str,
-        state: Data<S>,
-        handler: impl Handler<(HttpRequest, Payload), Output = HttpResponse> + Send + Sync,
-    ) -> Self {
+    fn new<S: Send + Sync + 'static>(method: &str, path: &str, state: Data<S>, handler: AnyHandler) -> Self {
         #[expect(clippy::expect_used, reason = "the worker has accepted this method")]
         let method: Method = method.parse().expect("capital letters are a method");
         let path = path.to_owned();
@@ -90,23 +85,14 @@ macro_rules! mount {
             }
 
             fn mount(
-                mut self,
+                self,
                 prefix: &str,
                 route: &str,
                 worker: Worker,
                 state: S,
                 is_started: Arc<AtomicBool>,
             ) -> (Worker, ServiceRoute) {
-                let (method, path) = route.split_once(' ').unwrap_or((route, ""));
-                let pattern = format!("{prefix}{path}");
-                let state = Data::new(state);
-                let worker_state = state.clone();
-                let data = move |config: &mut ServiceConfig| _ = config.app_data(worker_state.clone());
-                let worker = worker.route(&format!("{method} {pattern}"), &self, data);
-                // Only the application's copy checks its requests.
-                let declared = DeclaredRoute { pattern, is_started };
-                self.idem.rules = self.idem.rules.set(|settings| settings.declared = Some(declared));
-                (worker, ServiceRoute::new(method, path, state, self))
+                self.erased().mount(prefix, route, worker, state, is_started)
             }
         }
     };
@@ -114,3 +100,26 @@ macro_rules! mount {
 
 mount!(AtMostOnce, Handler<Args, Output: Responder>);
 mount!(Resumable, OperationHandler<Args>);
+
+impl AnyHandler {
+    #[track_caller]
+    fn mount<S: Send + Sync + 'static>(
+        mut self,
+        prefix: &str,
+        route: &str,
+        worker: Worker,
+        state: S,
+        is_started: Arc<AtomicBool>,
+    ) -> (Worker, ServiceRoute) {
+        let (method, path) = route.split_once(' ').unwrap_or((route, ""));
+        let pattern = format!("{prefix}{path}");
+        let state = Data::new(state);
+        let worker_state = state.clone();
+        let data: Configure = Box::new(move |config| _ = config.app_data(worker_state.clone()));
+        let worker = worker.route(&format!("{method} {pattern}"), &self, data);
+        // Only the application's copy checks its requests.
+        let declared = DeclaredRoute { pattern, is_started };
+        self.idem.rules = self.idem.rules.set(|settings| settings.declared = Some(declared));
+        (worker, ServiceRoute::new(method, path, state, self))
+    }
+}

@@ -7,6 +7,7 @@
 )]
 
 mod backlog;
+mod breakers;
 mod contract;
 #[path = "../cores.rs"]
 mod cores;

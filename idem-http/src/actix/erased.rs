@@ -1,0 +1,40 @@
+//! A wrapped handler without its type, so that actix-web's code for a route, and the worker's application, are
+//! compiled once for all handlers.
+
+use std::sync::Arc;
+
+use actix_web::{Handler, HttpRequest, HttpResponse, web::Payload};
+use futures_util::future::LocalBoxFuture;
+
+use super::{Idempotency, local::Call};
+
+type CallOf = Arc<dyn Fn(&Idempotency) -> Call + Send + Sync>;
+
+pub(super) struct AnyHandler {
+    pub(super) idem: Idempotency,
+    call_of: CallOf,
+}
+
+impl AnyHandler {
+    pub(super) fn new(idem: Idempotency, call_of: CallOf) -> Self {
+        Self { idem, call_of }
+    }
+}
+
+impl Handler<(HttpRequest, Payload)> for AnyHandler {
+    type Output = HttpResponse;
+    type Future = LocalBoxFuture<'static, HttpResponse>;
+
+    fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
+        let Self { idem, call_of } = self.clone();
+        let call = call_of(&idem);
+        idem.respond(request, payload.into_inner(), call)
+    }
+}
+
+impl Clone for AnyHandler {
+    fn clone(&self) -> Self {
+        self.idem.rules.settings.wiring.report_clone();
+        Self { idem: self.idem.clone(), call_of: Arc::clone(&self.call_of) }
+    }
+}
