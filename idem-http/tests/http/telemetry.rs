@@ -174,7 +174,7 @@ fn a_resumable_layer_warns_once_of_a_success_without_the_operation() {
         "{lines:?}"
     );
 
-    let takes = async |extensions: Extensions| Ok::<_, Problem>(drop(take_operation(&extensions)?));
+    let takes = async |extensions: Extensions| take_operation(&extensions).map(drop).map_err(Problem::from);
     assert_eq!(warnings(post(takes), true), [""; 0]);
     assert_eq!(warnings(post(async || StatusCode::FORBIDDEN), true), [""; 0]);
     assert_eq!(warnings(post(async || StatusCode::CREATED), false), [""; 0]);

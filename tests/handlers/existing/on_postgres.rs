@@ -31,7 +31,6 @@ async fn urls(keys: &Keys, _folder: &std::path::Path) -> (String, String) {
     (format!("{tables}&options=-csearch_path%3Didem_store"), tables)
 }
 
-#[expect(clippy::unused_async, reason = "SQLite connects at once")]
 async fn repository_at(url: &str) -> Arc<dyn Repository> {
     Arc::new(repository::PostgresRepository(url.to_owned()))
 }

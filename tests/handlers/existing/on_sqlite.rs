@@ -15,7 +15,6 @@ fn store_of(keys: &Keys) -> SqliteStore {
 }
 
 /// Returns the URLs of the keys and of the tables.
-#[expect(clippy::unused_async, reason = "Postgres has to be asked")]
 async fn urls(keys: &Keys, folder: &std::path::Path) -> (String, String) {
     (keys.url().to_owned(), format!("sqlite://{}/shop.db?mode=rwc", folder.display()))
 }
