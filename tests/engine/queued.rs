@@ -1,4 +1,4 @@
-//! The rules of queued jobs on SQLite. `tests/queued` runs the same ones on Postgres.
+//! The rules of queued jobs on SQLite. `tests/queued` runs the same ones on Postgres, and the large backlogs on both.
 
 #![expect(
     clippy::unwrap_used,
@@ -11,13 +11,13 @@ mod bank;
 
 #[path = "../queued"]
 mod sqlite {
-    mod backlog;
     mod delays;
+    #[expect(dead_code, reason = "only the backlogs fill the outbox")]
     mod file;
     mod rules;
     mod schedule;
     mod shop;
     mod tries;
 
-    use file::{Place, Store, elapse, fill_outbox, open};
+    use file::{Place, Store, elapse, open};
 }

@@ -49,10 +49,11 @@ mod postgres {
 
 /// `tests/engine/queued.rs` runs the rules on it.
 #[path = "."]
-#[expect(dead_code, reason = "only the stored form and the copy are tested here")]
+#[expect(dead_code, reason = "only the stored form, the copy and the backlogs are tested here")]
 mod sqlite {
+    mod backlog;
     mod file;
     pub(crate) mod shop;
 
-    use file::{Place, Store, elapse, open};
+    use file::{Place, Store, elapse, fill_outbox, open};
 }

@@ -9,6 +9,7 @@
 
 mod checkpoints;
 mod files;
+mod harness;
 mod journals;
 mod kills;
 mod locks;

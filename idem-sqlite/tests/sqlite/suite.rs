@@ -1,16 +1,13 @@
-//! The whole suite. The second store of each case is in another process.
+//! The suites of all abilities beyond keys. `keys.rs` runs `suite!` itself.
 
 mod backend;
 mod crash_hooks;
 mod faulty;
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::Arc;
 
 use idem_conformance::{
-    Harness, SqliteHarness, async_trait,
+    SqliteHarness, async_trait,
     inbox::InboxHarness,
     linear, lockstep,
     outbox::OutboxHarness,
@@ -19,60 +16,15 @@ use idem_conformance::{
 };
 use idem_core::{
     Error, Operation,
-    admin::{Admin, Search},
+    admin::Search,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
 };
 use idem_sqlite::{Message, MessageId, SqliteStore};
-use idem_test_helpers::{Hooked, emit, rounds};
+use idem_test_helpers::{emit, rounds};
 use sqlx::SqliteConnection;
-use tokio::sync::OnceCell;
 
-use crate::{
-    remote::Remote,
-    rig::{ORDER, Rig},
-    watched::Watched,
-};
-
-struct Sqlite {
-    remote: OnceCell<Arc<Remote>>,
-    rig: Rig,
-    /// Whether the commit that is lost next happens.
-    lost: Arc<Mutex<Option<bool>>>,
-    twist: Mutex<Option<Twist>>,
-}
-
-#[async_trait]
-impl Harness for Sqlite {
-    async fn start() -> Self {
-        Self { rig: Rig::new().await, remote: OnceCell::new(), lost: Arc::default(), twist: Mutex::default() }
-    }
-
-    fn store(&self) -> Arc<dyn Admin> {
-        let lost = Arc::clone(&self.lost);
-        let hook = move |write: &str, is_done| {
-            let lost = lost.lock().unwrap().take_if(|happens| write == "commit" && *happens == is_done);
-            lost.map_or(Ok(()), |_| Err(StoreError::new(StoreErrorKind::Unknown, "commit")))
-        };
-        Arc::new(Hooked(Watched(self.rig.store.clone(), Arc::new(hook))))
-    }
-
-    async fn second(&self) -> Arc<dyn Admin> {
-        Arc::<Remote>::clone(self.remote.get_or_init(async || Arc::new(Remote::start(&self.rig).await)).await)
-    }
-
-    fn most_rounds() -> usize {
-        idem_test_helpers::race_rounds()
-    }
-
-    fn has_real_clock(&self) -> bool {
-        true
-    }
-
-    async fn elapse(&self, by: Duration) {
-        self.rig.harness.elapse(by).await;
-    }
-}
+use crate::{harness::Sqlite, rig::ORDER};
 
 #[test]
 fn sqlite_goes_in_step_with_the_state_functions() {
@@ -88,7 +40,6 @@ fn every_history_is_explained_by_an_order_of_its_calls() {
     }
 }
 
-idem_conformance::suite!(Sqlite);
 idem_conformance::transactions!(Sqlite);
 idem_conformance::outbox!(Sqlite);
 idem_conformance::jobs!(SqliteHarness);
