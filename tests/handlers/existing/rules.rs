@@ -122,7 +122,7 @@ async fn a_stale_owner_takes_nothing_after_its_successor_has_refused() {
 
     rig.tables.run("UPDATE stock SET units = 1").await;
     stalled.wait().await;
-    assert_eq!(stale.await.unwrap().0, 422);
+    assert!(stale.await.unwrap().1.contains("in-progress"), "it has lost its claim");
     assert_eq!(rig.books().await, (vec![], 0, 1));
 }
 
