@@ -116,6 +116,21 @@ async fn a_refund_is_paid_and_booked_once() {
 }
 
 #[tokio::test]
+async fn an_old_key_gets_its_old_response_after_each_fault() {
+    crash_test(keys().await, async |trial| {
+        let bank = trial.provider("bank");
+        let (app, tables) = shop(trial, &bank).await;
+        let body = "old";
+        tables.run(&format!("INSERT INTO old_keys VALUES ('42', 'order-42', 200, '{body}')")).await;
+        let request = checkout();
+        assert_eq!(trial.send(&app, &request).await.body(), body);
+        assert_eq!((bank.ledger().len(), tables.orders().await, tables.units().await), (0, 0, 1));
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 #[ignore = "the child process of the next test"]
 async fn killed_checkout() {
     let Ok(orders) = env::var("IDEM_KILLED_CHECKOUT") else { return };
