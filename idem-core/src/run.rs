@@ -16,6 +16,7 @@ pub(crate) mod probe;
 mod results;
 pub(crate) mod store_wait;
 pub(crate) mod transaction;
+mod typed_call;
 pub(crate) mod write_retry;
 
 use std::{
