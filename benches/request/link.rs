@@ -6,9 +6,10 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
+        mpsc::{self, Receiver},
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 pub(crate) struct Link {
@@ -35,26 +36,47 @@ impl Link {
     }
 }
 
-/// A round trip begins when the client speaks after the server.
+/// Delivers each chunk of the client one delay after it was read, however many are under way. A round trip
+/// begins when the client speaks after the server.
 fn connect(client: &TcpStream, server: &TcpStream, delay: Duration, trips: &AtomicU32) -> io::Result<()> {
-    let is_answered = AtomicBool::new(true);
+    client.set_nodelay(true)?;
+    server.set_nodelay(true)?;
+    let is_answered = &AtomicBool::new(true);
+    let (line, under_way) = mpsc::channel();
     thread::scope(|scope| {
-        scope.spawn(|| forward(server, client, || is_answered.store(true, Relaxed)));
-        forward(client, server, || {
+        scope.spawn(|| reply(server, client, is_answered));
+        scope.spawn(|| deliver(under_way, server));
+        read_chunks(client, move |chunk| {
             if is_answered.swap(false, Relaxed) {
                 trips.fetch_add(1, Relaxed);
-                thread::sleep(delay);
             }
+            line.send((Instant::now() + delay, chunk.to_vec())).map_err(io::Error::other)
         })
     })
 }
 
-fn forward(mut from: &TcpStream, mut to: &TcpStream, before: impl Fn()) -> io::Result<()> {
-    to.set_nodelay(true)?;
+/// Writes each chunk when it is due.
+fn deliver(under_way: Receiver<(Instant, Vec<u8>)>, mut server: &TcpStream) -> io::Result<()> {
+    for (due, chunk) in under_way {
+        thread::sleep(due.saturating_duration_since(Instant::now()));
+        server.write_all(&chunk)?;
+    }
+    server.shutdown(Shutdown::Both)
+}
+
+/// Forwards the chunks of the server at once.
+fn reply(server: &TcpStream, mut client: &TcpStream, is_answered: &AtomicBool) -> io::Result<()> {
+    read_chunks(server, |chunk| {
+        is_answered.store(true, Relaxed);
+        client.write_all(chunk)
+    })?;
+    client.shutdown(Shutdown::Both)
+}
+
+fn read_chunks(mut from: &TcpStream, mut handle: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(read @ 1..) = from.read(&mut buffer) {
-        before();
-        to.write_all(buffer.split_at(read).0)?;
+        handle(buffer.split_at(read).0)?;
     }
-    to.shutdown(Shutdown::Both)
+    Ok(())
 }
