@@ -9,8 +9,10 @@ use std::{
         mpsc::{self, Receiver},
     },
     thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
+
+use tokio::time::Instant;
 
 pub(crate) struct Link {
     pub(crate) port: u16,
