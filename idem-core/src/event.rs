@@ -141,6 +141,10 @@ pub(crate) fn lease_over(claim: &Claim, at_max_execution: bool) {
     warn!(key = ?claim.id(), token = claim.fence().token, at_max_execution, "the lease is no longer renewed; another request may take over the key");
 }
 
+pub(crate) fn call_held_back(claim: &Claim, stood_still: Duration) {
+    warn!(key = ?claim.id(), ?stood_still, "the process stood still during an at-most-once call, which is held back until the store has renewed its lease");
+}
+
 pub(crate) fn renewal_failed(claim: &Claim, failed: &StoreError) {
     counter!("idem_renewals_failed_total").increment(1);
     warn!(key = ?claim.id(), error = %failed, "the renewal of the lease failed; trying again");

@@ -15,6 +15,7 @@ pub(crate) mod operation;
 pub(crate) mod probe;
 mod results;
 pub(crate) mod store_wait;
+pub(crate) mod thaw;
 pub(crate) mod transaction;
 mod typed_call;
 pub(crate) mod write_retry;
@@ -94,6 +95,8 @@ pub(crate) struct Run {
     /// The status of the work's response, if an adapter has reported it.
     pub(crate) status: OnceLock<u16>,
     started: Instant,
+    /// When the claim was first sent, if it had a start record.
+    start_record_sent: Option<thaw::Moment>,
     permit: StdMutex<Option<Permit>>,
     /// The work holds the only permit during a call or a transaction. The semaphore is closed when the work
     /// has returned.
@@ -153,6 +156,8 @@ pub(crate) struct Progress {
     /// The effects whose findings did not decode, each with the type that the work asked for. The end of the
     /// run puts them in doubt again.
     pub(crate) reopen: Vec<(String, &'static str)>,
+    /// When the last confirmed renewal for a thawed call was sent.
+    renewed_after_freeze: Option<thaw::Moment>,
 }
 
 impl Progress {
@@ -212,6 +217,7 @@ impl Run {
             failure: StdMutex::new(None),
             status: OnceLock::new(),
             started: sent,
+            start_record_sent: claimed_start_record.as_ref().map(|it| it.sent),
             permit: StdMutex::new(Some(permit)),
             calls: Arc::new(Semaphore::new(1)),
             progress: Arc::new(Mutex::new(Progress { journal, claimed_start_record, ..Progress::default() })),

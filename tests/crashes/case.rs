@@ -241,7 +241,7 @@ impl Case {
     }
 }
 
-async fn signal(process: &Child, signal: &str) {
+pub(crate) async fn signal(process: &Child, signal: &str) {
     let id = process.id().expect("it runs").to_string();
     let sent = Command::new("kill").args([signal, &id]).status().await.expect("kill is there");
     assert!(sent.success(), "{signal}");

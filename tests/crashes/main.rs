@@ -13,6 +13,7 @@
 )]
 
 mod case;
+mod frozen;
 mod page;
 mod payouts;
 mod provider;

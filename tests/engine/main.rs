@@ -19,6 +19,7 @@ mod effects;
 mod endings;
 mod ends;
 mod finishing;
+mod frozen;
 mod gateway;
 mod heartbeat;
 mod interrupted;

@@ -176,7 +176,7 @@ impl App {
         };
         let timed_out = || Fault::Unknown("timed out".into());
         // No turn before the call. If another key froze the process meanwhile, the call would be later than
-        // `provider_max_delay`: docs/reference/twice.md.
+        // `provider_max_delay`, and idem holds back only at-most-once effects: docs/reference/twice.md.
         let is_stopped = {
             let mut facts = outside.facts();
             let history = facts.of(key);
@@ -192,7 +192,16 @@ impl App {
         }
         let down =
             self.is_odd(F::Outages, key, number).then_some((story::Fault::Refuse(Duration::ZERO), false));
-        let fault = host.reach(key, Place::Call).or(down);
+        let mut fault = host.reach(key, Place::Call).or(down);
+        // A whole handler has no provider key, and files its charge under the client's.
+        let can_be_held = charge
+            .as_ref()
+            .is_some_and(|it| it.call.kind == Kind::AtMostOnce && it.reference != key.to_string());
+        let is_early_freeze =
+            |fault: &mut _| can_be_held && matches!(fault, (story::Fault::Freeze(_), false));
+        if let Some((freeze, _)) = fault.take_if(is_early_freeze) {
+            host.strike(key, freeze, &format!("before {name} has left")).await;
+        }
         match (fault, &charge) {
             (Some((story::Fault::Refuse(_), _)), _) => {
                 tell(F::Outages, format!("the provider answers {name} with 429"));

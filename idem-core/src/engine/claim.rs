@@ -5,10 +5,7 @@
 use std::sync::Arc;
 
 use futures_util::FutureExt as _;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, timeout},
-};
+use tokio::{task::JoinHandle, time::timeout};
 use tracing::Instrument as _;
 
 use super::{
@@ -31,6 +28,7 @@ use crate::{
         cancel_safety::shield,
         claimed_start_record::ClaimedStartRecord,
         store_wait::Stall,
+        thaw::Moment,
         write_retry::{catch_panic, claim_until_known},
     },
     store::{ClaimOutcome, ClaimRequest},
@@ -144,7 +142,7 @@ impl<E: Send + 'static> Unclaimed<E> {
 
     /// Claims the key and starts the work in a task of its own.
     async fn claim(self, permit: Permit, group: Option<Arc<Group>>) -> Result<ClaimResult<E>, Error> {
-        let asked = Instant::now();
+        let asked = Moment::now();
         let claimed = claim_until_known(&*self.store, &self.request, self.policy.settle_within, false).await;
         event::claimed(&self.request.id, claimed.as_ref().map(|(outcome, _)| outcome));
         let (claim, sent) = match claimed {

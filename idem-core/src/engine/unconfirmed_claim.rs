@@ -12,7 +12,9 @@ use crate::{
     admission::Permit,
     error::{ErrorKind, StoreErrorKind},
     journal::Journal,
-    run::{Claimed, Run, claimed_start_record::ClaimedStartRecord, write_retry::claim_until_known},
+    run::{
+        Claimed, Run, claimed_start_record::ClaimedStartRecord, thaw::Moment, write_retry::claim_until_known,
+    },
     store::{ClaimOutcome, ClaimRequest},
     verdict::{Facts, end_without_work},
 };
@@ -42,7 +44,7 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
                 Ok(_) | Err(_) => return,
             }
         };
-        let (start_record, blank) = ClaimedStartRecord::of(&claim, Some(requested), sent).unzip();
+        let (start_record, blank) = ClaimedStartRecord::of(&claim, Some(requested), Moment::now()).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));

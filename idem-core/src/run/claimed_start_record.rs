@@ -5,7 +5,7 @@
 
 use tokio::time::Instant;
 
-use super::{Progress, Run};
+use super::{Progress, Run, thaw::Moment};
 use crate::{
     Effect, Error, Policy,
     error::StoreError,
@@ -20,7 +20,7 @@ pub(crate) struct ClaimedStartRecord {
     /// reach the store at any time.
     checkpoint: Option<(RecoveryPoint, Repeat)>,
     /// When the claim was first sent.
-    sent: Instant,
+    pub(super) sent: Moment,
     /// The checkpoint that withdraws the start record. Its number is reserved.
     blank: RecoveryPoint,
 }
@@ -49,7 +49,7 @@ impl ClaimedStartRecord {
     pub(crate) fn of(
         claim: &Claim,
         checkpoint: Option<(RecoveryPoint, Repeat)>,
-        sent: Instant,
+        sent: Moment,
     ) -> Option<(Self, Journal)> {
         // A later owner finds the same bytes, and a call may have followed them.
         let checkpoint =
@@ -74,7 +74,7 @@ impl Progress {
                 .as_ref()
                 .is_some_and(|(committed, rule)| committed.data() == point.data() && *rule == repeat)
         };
-        self.claimed_start_record.take_if(is_same).map(|claimed| claimed.sent)
+        self.claimed_start_record.take_if(is_same).map(|claimed| claimed.sent.monotonic)
     }
 }
 

@@ -38,6 +38,7 @@ const GRACE: Duration = Duration::from_secs(2);
 /// Shorter than the lock of the second burst, so that the layer drops requests that have charged.
 const TIMEOUT: Duration = Duration::from_secs(25);
 const CHARGE: EffectName<String> = EffectName::new("charge");
+const TRANSFER: EffectName<String> = EffectName::new("transfer");
 
 #[derive(Clone)]
 pub(super) struct Shop {
@@ -121,6 +122,16 @@ async fn pay_out(
     Ok((StatusCode::CREATED, Json(shop.provider.charge(&item, NO_KEY).await?)))
 }
 
+/// A payout as an at-most-once effect.
+async fn transfer(
+    mut op: Operation,
+    State(shop): State<Shop>,
+    Json(item): Json<String>,
+) -> Result<(StatusCode, Json<String>), Problem> {
+    let call = async |_| Ok(shop.provider.charge(&item, NO_KEY).await?);
+    Ok((StatusCode::CREATED, Json(op.effect(TRANSFER, Effect::at_most_once(), call).await?)))
+}
+
 async fn consume(
     State(Shop { store, .. }): State<Shop>,
     Json((event, item)): Json<(String, String)>,
@@ -186,6 +197,7 @@ fn service(engine: &Engine, shop: &Shop) -> Service<Shop> {
     service.publisher(Broker);
     service.reconcile(CHARGE, find);
     service.reconcile(FEE, find);
+    service.reconcile(TRANSFER, find);
     service.relay(|relay| relay.every(Duration::from_millis(200)).lease(LEASE).keep(GRACE));
     service.worker(|worker| worker.keep_answers(retention).keep_decisions(retention));
     service.worker(|worker| {
@@ -217,6 +229,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     let shop = Shop { store, provider, retention };
     let mut service = service(&engine, &shop);
     let payouts = service.route("POST /payouts", idem.clone().completable("payouts").at_most_once(pay_out));
+    let transfers = service.route("POST /transfers", idem.resumable(transfer));
     let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
         // The plain handler charges on each call, so the ledger shows if a worker has reached it.
         Router::new().route("/charges", post(pay_out))
@@ -225,6 +238,7 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     };
     let app = charges
         .merge(payouts)
+        .merge(transfers)
         .route("/keys", get(idem.status()).delete(idem.cancel()))
         .layer(map_request(authenticate))
         .layer(RequestBodyLimitLayer::new(4096))
