@@ -1,5 +1,6 @@
 //! Everything that runs without a client: one worker for each process.
 
+pub(crate) mod deadline;
 mod finish;
 mod history;
 pub(crate) mod job_names;
@@ -19,7 +20,7 @@ use std::{
     time::Duration,
 };
 
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::{BoxError, admin::Admin};
 pub use finish::Handler;
@@ -243,10 +244,6 @@ impl fmt::Debug for Worker {
             .field("tasks", &self.tasks)
             .finish_non_exhaustive()
     }
-}
-
-pub(crate) fn has_passed(deadline: Option<Instant>) -> bool {
-    deadline.is_some_and(|deadline| Instant::now() >= deadline)
 }
 
 async fn with_timeout<T, E: Into<BoxError>>(

@@ -29,7 +29,7 @@ use super::{
 };
 use crate::{
     error::StoreError,
-    worker::{Stop, Task, has_passed, job_names::JobNames},
+    worker::{Stop, Task, deadline::Deadline, job_names::JobNames},
 };
 use batch::{Batch, IsStopping};
 use health::Health;
@@ -141,7 +141,7 @@ pub struct Relay {
     health: Arc<Mutex<Health>>,
     skipped: Arc<SkippedJobs>,
     /// With a deadline, a pass begins nothing after it, and waits for each job that it has started.
-    pub(crate) deadline: Option<Instant>,
+    pub(crate) deadline: Option<Deadline>,
 }
 
 /// The result of a pass, in numbers of messages.
@@ -402,7 +402,7 @@ impl Relay {
     }
 
     fn is_late(&self) -> bool {
-        has_passed(self.deadline)
+        self.deadline.as_ref().is_some_and(Deadline::has_passed)
     }
 
     fn health(&self) -> MutexGuard<'_, Health> {

@@ -1,14 +1,25 @@
 //! A service on a host without lasting tasks, which runs what is due when it is told to.
 
+use std::{
+    mem,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
 use tokio::{
     sync::Mutex,
-    time::{Instant, timeout_at},
+    time::{Instant, timeout, timeout_at},
 };
+use tracing::warn;
 
 use crate::{
     error::StoreError,
     outbox::{Relay, RelayReport},
-    worker::{Report, Worker},
+    run::cancel_safety::shield,
+    worker::{Report, Worker, deadline::Deadline},
 };
 
 /// What one call of [`Running::pass`](super::Running::pass) has done.
@@ -19,7 +30,7 @@ pub struct Pass {
     pub worker: Report,
     /// The jobs and events of the relay.
     pub relay: RelayReport,
-    /// Whether the time limit has ended the call, so that more may be due.
+    /// Whether the time limit or a stop has ended the call, so that more may be due.
     pub is_cut_short: bool,
 }
 
@@ -30,17 +41,47 @@ pub(super) struct OnDemand {
     relay: Option<Relay>,
     /// Passes take turns, so that a quick timer does not multiply the limits of the relay.
     turn: Mutex<()>,
+    is_stopped: Arc<AtomicBool>,
+}
+
+/// The result of a pass, which logs its error unless the caller takes it out.
+struct Outcome(Result<Pass, StoreError>);
+
+impl Drop for Outcome {
+    fn drop(&mut self) {
+        if let Err(error) = &self.0 {
+            warn!(%error, "a pass has failed after its caller had left");
+        }
+    }
 }
 
 impl OnDemand {
     pub(super) fn new(worker: Option<Worker>, relay: Option<Relay>) -> Self {
-        Self { worker, relay, turn: Mutex::default() }
+        Self { worker, relay, turn: Mutex::default(), is_stopped: Arc::default() }
     }
 
-    pub(super) async fn pass(&self, deadline: Instant) -> Result<Pass, StoreError> {
-        let Ok(_turn) = timeout_at(deadline, self.turn.lock()).await else {
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Lets no pass begin anything more, and waits for the current one.
+    pub(super) async fn stop(&self, within: Duration) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        drop(timeout(within, self.turn.lock()).await);
+    }
+
+    /// Continues if its caller drops it. Otherwise it would leave a batch published but not marked.
+    pub(super) async fn pass(self: Arc<Self>, at: Instant) -> Result<Pass, StoreError> {
+        let deadline = Deadline { at, is_stopped: Arc::clone(&self.is_stopped) };
+        let mut outcome = shield(async move { Outcome(self.take_turn(&deadline).await) }).await;
+        mem::replace(&mut outcome.0, Ok(Pass::default()))
+    }
+
+    async fn take_turn(&self, deadline: &Deadline) -> Result<Pass, StoreError> {
+        let turn = timeout_at(deadline.at, self.turn.lock()).await;
+        if turn.is_err() || self.is_stopped() {
             return Ok(Pass { is_cut_short: true, ..Pass::default() });
-        };
+        }
         let (pass, swept) = tokio::join!(self.run_until(deadline), self.sweep());
         let mut pass = pass?;
         pass.worker.swept = swept?;
@@ -48,13 +89,13 @@ impl OnDemand {
     }
 
     /// Repeats rounds, since a finding lets a handler finish, which may queue a job.
-    async fn run_until(&self, deadline: Instant) -> Result<Pass, StoreError> {
+    async fn run_until(&self, deadline: &Deadline) -> Result<Pass, StoreError> {
         let mut relay = self.relay.clone();
         if let Some(relay) = &mut relay {
-            relay.deadline = Some(deadline);
+            relay.deadline = Some(deadline.clone());
         }
         let mut pass = Pass::default();
-        while Instant::now() < deadline {
+        while !deadline.has_passed() {
             let (operations, messages) = tokio::join!(self.take_up(deadline), pass_of(relay.as_ref()));
             let operations = operations?;
             let messages = messages?;
@@ -65,10 +106,10 @@ impl OnDemand {
                 break;
             }
         }
-        Ok(Pass { is_cut_short: Instant::now() >= deadline, ..pass })
+        Ok(Pass { is_cut_short: deadline.has_passed(), ..pass })
     }
 
-    async fn take_up(&self, deadline: Instant) -> Result<Report, StoreError> {
+    async fn take_up(&self, deadline: &Deadline) -> Result<Report, StoreError> {
         let Some(worker) = &self.worker else { return Ok(Report::default()) };
         worker.take_up(Some(deadline)).await
     }

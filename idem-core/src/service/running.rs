@@ -75,27 +75,37 @@ impl Running {
     /// Runs what is due for a service that was started [on demand](super::Service::on_demand): reconciliations,
     /// abandoned requests, queued jobs and events. Each call also deletes up to 1,000 expired rows.
     ///
-    /// It returns when nothing more is due. It begins nothing after the time `within`, but waits for what it has
-    /// begun, so **it can overrun by its longest run,** up to 15 minutes. A call that comes during another one
-    /// waits for its turn. The service stays open, so you can call it again. Call [`stop`](Self::stop) before the
-    /// process exits.
+    /// It returns after a round that has ended no operation and no message. It begins nothing after the time `within`,
+    /// but waits for what it has begun, so **it can overrun by its longest run,** up to 15 minutes. A call that comes
+    /// during another one waits for its turn. The service stays open, so you can call it again. Call
+    /// [`stop`](Self::stop) before the process exits. If more rows expire than the calls delete, also run `idem sweep`.
+    ///
+    /// Work can remain although it is due:
+    ///
+    /// * **Each call reads the outbox from its start.** If a backlog that cannot run, such as 250,000 jobs behind a
+    ///   dead letter, takes longer to read than `within`, no call reaches the messages behind it. Each is then cut
+    ///   short. Clear the backlog, or allow more time.
+    /// * **The worker gives up a kind of work after eight failures in a row,** and the result does not show that. A
+    ///   service that stays open remembers their backoffs, and reaches the others in later calls. A program that exits
+    ///   after each call does not, so older doubts that stay unknown can keep it from ever asking about a newer one.
+    /// * Such a program also forgets the failures of a topic, so a lone failing event never becomes a dead letter.
     ///
     /// # Errors
     /// `Invalid` after [`start`](super::Service::start) or a stop. An error of the store ends the call once the other parts
     /// have done their round. A failing job or handler is no error, and is counted in the result.
     ///
     /// # Cancel safety
-    /// Runs that have started continue, and claimed messages wait for the relay's lease. So do not put a
-    /// timeout around the call.
+    /// If the future is dropped after its first poll, as when a timer hangs up, the pass continues in a task
+    /// of its own, and logs its error.
     pub async fn pass(&self, within: Duration) -> Result<Pass, StoreError> {
         let invalid = |why| StoreError::new(StoreErrorKind::Invalid, "pass").because(why);
         let Some(parts) = &self.on_demand else {
             return Err(invalid("the service runs by itself; call `Service::on_demand` in place of `start`"));
         };
-        if self.engines.iter().any(Engine::is_draining) {
+        if parts.is_stopped() || self.engines.iter().any(Engine::is_draining) {
             return Err(invalid("the service has stopped, so it runs nothing"));
         }
-        parts.pass(Instant::now() + within.min(MAX_SPAN)).await
+        Arc::clone(parts).pass(Instant::now() + within.min(MAX_SPAN)).await
     }
 
     /// Stops the worker and the relay, and then [drains](Engine::drain) the engines of all routes and jobs.
@@ -103,7 +113,7 @@ impl Running {
     /// refuses new requests with 503.
     ///
     /// Runs may finish by themselves for the time `within`. Ending the leases of the others can take 10
-    /// seconds more.
+    /// seconds more. A [pass](Self::pass) in progress begins nothing more, and may end within the same time.
     ///
     /// **The engines stay drained for good,** so a second service on one of them would run no job, and
     /// respond with 503. Give it a new engine.
@@ -116,6 +126,9 @@ impl Running {
         let began = Instant::now();
         for has_ended in &self.have_ended {
             has_ended.store(true, Ordering::Relaxed);
+        }
+        if let Some(parts) = &self.on_demand {
+            parts.stop(within).await;
         }
         let tasks = mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         join_all(tasks.into_iter().map(|task| task.stop(within))).await;

@@ -250,7 +250,17 @@ impl From<StoreError> for Error {
             StoreErrorKind::Corrupt => ErrorKind::Corrupt,
             StoreErrorKind::Invalid => ErrorKind::Invalid,
         };
-        Self::new(kind, format!("the store could not {}", error.operation)).with_source(error)
+        let operation = error.operation;
+        // Other calls have names such as `stuck`, which are no verbs.
+        let is_verb = operation.contains(' ')
+            || ["begin", "checkpoint", "claim", "commit", "complete", "release", "renew"]
+                .contains(&operation);
+        let message = if is_verb {
+            format!("the store could not {operation}")
+        } else {
+            format!("the call `{operation}` of the store failed")
+        };
+        Self::new(kind, message).with_source(error)
     }
 }
 

@@ -11,9 +11,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
-use super::{Worker, has_passed};
+use super::{Worker, deadline::Deadline};
 use crate::{
     BoxError, Engine, Operation, Policy,
     engine::{Answer, Reported, RunError},
@@ -102,7 +102,7 @@ impl Handler {
         worker: &Worker,
         seen: Record,
         stuck_for: Duration,
-        deadline: Option<Instant>,
+        deadline: Option<&Deadline>,
     ) -> Result<bool, BoxError> {
         let Some(request) = &seen.request else { return Ok(false) };
         let tries = seen.journal().map(|journal| journal.tries).unwrap_or_default();
@@ -120,7 +120,7 @@ impl Handler {
         // the others.
         let crash_guard =
             if crashed_runs > 0 { Some(Arc::clone(&worker.crash_lock).lock_owned().await) } else { None };
-        if has_passed(deadline) {
+        if deadline.is_some_and(Deadline::has_passed) {
             return Ok(false);
         }
         // The error may quote the request.

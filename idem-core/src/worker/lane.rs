@@ -16,7 +16,7 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::{sync::Mutex, time::Instant};
 use uuid::Uuid;
 
-use super::{LaneWork, Report, Worker, has_passed, with_timeout};
+use super::{LaneWork, Report, Worker, deadline::Deadline, with_timeout};
 use crate::{BoxError, KeyId, admin::Stuck, event, store::OperationId};
 
 /// The pause after the first failure of an operation, which doubles up to [`LONGEST_PAUSE`].
@@ -52,7 +52,7 @@ impl Lane {
         worker: &Worker,
         backoff: &mut Backoff,
         mut stuck: Vec<Stuck>,
-        deadline: Option<Instant>,
+        deadline: Option<&Deadline>,
     ) -> Report {
         let at_once = worker.at_once.saturating_sub(self.work.running()).max(1);
         for stuck in stuck.iter().filter(|stuck| worker.history.is_stop_lifted(stuck)) {
@@ -63,7 +63,8 @@ impl Lane {
             stuck.into_iter().map(|stuck| self.try_catching_panic(worker, stuck, deadline)).collect();
         let mut untried = trying.into_iter();
         let has_given_up = AtomicBool::new(false);
-        let may_begin = || !has_given_up.load(Ordering::Relaxed) && !has_passed(deadline);
+        let may_begin =
+            || !has_given_up.load(Ordering::Relaxed) && !deadline.is_some_and(Deadline::has_passed);
         let next = iter::from_fn(|| if may_begin() { untried.next() } else { None });
         let mut trying = stream::iter(next).buffer_unordered(at_once);
         let (mut report, mut in_a_row) = (Report::default(), 0);
@@ -99,7 +100,7 @@ impl Lane {
         &self,
         worker: &Worker,
         stuck: Stuck,
-        deadline: Option<Instant>,
+        deadline: Option<&Deadline>,
     ) -> (Stuck, Result<bool, BoxError>) {
         let trying = AssertUnwindSafe(self.try_once(worker, &stuck, deadline)).catch_unwind();
         let settled = trying.await.unwrap_or_else(|_| Err("a reconciliation or a handler panicked".into()));
@@ -111,7 +112,7 @@ impl Lane {
         &self,
         worker: &Worker,
         stuck: &Stuck,
-        deadline: Option<Instant>,
+        deadline: Option<&Deadline>,
     ) -> Result<bool, BoxError> {
         // The list has only names, so that memory does not grow with the number of operations that wait.
         let Some(seen) = with_timeout(stuck.find(&*worker.store)).await? else { return Ok(false) };

@@ -9,7 +9,7 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::{Lane, Report, WaitsFor, Worker};
+use super::{Lane, Report, WaitsFor, Worker, deadline::Deadline};
 use crate::{admin::Stuck, error::StoreError, event};
 
 /// The number of stuck operations of one kind that a pass lists. Only their names are read.
@@ -32,7 +32,7 @@ impl Worker {
 
     /// Takes up each stuck operation whose turn has come. With a deadline it begins nothing after that, and
     /// waits for each handler that it has started.
-    pub(crate) async fn take_up(&self, deadline: Option<Instant>) -> Result<Report, StoreError> {
+    pub(crate) async fn take_up(&self, deadline: Option<&Deadline>) -> Result<Report, StoreError> {
         let mut report = Report::default();
         let mut lanes: FuturesUnordered<_> = self.due(deadline).await?.collect();
         while let Some(lane) = lanes.next().await {
@@ -90,7 +90,7 @@ impl Worker {
     /// busy with its last list gets no other.
     async fn due(
         &self,
-        deadline: Option<Instant>,
+        deadline: Option<&Deadline>,
     ) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
         let postponed = {
             let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);

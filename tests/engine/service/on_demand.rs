@@ -1,10 +1,17 @@
 //! A service without lasting tasks runs what is due in a pass, and stays open.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use axum::{Router, extract::State, http::StatusCode, routing::post};
+use futures_util::FutureExt as _;
 use idem::{
-    error::StoreErrorKind,
+    error::{StoreError, StoreErrorKind},
     memory::ManualClock,
     outbox::{MemoryPublisher, OutboxStore as _, Outgoing, Publisher},
     prelude::*,
@@ -12,10 +19,13 @@ use idem::{
     testing::Harness as _,
 };
 use idem_test_helpers::outbox::MemoryOutbox;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tower::ServiceExt as _;
 
-use crate::club::{CHARGE, Club, KEYED, RENEWAL, days, join, request, status};
+use crate::{
+    club::{CHARGE, Club, KEYED, RENEWAL, days, join, request, status},
+    log,
+};
 
 const AMPLE: Duration = Duration::from_hours(1);
 
@@ -176,7 +186,7 @@ async fn a_run_that_hangs_does_not_stop_all_later_passes() {
     let running = service.on_demand();
     running.job(SLOW).run("abandoned", true).await.unwrap_err();
     outbox.add(SLOW.message("queued", false).unwrap()).unwrap();
-    let pass = tokio::time::timeout(AMPLE, running.pass(Duration::from_secs(1))).await.unwrap().unwrap();
+    let pass = timeout(AMPLE, running.pass(Duration::from_secs(1))).await.unwrap().unwrap();
     assert_eq!((pass.worker.unsettled, pass.relay.failed), (1, 1));
 }
 
@@ -202,4 +212,76 @@ async fn a_pass_releases_the_events_that_a_slow_broker_leaves() {
     }
     let pass = service.on_demand().pass(Duration::from_secs(1)).await.unwrap();
     assert_eq!((pass.relay.published, pass.relay.given_back, pass.is_cut_short), (2, 8, true));
+}
+
+/// A healthy receiver, which takes a second for each event and counts them.
+#[derive(Clone, Debug, Default)]
+struct Receiver(Arc<AtomicUsize>);
+
+#[async_trait::async_trait]
+impl Publisher for Receiver {
+    async fn publish(&self, _: &Outgoing) -> Result<(), BoxError> {
+        self.0.fetch_add(1, Ordering::SeqCst);
+        sleep(Duration::from_secs(1)).await;
+        Ok(())
+    }
+}
+
+/// A service with 100 events that are due, whose timer has hung up during the first pass.
+async fn after_a_hang_up() -> (Running, MemoryOutbox, Receiver) {
+    let keys = MemoryStore::new();
+    let outbox = MemoryOutbox::new(keys.clone());
+    let receiver = Receiver::default();
+    let mut service = slow_service(&outbox, &keys);
+    service.publisher(receiver.clone());
+    for event in 0..100 {
+        outbox.add(Message::json("paid", &event).unwrap()).unwrap();
+    }
+    let running = service.on_demand();
+    timeout(Duration::from_millis(2500), running.pass(AMPLE)).await.unwrap_err();
+    (running, outbox, receiver)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pass_continues_when_its_timer_hangs_up() {
+    let (_running, outbox, receiver) = after_a_hang_up().await;
+    sleep(Duration::from_mins(1)).await;
+    assert_eq!(outbox.outbox_depth().await.unwrap().waiting, 0);
+    assert_eq!(receiver.0.load(Ordering::SeqCst), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_ends_such_a_pass_and_waits_until_it_has_marked_what_it_has_published() {
+    let (running, outbox, receiver) = after_a_hang_up().await;
+    timeout(Duration::from_millis(1), running.pass(AMPLE)).await.unwrap_err();
+    let published = receiver.0.load(Ordering::SeqCst);
+    running.stop(AMPLE).await;
+    assert_eq!(outbox.outbox_depth().await.unwrap().waiting, 100 - published as u64);
+    sleep(AMPLE).await;
+    assert_eq!(receiver.0.load(Ordering::SeqCst), published);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_waits_for_such_a_pass_only_within_its_time() {
+    let (running, ..) = after_a_hang_up().await;
+    let began = Instant::now();
+    running.stop(Duration::from_millis(100)).await;
+    assert_eq!(began.elapsed(), Duration::from_millis(100));
+}
+
+#[tokio::test]
+async fn only_the_error_of_a_pass_that_nobody_awaits_is_logged() {
+    log::collect();
+    let club = Club::open().await;
+    let running = club.service().on_demand();
+    sqlx::raw_sql("DROP TABLE idempotency_key_outbox").execute(club.store.pool()).await.unwrap();
+    assert!(running.pass(AMPLE).now_or_never().is_none());
+    running.pass(AMPLE).await.unwrap_err();
+    assert_eq!(log::lines_with("after its caller had left").len(), 1);
+}
+
+#[test]
+fn the_error_of_a_pass_names_the_call_of_the_store() {
+    let error = idem::Error::from(StoreError::new(StoreErrorKind::Unknown, "stuck"));
+    assert_eq!(error.to_string(), "the call `stuck` of the store failed");
 }
