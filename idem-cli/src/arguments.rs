@@ -28,6 +28,9 @@ pub(crate) struct Arguments {
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
     #[arg(long)]
     pub(crate) check: bool,
+    /// With --check, also exit with 5 if any work has waited so long, such as 1h: an abandoned operation, with or without a stored request, a job that is due, or an event
+    #[arg(long, value_name = "TIME", requires = "check")]
+    pub(crate) overdue: Option<humantime::Duration>,
     /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, or a queued job is not done so long after its time, such as 1h
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) waiting: Option<humantime::Duration>,

@@ -49,6 +49,8 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
 
 /// How long work may wait before `--check` fails.
 pub(crate) struct Limits {
+    /// For any work.
+    pub(crate) overdue: Option<Duration>,
     /// For a stored request or a job.
     pub(crate) waiting: Option<Duration>,
     /// For any message that is due.
@@ -57,10 +59,10 @@ pub(crate) struct Limits {
 
 /// `idem` is the start of each suggested command.
 pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, limits: Limits) -> Output {
-    let Limits { waiting: patience, oldest_message } = limits;
+    let Limits { overdue, waiting: patience, oldest_message } = limits;
+    let oldest_message = oldest_message.into_iter().chain(overdue).min();
     let Backlog { place, in_doubt, blocked, abandoned, outbox, .. } = desk.backlog().await?;
-    let is_late =
-        |it: &Listed| it.stored && patience.is_some_and(|most| it.waiting.for_seconds >= most.as_secs());
+    let is_late = |it: &Listed| has_waited(it, overdue) || it.stored && has_waited(it, patience);
     let has_late_message = outbox.waiting > 0 && oldest_message.is_some_and(|most| outbox.oldest >= most);
     let needs_person = !in_doubt.is_empty() || !blocked.is_empty() || outbox.dead > 0 || has_late_message;
     // No job is older than the oldest message.
@@ -112,6 +114,8 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
             format!("{idem} doubts"),
         ]
     };
+    let mut advice = if has_late_message { LATE_MESSAGE.to_owned() } else { String::new() };
+    advice += &advice_on_overdue(&abandoned, overdue, idem);
     let (jobs, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| is_job(&it.waiting));
     let (stored, abandoned): (Vec<_>, Vec<_>) = abandoned.into_iter().partition(|it| it.stored);
     let clients = counted(abandoned.len() as u64, "waits for its client", "wait for their client");
@@ -119,7 +123,10 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
     let mut rows = vec![
         urgent(&in_doubt, "in doubt"),
         urgent(&failing, "blocked"),
-        [format!("  {clients}{}", since(&abandoned)), format!("{idem} doubts --all")],
+        [
+            format!("{} {clients}{}", mark(abandoned.iter().any(is_late)), since(&abandoned)),
+            format!("{idem} doubts --all"),
+        ],
         [format!("{} {dead}", mark(outbox.dead > 0)), format!("{idem} outbox")],
         [
             format!(
@@ -146,14 +153,43 @@ pub(crate) async fn overview(desk: &Desk, idem: &str, json: bool, check: bool, l
     if !stopped.is_empty() {
         rows.insert(2, urgent(&stopped, "stopped"));
     }
-    let advice = if has_late_message { LATE_MESSAGE } else { "" };
     // A check runs every minute, and its exit code needs no cause.
     let incidents = if check { None } else { Some(incident_rows(desk).await) };
     let incidents = match incidents.transpose() {
         Ok(incidents) => incidents.map(table_of_incidents).unwrap_or_default(),
         Err(error) => format!("The incidents could not be read: {}\n", line(&error.to_string())),
     };
-    Ok((table([&place, ""], rows) + advice + &incidents, code))
+    Ok((table([&place, ""], rows) + &advice + &incidents, code))
+}
+
+fn has_waited(listed: &Listed, limit: Option<Duration>) -> bool {
+    limit.is_some_and(|limit| listed.waiting.for_seconds >= limit.as_secs())
+}
+
+/// Says what to do about the abandoned operations that `--overdue` has found.
+fn advice_on_overdue(abandoned: &[Listed], overdue: Option<Duration>, idem: &str) -> String {
+    let is_any_late = |stored| abandoned.iter().any(|it| it.stored == stored && has_waited(it, overdue));
+    let mut advice = Vec::new();
+    if is_any_late(true) {
+        advice.push(
+            "The worker has not finished an operation whose request is stored. Check that a worker runs and has \
+             its route or job: see IdemAbandoned in the runbook.\n"
+                .to_owned(),
+        );
+    }
+    if is_any_late(false) {
+        advice.push(format!(
+            "No worker can finish an operation whose request is not stored, and it may have charged. It counts until \
+             its client retries, or you end it by hand:\n  \
+             1. List them with `{idem} doubts --all`, and read one with `{idem} show NAME`.\n  \
+             2. Ask the provider about each open call, and note what the operation has charged and written.\n  \
+             3. End it with `{idem} answer NAME@VERSION STATUS --why REASON`. Every retry gets that response, so give a \
+             success only if you will book the order, and a refusal such as 409 only if you will undo it.\n  \
+             4. Pay, book or undo only once `{idem} log` has that answer under your name.\n\
+             The manual has the details, in \"End an operation by hand\".\n"
+        ));
+    }
+    advice.concat()
 }
 
 fn table_of_incidents(rows: Vec<[String; 4]>) -> String {

@@ -122,7 +122,7 @@ fn say(text: &str) -> Result<(), BoxError> {
 }
 
 async fn run(arguments: Arguments) -> Output {
-    let Arguments { command, database, json, check, waiting, oldest_message } = arguments;
+    let Arguments { command, database, json, check, overdue, waiting, oldest_message } = arguments;
     if check && command.is_some() {
         return Err(Invalid::new("--check", "used without a command").into());
     }
@@ -145,6 +145,7 @@ async fn run(arguments: Arguments) -> Output {
     match command {
         None => {
             let limits = look::Limits {
+                overdue: overdue.map(Into::into),
                 waiting: waiting.map(Into::into),
                 oldest_message: oldest_message.map(Into::into),
             };

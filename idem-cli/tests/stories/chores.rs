@@ -91,6 +91,7 @@ async fn an_event_that_nobody_publishes_fails_only_the_check_that_asks_for_it() 
         assert_eq!(check(&["--oldest-message", "1h"]).await.code, 0);
         idem_test_support::elapse_all(&world.pool, "idempotency_key", Duration::from_hours(2)).await;
         assert_eq!(check(&["--oldest-message", "1h", "--json"]).await.code, code);
+        assert_eq!(check(&["--overdue", "1h", "--oldest-message", "1d"]).await.code, code);
     }
     let said = check(&["--oldest-message", "1h"]).await;
     assert!(said.text.contains("! 1 message waits") && said.text.contains("publisher"), "{said:?}");

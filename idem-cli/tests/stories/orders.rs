@@ -241,8 +241,37 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         assert_eq!(self.pass(10).await, ["keyed-stored", "keyed-unstored"]);
     }
 
+    async fn any_abandoned_operation_is_overdue_until_it_has_ended(&self) {
+        let check = "--check --overdue=1h";
+        self.send(id("o", "large-upload"), false, false).await;
+        (self.elapse)(50).await;
+        self.says(check, 0, &["  1 waits for its client"]).await;
+        (self.elapse)(11).await;
+        self.says(check, 5, &["! 1 waits for its client", "answer NAME@VERSION"]).await;
+        self.says("--check --overdue=1h --waiting=1d --json", 5, &[]).await;
+        self.says("--overdue=1h", 2, &["--check"]).await;
+        let shown = self.says("show large-upload", 0, &[]).await;
+        let seen = shown.split(' ').next().expect("a version");
+        self.says(&format!("answer {seen} 409 --why=refunded --yes"), 0, &[]).await;
+        self.says(check, 0, &[]).await;
+
+        self.abandon("o", "keyed-small").await;
+        (self.elapse)(61).await;
+        let text = self.says(check, 5, &["! 1 request is unfinished", "IdemAbandoned"]).await;
+        assert!(!text.contains("by hand"), "{text}");
+        let same = Fingerprint::of("buy").finish();
+        let request =
+            ClaimRequest::new(id("o", "keyed-small"), same, Duration::from_hours(2), Policy::RETENTION);
+        assert!(matches!(self.store.claim(&request.expect("valid")).await, Ok(ClaimOutcome::Claimed(_))));
+        (self.elapse)(119).await;
+        self.says(check, 0, &[]).await;
+        assert_eq!(self.pass(10).await, ["keyed-small"]);
+        self.says(check, 0, &[]).await;
+    }
+
     async fn tell(&self) {
         Box::pin(self.a_stored_request_that_waits_too_long_fails_the_check()).await;
+        Box::pin(self.any_abandoned_operation_is_overdue_until_it_has_ended()).await;
         Box::pin(self.a_stop_holds_until_the_retry()).await;
         Box::pin(self.an_old_request_waits_for_a_retry()).await;
         Box::pin(self.a_doubt_stays_and_a_window_neither_ends_nor_grows()).await;

@@ -16,7 +16,7 @@ from fees import BILLED, FEE, audit_fees, billing
 from losses import audit, check_nothing_is_lost, plant_losses
 from servers import Server
 from stores import PAGE, TABLES, TOUCH, Chore, Postgres, Sqlite
-from system import HOST, PATIENCE, now, until
+from system import HOST, PATIENCE, now, run, until
 
 CLIENTS, KEPT, CONSUMERS, SAMPLES = 16, 4, 2, 40
 KINDS = ["plain", "busy", "priced", "payout", "lost", "regretted"]
@@ -79,6 +79,7 @@ class Soak:
                 await self.audit(provider.port)
                 for consumer in consumers:
                     consumer.cancel()
+            await self.check_quiet()
             await self.find_losses()
         finally:
             for server in *self.servers, provider:
@@ -304,6 +305,9 @@ class Soak:
         if item.endswith("regretted") and await self.cancel(item, random):
             return None
         began, path = now(), "/payouts" if item.endswith("payout") else "/charges"
+        if path == "/payouts" and sum(item.encode()) % 2:
+            path = "/transfers"
+            self.counts["at-most-once effects"] += 1
 
         def ask() -> Coroutine[None, None, Answer]:
             return self.ask(path, item, f"Idempotency-Key: {item}\r\n", random.randrange(2))
@@ -392,6 +396,14 @@ class Soak:
         writer.write(b"ledger\n")
         with closing(writer):
             return json.loads(await reader.read())
+
+    async def check_quiet(self) -> None:
+        """No process was frozen, and the worker has caught up."""
+        for server in self.servers:
+            if "is held back" in server.log.read_text():
+                raise RuntimeError(f"{server.log.stem} has held back a call")
+        check: list[object] = [self.store.idem, "--database", self.store.url, "--check", "--overdue=0s"]
+        await run(*check, env=self.servers[0].environment)
 
     async def find_losses(self) -> None:
         server = self.servers[0]
