@@ -9,6 +9,7 @@ pub(crate) mod files;
 pub(crate) mod meta;
 pub(crate) mod pools;
 mod rewrite;
+mod schema_notes;
 pub(crate) mod thread;
 mod version;
 pub(crate) mod write;

@@ -80,13 +80,22 @@ pub(super) fn delayed(
 }
 
 fn beyond_declared_delay(name: &str, delay: Duration, longest: Duration) -> Invalid {
-    let thousandths_of_days = |span: Duration| span.as_secs_f64() * 1000.0 / 86_400.0;
+    let (unit, seconds) = match longest.as_secs() {
+        86_400.. => ("day", 86_400.0),
+        3600.. => ("hour", 3600.0),
+        _ => ("second", 1.0),
+    };
+    let thousandths = |span: Duration| span.as_secs_f64() * 1000.0 / seconds;
+    let in_words = |thousandths: f64| match (thousandths / 1000.0).to_string() {
+        one if one == "1" => format!("1 {unit}"),
+        count => format!("{count} {unit}s"),
+    };
     // They are rounded apart, so that they never look equal.
-    let delay = thousandths_of_days(delay).ceil() / 1000.0;
-    let longest = thousandths_of_days(longest).floor() / 1000.0;
+    let delay = in_words(thousandths(delay).ceil());
+    let longest = in_words(thousandths(longest).floor());
     let allowed = format!(
-        "at most {longest} days away for the job `{name}`, but is {delay} days away; if that time is right, \
-         raise the `longest_delay` of the job's name"
+        "at most {longest} away for the job `{name}`, but is {delay} away; if that time is right, raise the \
+         `longest_delay` of the job's name"
     );
     Invalid::new("time", allowed)
 }

@@ -173,7 +173,7 @@ pub(super) fn after_timeout(
     if old.is_some_and(|old| old.size == MIN_WINDOW) {
         return Err(error.because(format!(
             "a claim took longer than call_timeout even for {MIN_WINDOW} messages of the backlog, or was cancelled \
-             (SQLSTATE 57014)"
+             (SQLSTATE 57014); a lock on the outbox, as of a migration, can be the cause"
         )));
     }
     Ok(())

@@ -8,22 +8,15 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use sqlx::{
-    AssertSqlSafe, Connection as _, SqliteConnection, SqlitePool,
+    SqlitePool,
     sqlite::{SqliteConnectOptions, SqlitePoolOptions},
 };
 use tokio::task::{self, Id};
 
-use super::thread;
+use super::{schema_notes::SchemaNotes, thread};
 
 /// The size of each of the two pools.
 const CONNECTIONS: u32 = 10;
-
-/// Returns the version of the schema, and the one for which the connection has cached its statements. A pool
-/// keeps no state for a connection, so that number is in the connection's own temporary database.
-///
-/// Only the read of a table makes SQLite load a changed schema. It comes last, so that the loaded schema is
-/// never older than the returned version.
-const VERSIONS: &str = "PRAGMA schema_version; PRAGMA temp.user_version; SELECT 1 FROM sqlite_schema WHERE 0";
 
 pub(crate) struct Pools {
     /// The pool for all tasks that do not hold the write lock.
@@ -43,22 +36,15 @@ pub(super) fn of_size(connections: u32) -> SqlitePoolOptions {
 }
 
 fn for_application(options: &SqliteConnectOptions) -> SqlitePool {
+    let notes = Arc::new(SchemaNotes::default());
     of_size(CONNECTIONS)
-        .before_acquire(|sqlite, _| Box::pin(async { adapt_to_schema(sqlite).await.map(|()| true) }))
+        .before_acquire(move |sqlite, _| {
+            let notes = Arc::clone(&notes);
+            Box::pin(async move { notes.adapt(sqlite).await.map(|()| true) })
+        })
         // The pool's own ping may wait for ever for a thread that is dying, and so keep the write lock.
         .after_release(|sqlite, _| Box::pin(async { thread::verify(sqlite).await.map(|()| true) }))
         .connect_lazy_with(options.clone())
-}
-
-/// Forgets the cached statements if the schema has changed, since sqlx keeps their old columns.
-async fn adapt_to_schema(sqlite: &mut SqliteConnection) -> sqlx::Result<()> {
-    let versions: Vec<i64> = sqlx::query_scalar(VERSIONS).fetch_all(&mut *sqlite).await?;
-    let [current, cached] = versions[..] else { return Err(sqlx::Error::WorkerCrashed) };
-    if current != cached {
-        sqlite.clear_cached_statements().await?;
-        sqlx::raw_sql(AssertSqlSafe(format!("PRAGMA temp.user_version = {current}"))).execute(sqlite).await?;
-    }
-    Ok(())
 }
 
 impl Pools {

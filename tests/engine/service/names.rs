@@ -158,3 +158,12 @@ async fn a_relay_keeps_the_concurrency_of_a_name() {
     let untried = sqlx::query_scalar::<_, u32>("SELECT count(*) FROM idempotency_key_outbox WHERE tries = 0");
     assert_eq!(untried.fetch_one(club.store.pool()).await.unwrap(), 8);
 }
+
+#[test]
+fn a_short_longest_delay_is_not_given_in_days() {
+    for (longest, words) in [(3600, "1 hour away"), (90, "90 seconds away"), (86_400, "1 day away")] {
+        let name = JobName::<()>::new("reminder").longest_delay(Duration::from_secs(longest));
+        let text = name.message_at(1, (), in_days(2)).unwrap_err().to_string();
+        assert!(text.starts_with(&format!("time must be at most {words}")), "{text}");
+    }
+}

@@ -98,3 +98,16 @@ async fn statements_stay_cached_while_the_schema_stays() {
         assert_eq!(status.await, Ok(201));
     }
 }
+
+#[tokio::test]
+async fn a_migration_can_set_temp_store_on_a_connection_that_was_lent_before() {
+    let shop = Shop::new().await;
+    let store = shop.rig.another(LIMIT).await;
+    for _ in 0..2 {
+        store.pool().acquire().await.unwrap().return_to_pool().await;
+    }
+    let mut tx = store.pool().begin().await.unwrap();
+    sqlx::raw_sql("PRAGMA temp_store = MEMORY; CREATE TABLE gifts (id)").execute(&mut *tx).await.unwrap();
+    tx.commit().await.unwrap();
+    assert_eq!(store.pool().size(), 1, "one connection has served all statements");
+}
