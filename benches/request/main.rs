@@ -1,8 +1,8 @@
 //! Whole requests through axum, beside the usual recipe on its own table:
 //! `cargo bench -p idem-benches --bench request`.
 //!
-//! The arguments `loopback`, `sqlite`, `syncs`, `link`, `provider` and `standby` choose tables, and `charge`
-//! their first job. `IDEM_BENCH_ROWS` compares a database with so many keys with an empty one instead.
+//! The arguments `loopback`, `sqlite`, `syncs`, `link`, `provider`, `standby` and `distances` choose tables, and
+//! `charge` their first job. `IDEM_BENCH_ROWS` compares a database with so many keys with an empty one instead.
 //! `benches/peer` builds this bench with durare beside idem.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
@@ -39,7 +39,7 @@ const ORDER: &str = "INSERT INTO orders (item, charge) VALUES ($1, $2)";
 /// As long as the id that the provider of idem's handler returns.
 const CHARGE: &str = "ch_0123456789abcdef0123456789abcdef";
 const CONNECTIONS: u32 = 32;
-const TABLES: [&str; 6] = ["loopback", "sqlite", "syncs", "link", "provider", "standby"];
+const TABLES: [&str; 7] = ["loopback", "sqlite", "syncs", "link", "provider", "standby", "distances"];
 /// The time of a call in the table `provider`.
 const PROVIDER: Duration = Duration::from_millis(300);
 /// The time of a round trip to another zone, and to another region.
@@ -114,12 +114,6 @@ async fn measure(plan: Plan) {
             return;
         }
     }
-    if is_asked("distances") || plan.each.is_zero() {
-        Box::pin(distances(&plan, &direct, &pool)).await;
-        if !plan.each.is_zero() {
-            return;
-        }
-    }
     let is_wanted = |table: &str| is_asked(table) || !TABLES.into_iter().any(is_asked);
     let mut ratios = Vec::new();
     if is_wanted("loopback") {
@@ -149,8 +143,11 @@ async fn measure(plan: Plan) {
     if is_wanted("standby") {
         let standby = Standby::of(&direct, &pool, NEAR).await;
         heading(&plan, "Postgres with a synchronous standby, 1 ms away");
-        charges(&plan, direct, &pool, None).await;
+        charges(&plan, direct.clone(), &pool, None).await;
         standby.end(&pool).await;
+    }
+    if is_wanted("distances") {
+        Box::pin(distances(&plan, &direct, &pool)).await;
     }
 }
 
