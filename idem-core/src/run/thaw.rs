@@ -40,7 +40,7 @@ impl Moment {
     fn elapsed(self) -> Duration {
         let now = Self::now();
         let by_wall = now.wall.duration_since(self.wall).unwrap_or_default();
-        by_wall.max(now.monotonic - self.monotonic)
+        by_wall.max(now.monotonic.saturating_duration_since(self.monotonic))
     }
 }
 
@@ -86,7 +86,7 @@ impl Guard<'_> {
             if stood_still < span / 2 {
                 self.last_poll = now;
                 while self.tick.as_mut().poll(context).is_ready() {
-                    self.tick.as_mut().reset(Instant::now() + span / 6);
+                    self.tick.set(sleep_until(Instant::now() + span / 6));
                 }
                 return Poll::Ready(Ok(()));
             }
@@ -112,7 +112,8 @@ impl Run {
         mut call: BoxFuture<'_, Result<Encoded, Fault>>,
     ) -> Result<Encoded, Fault> {
         let monotonic = Instant::now();
-        let began = Moment { monotonic, wall: asked.wall + (monotonic - asked.monotonic) };
+        let began =
+            Moment { monotonic, wall: asked.wall + monotonic.saturating_duration_since(asked.monotonic) };
         let tick = Box::pin(sleep_until(monotonic + self.policy.lease_span() / 6));
         let mut guard =
             Guard { run: self, began, last_poll: began, tick, state: State::NeverFrozen, is_overdue: false };
@@ -164,7 +165,7 @@ impl Run {
             }
             Ok(sent)
         };
-        match retry_until_known(deadline - Instant::now(), "renew", renew).await {
+        match retry_until_known(deadline.saturating_duration_since(Instant::now()), "renew", renew).await {
             Ok(sent) => Ok(*progress.renewed_after_freeze.insert(sent)),
             Err(error) if error.kind() == StoreErrorKind::ClaimLost => {
                 Err(self.note_failed_write(&mut progress, error))
