@@ -108,9 +108,17 @@ pub(crate) enum Command {
     Reconcile(Reconcile),
     /// Compare a provider's export with your books, and say why they differ; it only reads
     ///
-    /// It finds what was paid but not booked, paid twice, or booked but not paid, and then exits with 5. It
-    /// also does so if it could not read a record. Take the export first, and then query the booked ids, over
-    /// a wider period. Audit charges and refunds separately.
+    /// It finds what was paid but not booked, paid twice, booked but not paid, or booked with another amount,
+    /// and then exits with 5. It also does so if it could not read a record. Take the export first, and then
+    /// query the booked ids, over a wider period. Audit charges and refunds separately.
+    ///
+    /// The export is read as `idem reconcile` reads it, but as a stream. Each file may have 2 GiB, and its
+    /// encoding is told from the first 16 MiB. The export may have 10 million rows, and a list 20 million lines.
+    /// Every record of the store is read, in pages.
+    ///
+    /// The lists of `--booked` and `--accept` may look as psql or sqlite3 print them, or as a spreadsheet saves
+    /// them. The audit skips words above the first id, a count such as `(3 rows)` and empty lines, and names them
+    /// in its output.
     ///
     /// `idem --demo audit` needs no files.
     #[command(
@@ -368,11 +376,43 @@ pub(crate) struct Audit {
     /// The column with provider keys, by which a call without a result is recognised
     #[arg(long, value_name = "NAME")]
     pub(crate) key_column: Option<String>,
-    /// Rows with this value in this column have moved money, as in `Status=succeeded`. Repeat it for each such
-    /// status, also for that of a charge which was refunded later. A row needs one of the values of each named
-    /// column. Without it, every row has moved money
+    /// Rows with this value in this column have moved money, as in `Status=succeeded`
+    ///
+    /// Repeat it for each such status, also for that of a charge which was refunded later, or whose dispute you
+    /// have won. An open or lost dispute has not moved money. A row needs one of the values of each named column.
+    /// Without it, every row has moved money.
     #[arg(long = "where", value_name = "NAME=VALUE")]
     pub(crate) filters: Vec<String>,
+    /// Rows with this value in this column take a payment back, as in `Type=Chargeback`
+    ///
+    /// It combines columns as `--where` does. A row that fits both is undone, but both may not have the same
+    /// NAME=VALUE. Without amounts, an id has moved money if its paid rows outnumber its undone ones. With amounts,
+    /// an id that has only undone rows is a finding if its booked sum is above zero.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) undone: Vec<String>,
+    /// The export has a row for each movement, so ignore the rows that are neither paid nor undone
+    ///
+    /// Without it, a booked id that has only such rows counts as not paid. That is right for a list of statuses,
+    /// and wrong for the row of a refund or a fee whose payment is older than the export.
+    #[arg(long)]
+    pub(crate) journal: bool,
+    /// Compare amounts too: the column with the gross amount, in the customer's currency
+    ///
+    /// Each line of `--booked` then has an id, an amount and, with `--currency-column`, a currency. For each id and
+    /// currency, the booked sum has to equal the paid rows less the undone ones. Booked amounts have the export's
+    /// unit, their own sign, a decimal point and no grouping, and are rounded to 8 decimals.
+    ///
+    /// Repeat it for an export with one column for debit and one for credit. A zero beside an amount counts as
+    /// empty. Amounts are read only in paid and undone rows, and may look like `1,653.75`, `-$0.95`, `1'250.50` or
+    /// `5.00 EUR`, with up to 12 digits and 8 decimals. Their signs say nothing, but all paid rows need the same one.
+    #[arg(long, value_name = "NAME")]
+    pub(crate) amount_column: Vec<String>,
+    /// The column with the currency of that amount. Its letter case does not matter
+    #[arg(long, value_name = "NAME", requires = "amount_column")]
+    pub(crate) currency_column: Option<String>,
+    /// The export's amounts have a decimal comma, as in `1.250,50`. Booked amounts always have a point
+    #[arg(long, requires = "amount_column")]
+    pub(crate) decimal_comma: bool,
     /// An effect whose calls the export lists; `pay *` means each name with that beginning, and `handler` a
     /// handler that runs at most once. It can be repeated
     #[arg(long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -380,7 +420,10 @@ pub(crate) struct Audit {
     /// The ids that you have booked as paid, one on each line, or `-` for standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) booked: Option<PathBuf>,
-    /// The ids that a person has reviewed, one on each line; they are only counted
+    /// The ids that will never be booked, such as a payment made by hand, one on each line
+    ///
+    /// All their findings are only counted, also later ones, so do not list an id whose row you have corrected.
+    /// A text such as `null` cannot be accepted, since it would hide later rows.
     #[arg(long, value_name = "FILE")]
     pub(crate) accept: Option<PathBuf>,
 }

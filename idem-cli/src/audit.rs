@@ -1,47 +1,65 @@
 //! `idem audit`: compares a provider's export with the shop's books.
 
-use std::fmt::{self, Write as _};
+use std::{
+    fmt::{self, Write as _},
+    io,
+    path::Path,
+};
 
 use idem_console::{
-    __command::{Audit, AuditFiles, AuditFinding, Sheet},
+    __command::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags},
     Desk,
 };
 use idem_core::{BoxError, error::Invalid};
 
 use crate::{
-    Output, arguments, exit, input,
+    Output, arguments, exit,
     look::{counted, json_lines},
     progress::Progress,
     table::{line, one_per_line},
 };
 
-/// Reads the files. Returns `None` if the demo has to make them up.
+/// Opens the files. Returns `None` if the demo has to make them up.
 pub(crate) fn files(arguments: arguments::Audit, is_demo: bool) -> Result<Option<AuditFiles>, BoxError> {
-    let arguments::Audit { export, id_column, key_column, filters, effect, booked, accept } = arguments;
-    if is_demo && export.is_none() {
+    if is_demo && arguments.export.is_none() {
         return Ok(None);
     }
-    let export = export.ok_or(Invalid::new("the provider's export", "given as a file"))?;
-    let id_column =
-        id_column.ok_or(Invalid::new("--id-column", "given: the column with the provider's ids"))?;
-    let booked =
-        booked.ok_or(Invalid::new("--booked", "given: a file with the ids that you have booked, or -"))?;
-    if effect.is_empty() {
+    let export = arguments.export.ok_or(Invalid::new("the provider's export", "given as a file"))?;
+    let id_column = arguments
+        .id_column
+        .ok_or(Invalid::new("--id-column", "given: the column with the provider's ids"))?;
+    let booked = arguments
+        .booked
+        .ok_or(Invalid::new("--booked", "given: a file with the ids that you have booked, or -"))?;
+    if arguments.effect.is_empty() {
         return Err(Invalid::new("--effect", "given: the name of an effect, such as charge").into());
     }
-    let filter = |text: &String| {
-        let (name, value) = text.split_once('=').ok_or(Invalid::new("--where", "NAME=VALUE"))?;
+    let flags = AuditFlags {
+        id_column,
+        key_column: arguments.key_column,
+        paid: named_values("--where", &arguments.filters)?,
+        undone: named_values("--undone", &arguments.undone)?,
+        is_journal: arguments.journal,
+        amount_columns: arguments.amount_column,
+        currency_column: arguments.currency_column,
+        has_decimal_comma: arguments.decimal_comma,
+        effects: arguments.effect,
+    };
+    flags.check()?;
+    Ok(Some(AuditFiles {
+        export: AuditFile::open(&export)?,
+        booked: if booked == Path::new("-") { AuditFile::of(io::stdin()) } else { AuditFile::open(&booked)? },
+        accepted: arguments.accept.as_deref().map(AuditFile::open).transpose()?,
+        flags,
+    }))
+}
+
+fn named_values(flag: &'static str, texts: &[String]) -> Result<Vec<(String, String)>, Invalid> {
+    let split = |text: &String| {
+        let (name, value) = text.split_once('=').ok_or(Invalid::new(flag, "NAME=VALUE"))?;
         Ok((name.trim().to_owned(), value.to_owned()))
     };
-    Ok(Some(AuditFiles {
-        filters: filters.iter().map(filter).collect::<Result<_, Invalid>>()?,
-        export: input::file(&export, Sheet::MAX)?,
-        booked: input::file_or_stdin(&booked, Sheet::MAX)?,
-        accepted: accept.map(|path| input::file(&path, Sheet::MAX)).transpose()?.unwrap_or_default(),
-        id_column,
-        key_column,
-        effects: effect,
-    }))
+    texts.iter().map(split).collect()
 }
 
 pub(crate) async fn run(desk: &Desk, idem: &str, files: Option<AuditFiles>, json: bool) -> Output {
@@ -51,7 +69,7 @@ pub(crate) async fn run(desk: &Desk, idem: &str, files: Option<AuditFiles>, json
     };
     let mut progress = Progress::start();
     let audit =
-        desk.audit(&files, idem, |records| progress.tell(format_args!("records read: {records}"))).await?;
+        desk.audit(files, idem, |records| progress.tell(format_args!("records read: {records}"))).await?;
     let code =
         if audit.findings.is_empty() && audit.unreadable == 0 { exit::DONE } else { exit::NEEDS_PERSON };
     let text = if json { json_lines(&audit)?.0 } else { report(&audit, &desk.place().await?)? };
@@ -67,7 +85,8 @@ fn report(audit: &Audit, place: &str) -> Result<String, fmt::Error> {
             (None, line) => format!("line {} of --booked", line.unwrap_or_default()),
         };
         let operation = name.as_ref().map(|name| format!(", operation {name}")).unwrap_or_default();
-        writeln!(text, "{kind}: {} in {source}{operation}\n  {}.\n  {next}.\n", line(id), line(why))?;
+        let id = if id.is_empty() { "no id".to_owned() } else { line(id) };
+        writeln!(text, "{kind}: {id} in {source}{operation}\n  {}.\n  {next}.\n", line(why))?;
     }
     text.push_str(&one_per_line(&audit.notes, "."));
     let count = |number: usize, one, many| counted(number as u64, one, many);

@@ -51,11 +51,6 @@ pub(crate) fn file(path: &Path, most: usize) -> Result<Vec<u8>, BoxError> {
         .map_err(|error| format!("{}: {error}", path.display()))?)
 }
 
-/// As [`file`], but `-` is the standard input.
-pub(crate) fn file_or_stdin(path: &Path, most: usize) -> Result<Vec<u8>, BoxError> {
-    if path == "-" { Ok(first(io::stdin(), most)?) } else { file(path, most) }
-}
-
 /// Reads a log from standard input. Bytes that are no text divide words.
 pub(crate) fn log() -> Result<String, BoxError> {
     let bytes = first(io::stdin(), 2 * LOG + 2)?;

@@ -70,7 +70,7 @@ pub use web::{Console, Person};
 pub mod __command {
     pub use crate::{
         account::JOBS_APART,
-        audit::{Audit, AuditFiles, AuditFinding},
+        audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
         batch::Proposal,
         found::Found,
         incidents::incident_rows,

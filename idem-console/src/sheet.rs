@@ -1,12 +1,18 @@
 //! Reads a CSV file as spreadsheets and providers write it.
 
+mod rows;
+mod table;
+mod text;
 mod widths;
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::cmp::Reverse;
 
-use encoding_rs::WINDOWS_1252;
+use idem_core::BoxError;
 
 use crate::{Refused, pasted::visible, refused::refused};
+pub(crate) use rows::Rows;
+pub(crate) use table::Table;
+pub use text::utf16;
 pub(crate) use widths::Widths;
 
 /// The header is among so many of the first rows.
@@ -19,9 +25,10 @@ pub struct Sheet {
     /// The whole text, with `\n` at the ends of its lines.
     pub(crate) text: String,
     pub(crate) rows: Vec<Row>,
-    is_windows_1252: bool,
+    encoding_doubt: String,
 }
 
+#[derive(Clone)]
 pub(crate) struct Row {
     /// As a spreadsheet counts: from 1, with empty rows, and without the line breaks inside a cell.
     pub(crate) number: usize,
@@ -40,7 +47,7 @@ impl Row {
 
 impl Sheet {
     /// The largest file, in bytes.
-    pub const MAX: usize = 16 << 20;
+    pub const MAX: usize = text::SAMPLE;
 
     pub(crate) fn too_large() -> Refused {
         Refused::Decision("the file has more than 16 MiB: export only the time of the incident".to_owned())
@@ -54,101 +61,39 @@ impl Sheet {
         if bytes.len() > Self::MAX {
             return Err(Self::too_large());
         }
-        let (text, is_windows_1252) = match utf16(bytes) {
-            Some(units) => (String::from_utf16_lossy(&units).into(), false),
-            None if is_windows_1252(bytes) => (WINDOWS_1252.decode_without_bom_handling(bytes).0, true),
-            None => (String::from_utf8_lossy(bytes), false),
-        };
-        if text.contains('\0') || text.starts_with("%PDF") {
-            return refused("the file is no CSV text: unpack it, or save the workbook as CSV");
-        }
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-        // The right separator gives the most rows of one width.
-        let separator = [b',', b';', b'\t', b'|'].into_iter().min_by_key(|separator| {
-            let mut widths: HashMap<usize, usize> = HashMap::new();
-            for (row, _) in rows(&text, *separator).take(4 * HEAD).filter(|(row, _)| row.cells.len() > 1) {
-                *widths.entry(row.cells.len()).or_default() += 1;
-            }
-            Reverse(widths.into_iter().map(|(width, rows)| (rows, width)).max())
-        });
-        let mut read = Vec::new();
-        for (row, is_open) in rows(&text, separator.unwrap_or(b',')) {
-            if is_open {
-                return refused(format!("row {} opens a quote that is never closed", row.number));
-            }
-            read.extend((row.filled() > 0).then_some(row));
-        }
-        Ok(Self { text, rows: read, is_windows_1252 })
+        // A slice cannot fail, so each error is a refusal.
+        let refusal = |error: BoxError| Refused::Decision(error.to_string());
+        let rows = Rows::open(bytes).map_err(refusal)?;
+        Ok(Self {
+            text: rows.text().start().to_owned(),
+            encoding_doubt: rows.text().doubt(),
+            rows: rows.collect::<Result<_, _>>().map_err(refusal)?,
+        })
     }
 
     /// Says that the file lacks a word, and whether its encoding may be the cause.
     pub(crate) fn refusal(&self, why: String) -> Refused {
-        Refused::Decision(if self.text.contains(char::REPLACEMENT_CHARACTER) {
-            format!("{why}. Some of the text {UNDECODED}")
-        } else if self.is_windows_1252 {
-            format!(
-                "{why}. The file was read as Windows-1252; if it has another encoding, save it as CSV in UTF-8"
-            )
-        } else {
-            why
-        })
+        Refused::Decision(why + &self.encoding_doubt)
     }
 
-    /// Returns the header and the rows below it. Titles may stand above it, so it is the first full row with the
-    /// most of these names.
+    /// Returns the header and the rows below it.
     pub(crate) fn table(&self, names: &[&str]) -> Result<(&Row, &[Row]), Refused> {
-        let head = || self.rows.iter().take(HEAD).enumerate();
-        let most = head().map(|(_, row)| row.filled()).max().unwrap_or(0);
-        let known =
-            |row: &Row| row.cells.iter().filter(|it| names.iter().any(|name| is_named(it, name))).count();
-        let full = head().filter(|(_, row)| row.filled() > 1 && 2 * row.filled() > most);
-        let header =
-            full.min_by_key(|(_, row)| Reverse((known(row), if known(row) > 0 { 0 } else { row.filled() })));
-        match header.and_then(|(at, _)| self.rows.get(at..)?.split_first()) {
-            Some(table) => Ok(table),
-            None => refused("the file needs a header and at least two columns, such as `key,result`"),
-        }
+        split_at_header(&self.rows, names)
     }
 }
 
-/// Any bytes decode as Windows-1252, so this excludes damaged UTF-8, and alphabets that have no ASCII letters.
-fn is_windows_1252(bytes: &[u8]) -> bool {
-    let (mut decoded, mut invalid) = (0, 0);
-    for chunk in bytes.utf8_chunks() {
-        decoded += chunk.valid().chars().filter(|it| !it.is_ascii()).count();
-        invalid += usize::from(!chunk.invalid().is_empty());
+/// Titles may stand above the header, so it is the first full row with the most of these names.
+fn split_at_header<'a>(rows: &'a [Row], names: &[&str]) -> Result<(&'a Row, &'a [Row]), Refused> {
+    let head = || rows.iter().take(HEAD).enumerate();
+    let most = head().map(|(_, row)| row.filled()).max().unwrap_or(0);
+    let known = |row: &Row| row.cells.iter().filter(|it| names.iter().any(|name| is_named(it, name))).count();
+    let full = head().filter(|(_, row)| row.filled() > 1 && 2 * row.filled() > most);
+    let header =
+        full.min_by_key(|(_, row)| Reverse((known(row), if known(row) > 0 { 0 } else { row.filled() })));
+    match header.and_then(|(at, _)| rows.get(at..)?.split_first()) {
+        Some(table) => Ok(table),
+        None => refused("the file needs a header and at least two columns, such as `key,result`"),
     }
-    let mut words = bytes.split(|it| it.is_ascii() && !it.is_ascii_alphabetic());
-    invalid > decoded && !words.any(|word| word.len() > 2 && word.iter().all(|it| *it >= 0xc0))
-}
-
-/// Each row, and whether it has run over the rows after it because a quote is missing.
-fn rows(text: &str, separator: u8) -> impl Iterator<Item = (Row, bool)> {
-    let mut reader = csv::ReaderBuilder::new()
-        .has_headers(false)
-        .flexible(true)
-        .delimiter(separator)
-        .from_reader(text.as_bytes());
-    // Excel takes a first line such as `sep=;` as an instruction, and not as a row.
-    let (mut number, mut skipped) = (0, usize::from(text.starts_with("sep=")));
-    let mut record = csv::StringRecord::new();
-    std::iter::from_fn(move || {
-        let offset = |reader: &csv::Reader<&[u8]>| usize::try_from(reader.position().byte()).ok();
-        let start = offset(&reader)?;
-        reader.read_record(&mut record).ok().filter(|has_read| *has_read)?;
-        let raw = text.get(start..offset(&reader)?)?;
-        number += 1 + raw.len() - raw.trim_start_matches('\n').len();
-        number -= std::mem::take(&mut skipped);
-        let is_open = raw.matches('"').count() % 2 == 1 && record.iter().any(|cell| cell.contains('\n'));
-        let cells = record.iter().map(|cell| if number == 0 { String::new() } else { plain(cell) }).collect();
-        Some((Row { number, cells }, is_open))
-    })
-}
-
-/// Exports write `="007"` so that a spreadsheet keeps the zeros.
-fn plain(cell: &str) -> String {
-    let cell = cell.trim();
-    cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')).unwrap_or(cell).to_owned()
 }
 
 /// Finds the only column of this name.
@@ -172,16 +117,6 @@ pub(crate) fn column(header: &Row, name: &str) -> Result<usize, String> {
 pub(crate) fn is_named(cell: &str, name: &str) -> bool {
     let letters = |text| visible(text).to_lowercase().replace(|it: char| !it.is_alphanumeric(), "");
     cell == name || !letters(name).is_empty() && letters(cell) == letters(name)
-}
-
-/// Recognises UTF-16, as Windows writes it, by its byte order mark or by the zeros in its first characters.
-pub fn utf16(bytes: &[u8]) -> Option<Vec<u16>> {
-    let unit = match bytes {
-        [0xff, 0xfe, ..] | [1..=255, 0, _, 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, 1..=255, 0, _, ..] => u16::from_be_bytes,
-        _ => return None,
-    };
-    Some(bytes.as_chunks().0.iter().copied().map(unit).collect())
 }
 
 #[cfg(test)]

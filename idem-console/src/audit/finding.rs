@@ -3,11 +3,14 @@
 use serde::Serialize;
 
 use super::{
-    AuditFiles,
-    export::Payment,
+    AuditFlags,
+    cause::Cause,
+    listed,
     owners::Owner,
+    payment::Payment,
     rules::{Class, Verdict},
     shown,
+    sums::Sum,
 };
 use crate::{Desk, Refused, label::label};
 
@@ -15,7 +18,7 @@ use crate::{Desk, Refused, label::label};
 #[derive(Serialize)]
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct AuditFinding {
-    /// `unpaid`, `twice`, `unbooked` or `open`.
+    /// `unpaid`, `twice`, `unbooked`, `amount` or `open`.
     pub kind: &'static str,
     /// The row of the export, as a spreadsheet counts.
     pub row: Option<usize>,
@@ -31,10 +34,40 @@ pub struct AuditFinding {
     pub name: Option<String>,
     /// The next step.
     pub next: String,
+    /// If amounts are compared, the sums of this id in each currency.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub sums: Vec<AuditSum>,
 }
 
-/// A cause as one word and as a sentence, and what to look at beside the operation.
-struct Cause(&'static str, String, &'static str);
+/// The amounts are texts, so that no reader of JSON rounds them.
+#[derive(Serialize)]
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
+pub struct AuditSum {
+    /// In capitals, or `None` without `--currency-column`.
+    pub currency: Option<String>,
+    /// The paid rows less the undone ones.
+    pub paid: String,
+    /// The sum of the lines of `--booked`.
+    pub booked: String,
+}
+
+impl AuditSum {
+    fn of(sum: &Sum) -> Self {
+        Self {
+            currency: (!sum.currency.is_empty()).then(|| sum.currency.to_string()),
+            paid: sum.paid.normalize().to_string(),
+            booked: sum.booked.normalize().to_string(),
+        }
+    }
+
+    fn words(&self) -> String {
+        let currency = self.currency.as_deref().map(|it| format!(" {}", label(it))).unwrap_or_default();
+        format!("paid {}{currency}, booked {}{currency}", self.paid, self.booked)
+    }
+}
+
+/// A cause, the same as a sentence, and what to look at beside the operation.
+struct Reason(Cause, String, &'static str);
 
 const BOOKS: &str = "look for the order in your tables";
 const BOTH_PAYMENTS: &str = "compare both payments at the provider";
@@ -43,20 +76,23 @@ impl Desk {
     pub(super) async fn explain(
         &self,
         verdict: Verdict<'_>,
-        files: &AuditFiles,
+        flags: &AuditFlags,
         idem: &str,
     ) -> Result<AuditFinding, Refused> {
         let (payment, owner, class) = match verdict {
             Verdict::NoId(line, text) => return Ok(no_id(line, text)),
+            Verdict::RowWithoutId(payment) => return Ok(row_without_id(payment)),
             Verdict::Payment(payment, owner, class) => (payment, owner, class),
         };
-        let (kind, Cause(cause, why, look)) = match (class, owner) {
-            (Class::Unpaid, _) => ("unpaid", not_moved(payment)),
-            (Class::SameCall(other), _) => ("twice", same_call(other)),
-            (Class::OtherScope(first), _) => ("twice", other_scope(first)),
-            (Class::Open, _) => ("open", in_progress()),
-            (Class::Unbooked, None) => ("unbooked", no_record(files)),
-            (Class::Unbooked, Some(owner)) => ("unbooked", ended(owner, self.answered_by(owner).await?)),
+        let Reason(cause, why, look) = match (class, owner) {
+            (Class::Unpaid, _) => not_moved(payment),
+            (Class::Undone, _) => undone(payment),
+            (Class::OtherSum, _) => other_sum(payment),
+            (Class::SameCall(other), _) => same_call(other),
+            (Class::OtherScope(first), _) => other_scope(first),
+            (Class::Open, _) => in_progress(),
+            (Class::Unbooked, None) => no_record(flags),
+            (Class::Unbooked, Some(owner)) => ended(owner, self.answered_by(owner).await?),
         };
         let name = owner.map(|it| it.id.name());
         let next = match &name {
@@ -64,16 +100,7 @@ impl Desk {
             // An open call whose reply was lost may have made the payment, and may still book it.
             None => format!("Run `{idem} doubts --all`, and {look}"),
         };
-        Ok(AuditFinding {
-            kind,
-            row: Some(payment.row),
-            line: None,
-            id: payment.id.clone(),
-            cause,
-            why,
-            name,
-            next,
-        })
+        Ok(AuditFinding { name, ..of_payment(payment, cause, why, next) })
     }
 
     /// Returns who has given the operation its response by a decision.
@@ -88,90 +115,131 @@ impl Desk {
     }
 }
 
+fn of_payment(payment: &Payment, cause: Cause, mut why: String, next: String) -> AuditFinding {
+    let (kind, cause) = cause.words();
+    let sums: Vec<_> = payment.sums.all().iter().map(AuditSum::of).collect();
+    if !sums.is_empty() {
+        why = format!("{why}. Sums: {}", listed(sums.iter().map(AuditSum::words), "; "));
+    }
+    let id = payment.id.to_string();
+    AuditFinding { kind, row: Some(payment.row), line: None, id, cause, why, name: None, next, sums }
+}
+
 fn no_id(line: usize, text: &str) -> AuditFinding {
+    let (kind, cause) = Cause::BookedWithoutId.words();
     AuditFinding {
-        kind: "unpaid",
+        kind,
         row: None,
         line: Some(line),
         id: text.to_owned(),
-        cause: "no_id",
+        cause,
         why: "It is booked as paid, but is no id. A decline may have been taken for a payment".to_owned(),
         name: None,
         next: "Look for all rows with this text in your tables, and for their orders at the provider"
             .to_owned(),
+        sums: Vec::new(),
     }
 }
 
-fn not_moved(payment: &Payment) -> Cause {
-    let why = format!("It is booked as paid, but the export has {}", shown(&payment.status));
-    Cause(
-        "not_moved",
-        why,
-        "look at the payment at the provider. If that status has moved money, add it to --where",
-    )
+fn row_without_id(payment: &Payment) -> AuditFinding {
+    let (cause, movement) = if payment.paid_rows > 0 {
+        (Cause::PaidWithoutId, "has moved money")
+    } else {
+        (Cause::UndoneWithoutId, "takes money back")
+    };
+    let why = format!("The row {movement}, and has no id by which the books could have it");
+    of_payment(payment, cause, why, "Look at this row in the export, and at the provider".to_owned())
 }
 
-fn same_call(other: &Payment) -> Cause {
+fn not_moved(payment: &Payment) -> Reason {
+    let why = format!("It is booked as paid, but the export has {}", shown(&payment.status));
+    let look = "look at the payment at the provider. If that status has moved money, add it to --where; an open \
+        or lost dispute has not. For an export with a row for each refund and fee, give --journal";
+    Reason(Cause::NotMoved, why, look)
+}
+
+fn undone(payment: &Payment) -> Reason {
+    let why = format!("It is booked as paid, but a row with {} has taken money back", shown(&payment.status));
+    Reason(Cause::Undone, why, "look at the payment at the provider, and for its reversal in your tables")
+}
+
+fn other_sum(payment: &Payment) -> Reason {
+    let look = "compare the payment at the provider with its rows in your tables";
+    if payment.sums.has_other_currency() {
+        return Reason(
+            Cause::OtherCurrency,
+            "It is booked in another currency than it was paid in".to_owned(),
+            look,
+        );
+    }
+    let why = format!(
+        "The books have another amount than the export. Paid rows: {}, undone rows: {}, booked lines: {}",
+        payment.paid_rows, payment.undone_rows, payment.booked_lines
+    );
+    Reason(Cause::OtherAmount, why, look)
+}
+
+fn same_call(other: &Payment) -> Reason {
     let why = format!(
         "No call has this id as its result, and {} in row {} has the same provider key or call",
         shown(&other.id),
         other.row
     );
-    Cause("same_call", why, BOTH_PAYMENTS)
+    Reason(Cause::SameCall, why, BOTH_PAYMENTS)
 }
 
-fn other_scope(first: &Payment) -> Cause {
+fn other_scope(first: &Payment) -> Reason {
     let why = format!(
         "The same request with the same key was paid under another scope, as {} in row {}",
         shown(&first.id),
         first.row
     );
-    Cause("other_scope", why, BOTH_PAYMENTS)
+    Reason(Cause::OtherScope, why, BOTH_PAYMENTS)
 }
 
-fn in_progress() -> Cause {
+fn in_progress() -> Reason {
     let why = "It is not booked yet, and its operation is in progress".to_owned();
-    Cause("in_progress", why, "see what it waits for")
+    Reason(Cause::InProgress, why, "see what it waits for")
 }
 
-fn no_record(files: &AuditFiles) -> Cause {
+fn no_record(flags: &AuditFlags) -> Reason {
     let mut why =
         "No record has it. It was made by hand or with another store, or its record is lost, erased or \
         past its retention"
             .to_owned();
-    if files.key_column.is_none() {
+    if flags.key_column.is_none() {
         why.push_str(
             ". Without --key-column, a call whose reply was lost and a second payment look the same",
         );
     }
-    Cause("no_record", why, "look at the payment at the provider")
+    Reason(Cause::NoRecord, why, "look at the payment at the provider")
 }
 
-fn ended(owner: &Owner, answered_by: Option<String>) -> Cause {
+fn ended(owner: &Owner, answered_by: Option<String>) -> Reason {
     let effect = label(&owner.effect);
     let (cause, why) = match (answered_by, owner.status) {
         (Some(by), Some(status)) => (
-            "answered",
+            Cause::Answered,
             format!(
                 "{} has ended the operation with {status}, so the rest of its handler never ran",
                 shown(&by)
             ),
         ),
         (_, Some(status @ 400..)) if !owner.disagrees => {
-            ("refused", format!("The operation has called {effect}, and then ended with {status}"))
+            (Cause::Refused, format!("The operation has called {effect}, and then ended with {status}"))
         }
         (_, Some(status)) if !owner.disagrees => (
-            "succeeded",
+            Cause::Succeeded,
             format!(
                 "The operation has ended with {status}, but its row is missing or was never marked as paid"
             ),
         ),
         _ => (
-            "another_result",
+            Cause::AnotherResult,
             format!(
                 "It has the provider key of {effect}, which the operation has as not done or with another result"
             ),
         ),
     };
-    Cause(cause, why, BOOKS)
+    Reason(cause, why, BOOKS)
 }

@@ -1,87 +1,186 @@
-//! Reads a list of ids, as psql or sqlite3 print it, or as a spreadsheet saves it.
+//! Reads a list of ids, as psql or sqlite3 print it, or as a spreadsheet saves it. An id may have an amount.
 
-use std::collections::HashMap;
+use std::{io::Read, mem};
+
+use idem_core::BoxError;
 
 use super::{
-    export::{Export, REWRITTEN, is_rewritten},
-    listed, sheet, shown,
+    amount::{self, Money},
+    columns::currency,
+    export::{REWRITTEN, is_rewritten},
+    limits, listed, shown,
 };
 use crate::{
     Refused,
-    ids::{can_be_id, is_formatted_number, is_id, is_nothing},
+    ids::{is_formatted_number, is_id, is_nothing},
     pasted::visible,
-    refused::refused,
-    sheet::{Row, UNDECODED},
+    sheet::{Row, Rows, UNDECODED},
 };
 
+/// What each line of a list has.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Fields {
+    Id,
+    IdAndAmount,
+    IdAmountAndCurrency,
+}
+
+/// A line that is no header and no footer.
+pub(super) struct Item {
+    pub(super) line: usize,
+    /// It may be a text that is no id, such as `null`. It is empty if the line has only an amount.
+    pub(super) id: String,
+    pub(super) money: Option<Money>,
+}
+
+/// What a list has beside its items.
 #[derive(Default)]
-pub(super) struct IdList {
-    /// The first line of each text. Some texts are no ids, such as `null`.
-    lines: HashMap<String, usize>,
+pub(super) struct Skipped {
     /// Headers and footers, with the numbers of their lines.
-    skipped: Vec<(usize, String)>,
+    texts: Vec<(usize, String)>,
     /// The number of empty lines before the last id.
     empty: usize,
 }
 
-impl IdList {
-    pub(super) fn read(bytes: &[u8], export: &Export) -> Result<Self, Refused> {
-        let sheet = sheet(bytes)?;
-        let lines: Vec<_> = sheet.rows.iter().map(|row| (row.number, text_of(row))).collect();
-        let is_known = |text: &str| export.by_id.contains_key(text);
-        let is_value = |text: &str| is_known(text) || is_id(text) || is_nothing(text);
-        let last_value = lines.iter().rev().find(|(_, text)| !is_rule(text) && is_value(text));
-        let last_value = last_value.map_or(0, |(number, _)| *number);
-        let mut list = Self::default();
-        // True before the first value, and again after a footer, since a second query may follow.
-        let mut is_above_values = true;
-        for (number, text) in lines.iter().filter(|(_, text)| !is_rule(text)) {
-            if let Some(why) = flaw(text, is_known) {
-                return refused(format!("line {number}: {why}"));
-            }
-            let is_footer = has_count(text) && (*number > last_value || text.starts_with('('));
-            let is_header = is_above_values && !is_value(text) && !is_formatted_number(text);
-            is_above_values = is_footer || is_header;
-            if is_above_values {
-                list.skipped.push((*number, text.clone()));
-            } else {
-                list.lines.entry(text.clone()).or_insert(*number);
-            }
-        }
-        let filled = lines.iter().filter(|(number, _)| *number <= last_value).count();
-        list.empty = last_value.saturating_sub(filled);
-        Ok(list)
-    }
-
-    pub(super) fn has(&self, id: &str) -> bool {
-        self.lines.contains_key(id)
-    }
-
-    pub(super) fn first(&self) -> Option<&str> {
-        self.lines.iter().min_by_key(|(_, line)| **line).map(|(text, _)| text.as_str())
-    }
-
-    /// Returns the texts that cannot be ids, each with its first line.
-    pub(super) fn no_ids(&self) -> Vec<(usize, &str)> {
-        let no_ids = self.lines.iter().filter(|(text, _)| !can_be_id(text));
-        let mut no_ids: Vec<_> = no_ids.map(|(text, line)| (*line, text.as_str())).collect();
-        no_ids.sort_unstable();
-        no_ids
-    }
-
-    pub(super) fn without_row(&self, export: &Export) -> usize {
-        self.lines.keys().filter(|id| can_be_id(id) && !export.by_id.contains_key(*id)).count()
-    }
-
-    /// Names what was skipped.
+impl Skipped {
     pub(super) fn note(&self, file: &str) -> Option<String> {
-        let named = self.skipped.iter().map(|(number, text)| format!("{} in line {number}", shown(text)));
-        let mut parts = Vec::from_iter((!self.skipped.is_empty()).then(|| listed(named, ", ")));
+        let named = self.texts.iter().map(|(number, text)| format!("{} in line {number}", shown(text)));
+        let mut parts = Vec::from_iter((!self.texts.is_empty()).then(|| listed(named, ", ")));
         if self.empty > 0 {
             parts.push(format!("empty lines ({}), which is how a query prints NULL", self.empty));
         }
         (!parts.is_empty()).then(|| format!("Skipped in {file}: {}", parts.join("; ")))
     }
+}
+
+/// Gives each item to `add`, in the order of the lines. `is_known` says whether the export has an id.
+pub(super) fn read(
+    source: impl Read,
+    fields: Fields,
+    is_known: impl Fn(&str) -> bool,
+    add: impl FnMut(Item),
+) -> Result<Skipped, BoxError> {
+    let mut list = List { add, skipped: Skipped::default(), is_above_values: true, undecided: Vec::new() };
+    for (row, filled) in Rows::open(source)?.zip(1..) {
+        let row = row?;
+        limits::check_rows(row.number, limits::LIST_LINES)?;
+        let text = text_of(&row);
+        if is_rule(&text) {
+            continue;
+        }
+        let line = Line { number: row.number, item: item(row.number, &text, fields), text };
+        if let Some(why) = line.flaw(fields, &is_known) {
+            return Err(line.refusal(&why).into());
+        }
+        match line.item {
+            Ok(item) if is_known(&item.id) || is_id(&item.id) || is_nothing(&item.id) => {
+                list.decide(false)?;
+                list.is_above_values = false;
+                list.skipped.empty = row.number.saturating_sub(filled);
+                (list.add)(item);
+            }
+            Ok(_) | Err(_) => list.undecided.push(line),
+        }
+    }
+    list.decide(true)?;
+    Ok(list.skipped)
+}
+
+struct List<F> {
+    add: F,
+    skipped: Skipped,
+    /// True before the first value, and again after a footer, since a second query may follow.
+    is_above_values: bool,
+    /// The lines since the last value. What they are depends on whether another value follows.
+    undecided: Vec<Line>,
+}
+
+impl<F: FnMut(Item)> List<F> {
+    fn decide(&mut self, is_end: bool) -> Result<(), Refused> {
+        for line in mem::take(&mut self.undecided) {
+            // The amount of an item is no count.
+            let text = line.item.as_ref().map_or(&line.text, |item| &item.id);
+            let is_footer = has_count(text) && (is_end || text.starts_with('('));
+            let is_header = self.is_above_values && !is_formatted_number(text);
+            self.is_above_values = is_footer || is_header;
+            match line.item {
+                _ if self.is_above_values => self.skipped.texts.push((line.number, line.text)),
+                Ok(item) => (self.add)(item),
+                Err(ref why) => return Err(line.refusal(why)),
+            }
+        }
+        Ok(())
+    }
+}
+
+struct Line {
+    number: usize,
+    text: String,
+    item: Result<Item, String>,
+}
+
+impl Line {
+    fn refusal(&self, why: &str) -> Refused {
+        Refused::Decision(format!("line {}: {why}", self.number))
+    }
+
+    /// Says why the list cannot be used, wherever this line stands.
+    fn flaw(&self, fields: Fields, is_known: impl Fn(&str) -> bool) -> Option<String> {
+        if self.text.contains(char::REPLACEMENT_CHARACTER) {
+            return Some(format!("the text {UNDECODED}"));
+        }
+        // The number in a footer may equal a short id.
+        let is_surely_id = |word: &str| is_known(word) && (word.len() > 6 || word.parse::<u32>().is_err());
+        let id = match &self.item {
+            Ok(item) if item.id.is_empty() => {
+                return self.text.split(' ').any(is_known).then(|| fields.wanted().to_owned());
+            }
+            Ok(item) => &item.id,
+            Err(why) => {
+                let begins_with_id = self.text.split(' ').next().is_some_and(&is_known);
+                return (begins_with_id || self.text.split(' ').any(is_surely_id)).then(|| why.clone());
+            }
+        };
+        if id.split(' ').any(is_rewritten) {
+            return Some(REWRITTEN.to_owned());
+        }
+        (id.contains(' ') && id.split(' ').any(is_surely_id)).then(|| fields.wanted().to_owned())
+    }
+}
+
+impl Fields {
+    fn wanted(self) -> &'static str {
+        match self {
+            Self::Id => "it has more than an id; select only that column",
+            Self::IdAndAmount => {
+                "a line needs an id and an amount, and a currency only with --currency-column"
+            }
+            Self::IdAmountAndCurrency => "a line needs an id, an amount and a currency, in this order",
+        }
+    }
+}
+
+/// Reads a line from its end, because a text in the place of an id may have spaces.
+fn item(line: usize, text: &str, fields: Fields) -> Result<Item, String> {
+    if fields == Fields::Id {
+        return Ok(Item { line, id: text.to_owned(), money: None });
+    }
+    let explained = |why: String| format!("{why}; {}", fields.wanted());
+    let (rest, currency) = match fields {
+        Fields::IdAmountAndCurrency => {
+            let (rest, word) = last_word(text);
+            (rest, currency(word).map_err(explained)?)
+        }
+        Fields::Id | Fields::IdAndAmount => (text, String::new()),
+    };
+    let (id, word) = last_word(rest);
+    let amount = amount::of_books(word).map_err(|why| explained(format!("{} {why}", shown(word))))?;
+    Ok(Item { line, id: id.to_owned(), money: Some(Money { amount, currency }) })
+}
+
+fn last_word(text: &str) -> (&str, &str) {
+    let (rest, word) = text.rsplit_once(' ').unwrap_or(("", text));
+    (rest.trim_end(), word)
 }
 
 /// Returns a line without the frame of a table and the quotes of SQL. A space divides several cells.
@@ -103,18 +202,4 @@ fn is_rule(text: &str) -> bool {
 fn has_count(text: &str) -> bool {
     let is_number = |word: &str| word.trim_start_matches('(').starts_with(|it: char| it.is_ascii_digit());
     text.contains(' ') && text.split(' ').any(is_number)
-}
-
-/// Says why the list cannot be used.
-fn flaw(text: &str, is_known: impl Fn(&str) -> bool) -> Option<String> {
-    if text.contains(char::REPLACEMENT_CHARACTER) {
-        return Some(format!("the text {UNDECODED}"));
-    }
-    if text.split(' ').any(is_rewritten) {
-        return Some(REWRITTEN.to_owned());
-    }
-    // The number in a footer may equal a short id.
-    let has_id =
-        text.split(' ').any(|word| is_known(word) && (word.len() > 6 || word.parse::<u32>().is_err()));
-    (has_id && text.contains(' ')).then(|| "it has more than an id; select only that column".to_owned())
 }

@@ -4,10 +4,7 @@
 //! payment by that id, or by a provider key. Only one owner is kept for each payment, so memory does not grow
 //! with the store.
 
-use std::{
-    collections::{BTreeMap, HashMap},
-    time::SystemTime,
-};
+use std::{collections::BTreeMap, time::SystemTime};
 
 use idem_core::{
     Fingerprint, KeyId,
@@ -45,7 +42,8 @@ pub(super) struct Owner {
 pub(super) struct Evidence {
     /// The call that explains it best.
     pub(super) owner: Option<Owner>,
-    pub(super) is_had_by_a_call: bool,
+    /// Some call has its id, be it the owner or another one.
+    pub(super) is_a_result: bool,
     /// Another payment that has moved money, and that one of its owners owns too.
     pub(super) of_same_call: Option<usize>,
 }
@@ -53,7 +51,7 @@ pub(super) struct Evidence {
 #[derive(Default)]
 pub(super) struct Owners {
     /// By the place of the payment in the export.
-    pub(super) evidence: HashMap<usize, Evidence>,
+    pub(super) evidence: Vec<Evidence>,
     pub(super) records: usize,
     pub(super) unreadable: usize,
     pub(super) unreadable_names: Vec<String>,
@@ -78,6 +76,7 @@ impl Desk {
         progress: &mut (dyn FnMut(usize) + Send),
     ) -> Result<Owners, Refused> {
         let mut owners = Owners::default();
+        owners.evidence.resize_with(export.payments.len(), Evidence::default);
         let mut filter = Filter::default();
         filter.limit = PAGE;
         loop {
@@ -118,13 +117,13 @@ impl Owners {
         };
         for (effect, call) in calls(record, recorded, effects, !export.by_key.is_empty()) {
             self.has_seen_effect |= call.recorded.is_some();
-            let result = call.recorded.as_ref().map(|it| it.result.as_deref());
-            let content = match result {
-                Some(Some(result)) => result.as_bytes(),
-                Some(None) => response.map_or(&[][..], |it| it.body()),
-                None => &[],
+            let lacks_result = call.recorded.as_ref().is_some_and(|it| it.result.is_none());
+            let content = if lacks_result {
+                response.map(|it| &it.body()[..])
+            } else {
+                call.recorded.as_ref().and_then(|it| it.result.as_deref()).map(str::as_bytes)
             };
-            let payments = self.owned(export, content, &call.keys);
+            let payments = self.owned(export, content.unwrap_or_default(), &call.keys);
             for (&at, &has_id) in &payments {
                 let owner = Owner {
                     id: record.id.clone(),
@@ -136,10 +135,12 @@ impl Owners {
                     status: response.map(idem_core::StoredResponse::status),
                     may_have_decisions: record.token > 1,
                     has_id,
-                    disagrees: !has_id && result != Some(None),
+                    disagrees: !has_id && !lacks_result,
                 };
                 let other = payments.keys().copied().find(|other| *other != at && export.has_moved(*other));
-                self.evidence.entry(at).or_default().add(owner, other);
+                if let Some(evidence) = self.evidence.get_mut(at) {
+                    evidence.add(owner, other);
+                }
             }
         }
     }
@@ -147,10 +148,10 @@ impl Owners {
     /// Returns the places of the payments that a call owns, each with whether the call has its id.
     fn owned(&mut self, export: &Export, content: &[u8], keys: &[ProviderKey]) -> BTreeMap<usize, bool> {
         let keys = keys.iter().flat_map(|key| [key.hex(), key.uuid()]);
-        let by_key = keys.filter_map(|key| export.by_key.get(&key)).flatten();
+        let by_key = keys.filter_map(|key| export.by_key.get(key.as_str())).flatten();
         let mut owned: BTreeMap<_, _> = by_key.map(|at| (*at, false)).collect();
         self.has_matched_key |= !owned.is_empty();
-        for at in values(content).iter().filter_map(|value| export.by_id.get(value)) {
+        for at in values(content).iter().filter_map(|value| export.by_id.get(value.as_str())) {
             owned.insert(*at, true);
             self.has_matched_id = true;
         }
@@ -160,7 +161,7 @@ impl Owners {
 
 impl Evidence {
     fn add(&mut self, owner: Owner, of_same_call: Option<usize>) {
-        self.is_had_by_a_call |= owner.has_id;
+        self.is_a_result |= owner.has_id;
         self.of_same_call = self.of_same_call.or(of_same_call);
         // An open operation may still book the payment. Among ended ones, the oldest has made it.
         let rank = |it: &Owner| (!it.is_open, !it.has_id, it.created_at);

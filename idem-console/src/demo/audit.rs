@@ -1,10 +1,13 @@
 //! The provider's export of the demo's charges, and the books of its shop, with a few losses.
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, io::Cursor};
 
 use idem_core::{BoxError, admin::Filter};
 
-use crate::{Desk, audit::AuditFiles};
+use crate::{
+    Desk,
+    audit::{AuditFile, AuditFiles, AuditFlags},
+};
 
 impl AuditFiles {
     /// Makes the files up from the records of the [`Demo`](crate::Demo).
@@ -42,14 +45,14 @@ impl AuditFiles {
         // Somebody has charged by hand, and somebody has booked a decline.
         export.push_str("ch_9400,succeeded,\n");
         booked.push_str("ch_2112\n");
-        Ok(Self {
-            export: export.into(),
-            booked: booked.into(),
-            accepted: Vec::new(),
+        let flags = AuditFlags {
             id_column: "id".to_owned(),
             key_column: Some("key".to_owned()),
-            filters: vec![("status".to_owned(), "succeeded".to_owned())],
+            paid: vec![("status".to_owned(), "succeeded".to_owned())],
             effects: vec!["charge".to_owned()],
-        })
+            ..AuditFlags::default()
+        };
+        let file = |text: String| AuditFile::of(Cursor::new(text));
+        Ok(Self { export: file(export), booked: file(booked), accepted: None, flags })
     }
 }

@@ -5,11 +5,11 @@ use std::{cmp::Reverse, collections::HashMap};
 use super::{Row, Sheet};
 
 pub(crate) struct Widths {
-    header: usize,
+    pub(super) header: usize,
     /// The number of cells that most rows have.
-    usual: usize,
+    pub(super) usual: usize,
     /// The number of the last row, if its line has no end.
-    cut: Option<usize>,
+    pub(super) cut: Option<usize>,
 }
 
 impl Widths {
@@ -18,10 +18,9 @@ impl Widths {
         for row in rows {
             *widths.entry(row.cells.len()).or_default() += 1;
         }
-        let usual = widths.into_iter().max_by_key(|(width, rows)| (*rows, Reverse(*width)));
         Self {
             header: header.cells.len(),
-            usual: usual.map_or(0, |(width, _)| width),
+            usual: usual(widths),
             cut: rows.last().map(|row| row.number).filter(|_| !sheet.text.ends_with('\n')),
         }
     }
@@ -41,4 +40,9 @@ impl Widths {
             self.header
         )
     }
+}
+
+/// Takes the number of rows with each width, and returns the width that most rows have.
+pub(super) fn usual(widths: impl IntoIterator<Item = (usize, usize)>) -> usize {
+    widths.into_iter().max_by_key(|(width, rows)| (*rows, Reverse(*width))).map_or(0, |(width, _)| width)
 }

@@ -12,7 +12,7 @@ const EXPORT: &str =
 const BOOKED: &str = "ch_a_1\nch_c_1\nch_d_1\n";
 const FOUND: [&str; 2] = ["ch_b_1 unbooked no_record", "ch_c_1 unpaid not_moved"];
 
-async fn shop() -> Shop {
+pub(super) async fn shop() -> Shop {
     let shop = Shop::open(Kind::Sqlite, false).await;
     shop.charge("a", Plan::default()).await;
     shop
@@ -26,7 +26,7 @@ fn utf16(text: &str) -> Vec<u8> {
     format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-async fn output(program: &str, arguments: &[&str]) -> Vec<u8> {
+pub(super) async fn output(program: &str, arguments: &[&str]) -> Vec<u8> {
     let output = Command::new(program).args(arguments).stdin(Stdio::null()).output().await.expect("it runs");
     assert!(output.status.success(), "{output:?}");
     output.stdout
@@ -82,14 +82,13 @@ async fn an_export_that_cannot_be_judged_is_refused_with_the_cause() {
     let shop = shop().await;
     for (export, cause) in [
         (EXPORT.replace("status", "state"), "no column \"status\""),
-        (EXPORT.replace("succeeded", "paid"), "The rows have \"failed\" (1), \"paid\" (3)"),
         (EXPORT.replace("ch_b_1", ""), "row 3 has moved money, but \"\" is no id"),
         (EXPORT.replace("ch_b_1", "8.81E+15"), "a spreadsheet has turned the id into a number"),
         (EXPORT.replace("ch_b_1", "ch_b_1,1,50"), "row 3: it does not have the 3 cells"),
         (format!("{EXPORT}ch_e_1,succ"), "row 6: it does not have the 3 cells"),
         (String::new(), "needs a header"),
         ("PK\u{3}\u{4}\u{14}\0\0\0".to_owned(), "save the workbook as CSV"),
-        ("a".repeat((16 << 20) + 1), "more than 16 MiB: audit a shorter period"),
+        (EXPORT.replace("ch_b_1,succeeded,", "ch_b_1,succeeded,,"), "row 3: it does not have the 3 cells"),
     ] {
         let said = shop.audit_files(export, BOOKED, &FLAGS).await;
         assert!(
@@ -103,6 +102,24 @@ async fn an_export_that_cannot_be_judged_is_refused_with_the_cause() {
 async fn an_export_with_only_its_header_passes_and_says_so() {
     let said = shop().await.audit_files("id,status,key\n", BOOKED, &FLAGS).await;
     assert!(said.code == 0 && said.text.starts_with("The export has a header and no rows."), "{said:?}");
+}
+
+#[tokio::test]
+async fn an_export_without_a_paid_row_is_audited_and_says_so() {
+    let shop = shop().await;
+    let export = "id,status,key\nch_c_1,failed,\nch_e_1,pending,\n";
+    let said = shop.audit_files(export, "ch_a_1", &FLAGS).await;
+    let notes = "No row of the export is paid, according to --where.\n\
+        These rows count as not paid: \"failed\" (1), \"pending\" (1).\n";
+    assert!(said.code == 0 && said.text.starts_with(notes), "{said:?}");
+    assert_eq!(findings(&shop.audit_files(export, BOOKED, &json(&[])).await), FOUND[1..]);
+}
+
+#[tokio::test]
+async fn an_id_that_is_booked_twice_gets_a_note_and_no_other_exit_code() {
+    let said = shop().await.audit_files(EXPORT, "ch_a_1\nch_b_1\nch_a_1\nch_d_1\nch_a_1", &FLAGS).await;
+    let note = "Lines of --booked repeat an id (2), such as \"ch_a_1\". One payment may be booked twice";
+    assert!(said.code == 0 && said.text.contains(note), "{said:?}");
 }
 
 #[tokio::test]

@@ -1,0 +1,174 @@
+//! Reads the rows of a file as a stream, and keeps only the current one.
+
+use std::{
+    cmp::Reverse,
+    collections::HashMap,
+    io::{self, Read},
+};
+
+use idem_core::BoxError;
+
+use super::{HEAD, Row, text::Text};
+use crate::Refused;
+
+/// In bytes of UTF-8. It is more than a file that is read whole can decode to.
+const LONGEST_ROW: usize = 64 << 20;
+
+/// The rows that have a filled cell. An error is a [`Refused`], unless the source has failed.
+pub(crate) struct Rows<R>(Parser<Text<R>>);
+
+impl<R: Read> Rows<R> {
+    /// Finds the encoding and the separator.
+    pub(crate) fn open(source: R) -> Result<Self, BoxError> {
+        let text = Text::open(source).map_err(cause)?;
+        let separator = separator_of(text.start());
+        let has_instruction = has_instruction(text.start());
+        Ok(Self(Parser::new(text, separator, has_instruction)))
+    }
+
+    pub(super) fn text(&self) -> &Text<R> {
+        &self.0.reader.get_ref().source
+    }
+}
+
+impl<R: Read> Iterator for Rows<R> {
+    type Item = Result<Row, BoxError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.0.find_map(|parsed| match parsed {
+            Ok(Parsed { row, has_open_quote: true }) => {
+                Some(Err(Refused::Decision(format!("row {} opens a quote that is never closed", row.number))
+                    .into()))
+            }
+            Ok(Parsed { row, .. }) => (row.filled() > 0).then_some(Ok(row)),
+            Err(error) => Some(Err(cause(error))),
+        })
+    }
+}
+
+/// Takes a refusal out of the error that has carried it through the readers.
+fn cause(error: io::Error) -> BoxError {
+    error.downcast::<Refused>().map_or_else(BoxError::from, BoxError::from)
+}
+
+/// Excel takes a first line such as `sep=;` as an instruction, and not as a row.
+fn has_instruction(text: &str) -> bool {
+    text.starts_with("sep=")
+}
+
+/// The right separator gives the most rows of one width.
+fn separator_of(text: &str) -> u8 {
+    let best = [b',', b';', b'\t', b'|'].into_iter().min_by_key(|separator| {
+        let rows = Parser::new(text.as_bytes(), *separator, has_instruction(text)).map_while(Result::ok);
+        let mut widths: HashMap<usize, usize> = HashMap::new();
+        for width in rows.take(4 * HEAD).map(|it| it.row.cells.len()).filter(|width| *width > 1) {
+            *widths.entry(width).or_default() += 1;
+        }
+        Reverse(widths.into_iter().map(|(width, rows)| (rows, width)).max())
+    });
+    best.unwrap_or(b',')
+}
+
+struct Parsed {
+    row: Row,
+    /// The row has run over the rows after it, because a quote is missing.
+    has_open_quote: bool,
+}
+
+struct Parser<R> {
+    reader: csv::Reader<Raw<R>>,
+    record: csv::StringRecord,
+    /// The first line is an instruction, and is still to come.
+    has_instruction: bool,
+}
+
+impl<R: Read> Parser<R> {
+    fn new(source: R, separator: u8, has_instruction: bool) -> Self {
+        let raw = Raw { source, bytes: Vec::new(), start: 0, last_row: 0 };
+        let reader =
+            csv::ReaderBuilder::new().has_headers(false).flexible(true).delimiter(separator).from_reader(raw);
+        Self { reader, record: csv::StringRecord::new(), has_instruction }
+    }
+
+    fn parse(&mut self) -> io::Result<Option<Parsed>> {
+        let start = self.reader.position().byte();
+        if !self.reader.read_record(&mut self.record).map_err(io_error)? {
+            return Ok(None);
+        }
+        let length = usize::try_from(self.reader.position().byte() - start).map_err(io::Error::other)?;
+        let raw = self.reader.get_mut();
+        let bytes = raw.bytes.get(raw.start..raw.start + length).ok_or(io::ErrorKind::UnexpectedEof)?;
+        let empty_lines = bytes.iter().take_while(|it| **it == b'\n').count();
+        let has_odd_quotes = || bytes.split(|it| *it == b'"').count().is_multiple_of(2);
+        let has_open_quote = self.record.as_slice().contains('\n') && has_odd_quotes();
+        let is_instruction = std::mem::take(&mut self.has_instruction);
+        let number = raw.last_row + empty_lines + usize::from(!is_instruction);
+        raw.start += length;
+        raw.last_row = number;
+        let cell = |cell| if is_instruction { String::new() } else { plain(cell) };
+        Ok(Some(Parsed {
+            row: Row { number, cells: self.record.iter().map(cell).collect() },
+            has_open_quote,
+        }))
+    }
+}
+
+impl<R: Read> Iterator for Parser<R> {
+    type Item = io::Result<Parsed>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.parse().transpose()
+    }
+}
+
+fn io_error(error: csv::Error) -> io::Error {
+    // The text is UTF-8, and rows may have any width, so nothing else can fail.
+    if let csv::ErrorKind::Io(error) = error.into_kind() { error } else { io::ErrorKind::InvalidData.into() }
+}
+
+/// Exports write `="007"` so that a spreadsheet keeps the zeros.
+fn plain(cell: &str) -> String {
+    let cell = cell.trim();
+    cell.strip_prefix("=\"").and_then(|text| text.strip_suffix('"')).unwrap_or(cell).to_owned()
+}
+
+/// Keeps the bytes of the current row, since the parser tells neither of empty lines nor of quotes.
+struct Raw<R> {
+    source: R,
+    bytes: Vec<u8>,
+    /// Where the current row begins in `bytes`.
+    start: usize,
+    /// The number of the row before it.
+    last_row: usize,
+}
+
+impl<R: Read> Read for Raw<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.bytes.drain(..std::mem::take(&mut self.start));
+        if self.bytes.len() > LONGEST_ROW {
+            return Err(io::Error::other(Refused::Decision(format!(
+                "row {} has more than {} MiB; it may open a quote that is never closed",
+                self.last_row + 1,
+                LONGEST_ROW >> 20
+            ))));
+        }
+        let length = self.source.read(buffer)?;
+        self.bytes.extend_from_slice(buffer.split_at(length).0);
+        Ok(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_quote_without_an_end_is_refused_in_an_endless_file() {
+        let mut rows = Rows::open(b"id,note\n1,\"".chain(io::repeat(b'a'))).unwrap();
+        let error = rows.find_map(Result::err).unwrap();
+        assert!(
+            error.is::<Refused>() && error.to_string().starts_with("row 2 has more than 64 MiB"),
+            "{error}"
+        );
+    }
+}
