@@ -5,6 +5,7 @@ mod daily_audit;
 mod moving;
 mod outage;
 mod program;
+mod provider_reports;
 mod renewals;
 mod restoring;
 mod reviewing;

@@ -5,6 +5,7 @@
 //! So does one of the card `late`, which fails at first. One of the card `abandoned` stays pending until it is cancelled.
 //!
 //! `GET /export/charges` and `GET /export/refunds` list each call with its current status, as CSV.
+//! After `POST /charges/{id}/chargeback`, the export has that charge as `disputed`.
 
 use std::{
     collections::HashSet,
@@ -30,6 +31,7 @@ struct Entry {
     request: Value,
     id: String,
     status: &'static str,
+    is_charged_back: bool,
 }
 
 impl Entry {
@@ -64,7 +66,8 @@ async fn create(
         Some("late") => "failed",
         _ => "succeeded",
     };
-    let mut entry = Entry { what, key: key.to_owned(), request: body.clone(), id, status };
+    let mut entry =
+        Entry { what, key: key.to_owned(), request: body.clone(), id, status, is_charged_back: false };
     let created = entry.response();
     if let (Some("pending" | "late"), Ok(secret)) = (body["card"].as_str(), env::var("WEBHOOK_SECRET")) {
         entry.status = "succeeded";
@@ -102,6 +105,16 @@ async fn cancel(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, S
     Ok(Json(charge.response()))
 }
 
+async fn charge_back(Path(id): Path<String>, ledger: Ledger) -> StatusCode {
+    let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
+    let Some(charge) = ledger.iter_mut().find(|it| it.id == id && it.status == "succeeded") else {
+        return StatusCode::NOT_FOUND;
+    };
+    println!("{id}: charged back");
+    charge.is_charged_back = true;
+    StatusCode::NO_CONTENT
+}
+
 async fn fetch(Path(id): Path<String>, ledger: Ledger) -> Result<Json<Value>, StatusCode> {
     let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(Json(ledger.iter().find(|it| it.id == id).ok_or(StatusCode::NOT_FOUND)?.response()))
@@ -116,7 +129,13 @@ async fn export(Path(what): Path<String>, ledger: Ledger) -> String {
     let ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     let refunded: HashSet<_> = ledger.iter().filter_map(|it| it.request["charge"].as_str()).collect();
     let row = |entry: &Entry| {
-        let status = if refunded.contains(&*entry.id) { "refunded" } else { entry.status };
+        let status = if entry.is_charged_back {
+            "disputed"
+        } else if refunded.contains(&*entry.id) {
+            "refunded"
+        } else {
+            entry.status
+        };
         format!("{},{status},{},{}\n", entry.id, entry.request["cents"], entry.key)
     };
     let rows: String = ledger.iter().filter(|it| it.what == what).map(row).collect();
@@ -129,6 +148,7 @@ pub(crate) fn router() -> Router {
         .route("/{what}", post(create))
         .route("/{what}/{key}", get(find))
         .route("/charges/{id}/cancel", post(cancel))
+        .route("/charges/{id}/chargeback", post(charge_back))
         .route("/charges/{id}/status", get(fetch))
         .route("/mails", post(async |body: String| println!("mail: {body}")))
         .route(

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use serde_json::json;
 
-use super::{block, paste, tutorial::Tutorial};
+use super::{block, inline, paste, tutorial::Tutorial};
 use crate::Said;
 
 #[path = "../../../../examples/payments/src/bin/mock-provider.rs"]
@@ -16,11 +16,13 @@ use crate::Said;
 )]
 mod mock;
 
-const PAGE: &str = include_str!("../../../../docs/guides/audit.md");
+pub(super) const PAGE: &str = include_str!("../../../../docs/guides/audit.md");
 
 async fn start(folder: &Path) -> Tutorial {
     fs::write(folder.join("audit.sh"), block(PAGE, "The script", "sh")).expect("the script");
-    Tutorial::with_provider(&folder.join("payments.db"), mock::router(), |engine| engine).await
+    let service = Tutorial::with_provider(&folder.join("payments.db"), mock::router(), |engine| engine).await;
+    sqlx::raw_sql(block(PAGE, "The script", "sql")).execute(service.store.pool()).await.expect("the table");
+    service
 }
 
 async fn audit(folder: &Path, provider: &str) -> Said {
@@ -71,6 +73,32 @@ async fn a_healthy_day_passes_and_each_loss_fails_until_it_is_reviewed() {
         said.code == 5 && said.text.starts_with("unbooked: ") && said.text.contains("\nunpaid: "),
         "{said:?}"
     );
+}
+
+#[tokio::test]
+async fn a_chargeback_fails_until_it_is_booked_and_so_does_a_wrong_amount() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    let url = &service.app.provider.url;
+    let sql = async |sql: &'static str| sqlx::raw_sql(sql).execute(service.store.pool()).await.unwrap();
+    for order in ["disputed", "kept"] {
+        assert_eq!(service.pay(order, order).await, 201);
+    }
+    let charge = sqlx::query_scalar("SELECT id FROM payments WHERE order_id = 'disputed'");
+    let charge: String = charge.fetch_one(service.store.pool()).await.unwrap();
+    assert_eq!(service.post(&format!("/v1/payments/{charge}/refunds"), "refund", json!(200)).await, 201);
+    let request = inline(PAGE, "curl -X POST").replace("http://127.0.0.1:3001", url).replace("ID", &charge);
+    assert_eq!(paste(folder.path(), &format!("no_proxy=127.0.0.1 {request}")).await.code, 0);
+
+    let said = audit(folder.path(), url).await;
+    assert!(said.code == 5 && said.text.starts_with(&format!("unpaid: {charge} in row 2")), "{said:?}");
+    sql("INSERT INTO chargebacks SELECT id, cents FROM payments WHERE order_id = 'disputed'").await;
+    let said = audit(folder.path(), url).await;
+    assert_eq!(said.code, 0, "{said:?}");
+
+    sql("UPDATE refunds SET cents = 20").await;
+    let said = audit(folder.path(), url).await;
+    assert!(said.code == 5 && said.text.contains("Sums: paid 200, booked 20."), "{said:?}");
 }
 
 #[tokio::test]
