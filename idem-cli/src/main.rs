@@ -15,7 +15,6 @@ mod keyring;
 mod list;
 mod log;
 mod look;
-mod orders;
 mod outbox;
 mod progress;
 mod reconcile;
@@ -23,6 +22,7 @@ mod serve;
 mod shell;
 mod show;
 mod sqlite;
+mod stops;
 mod table;
 mod tables;
 mod trial;
@@ -160,8 +160,8 @@ async fn run(arguments: Arguments) -> Output {
         Some(Command::Find { text }) => find::run(&desk().await?, &text, json).await,
         Some(Command::List(list)) => list::run(&desk().await?, list, json).await,
         Some(Command::Reconcile(arguments)) => reconcile::run(&deciding().await?, arguments, json).await,
-        Some(Command::Stop(order)) => orders::run(&deciding().await?, &database, order, true, json).await,
-        Some(Command::Retry(order)) => orders::run(&deciding().await?, &database, order, false, json).await,
+        Some(Command::Stop(order)) => stops::run(&deciding().await?, &database, order, true, json).await,
+        Some(Command::Retry(order)) => stops::run(&deciding().await?, &database, order, false, json).await,
         Some(Command::Log) => look::log(&desk().await?, json).await,
         Some(Command::Settle(arguments)) => {
             let (desk, case) = as_seen(arguments.seen.clone()).await?;

@@ -1,4 +1,11 @@
-//! The work of a person on call: look, find, decide. The command and the web console share it.
+//! The `Desk`, which holds the store, and the values that every reader of the store needs.
+//!
+//! The command and the web console share it. Each higher floor adds the methods for its own job.
+
+pub(crate) mod case;
+pub(crate) mod job_names;
+pub(crate) mod search_result;
+pub(crate) mod store;
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -21,12 +21,13 @@ use incident::{Reason, Work};
 
 use crate::{
     Case, Desk, Refused,
-    cause::{Cause, job_of_topic},
-    desk::STUCK,
-    job_names::JobNames,
+    desk::{STUCK, job_names::JobNames},
     jobs::JobState,
-    label::route_words,
-    list::reference,
+    lists::operations::reference,
+    text::{
+        escape::route_words,
+        stored_error::{Cause, job_of_topic},
+    },
 };
 
 /// For how many operations of each state the record is read.

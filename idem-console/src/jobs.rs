@@ -1,6 +1,7 @@
 //! The queued jobs: their counts and their list.
 
 mod actions;
+pub(crate) mod dead_letters;
 mod due;
 mod find;
 mod line;
@@ -30,12 +31,10 @@ pub use state::JobState;
 
 use crate::{
     Desk, Refused,
-    cause::{ErrorFilter, job_of_topic},
-    found::Found,
-    job_names::JobNames,
-    letters::{LetterGroup, groups},
+    desk::{job_names::JobNames, search_result::Found, store::optional},
+    jobs::dead_letters::{LetterGroup, groups},
     rough,
-    store::optional,
+    text::stored_error::{ErrorFilter, job_of_topic},
 };
 
 /// The most jobs that are counted in each part of the queue; see [`Desk::first_jobs`].

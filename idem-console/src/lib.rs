@@ -17,69 +17,58 @@
 //! # Ok::<_, idem_core::BoxError>(())
 //! ```
 
-mod account;
-mod activity;
-mod audit;
-mod backlog;
-mod batch;
-mod case;
-mod cause;
-mod decide;
+mod decisions;
 mod demo;
 mod desk;
-mod details;
-mod found;
+mod files;
 #[cfg(test)]
 mod fuzz;
-mod ids;
 mod incidents;
-mod job_names;
 mod jobs;
-mod label;
-mod letters;
-mod list;
-mod orders;
-mod pasted;
-mod reconcile;
+mod lists;
+mod operation;
 mod refused;
-mod report;
 mod search;
-mod shape;
-mod sheet;
-mod sought;
-mod store;
-mod timeline;
-mod twins;
+mod text;
 mod web;
-mod words;
 
-pub use backlog::{Backlog, Listed, Overview, Waiting};
-pub use case::{Case, Choice, Condition, Summary, rough, shape_of, utc};
-pub use decide::Ruling;
+pub use decisions::ruling::Ruling;
 pub use demo::Demo;
-pub use desk::Desk;
-pub use details::{Details, Effect, Secrets};
-pub use letters::Letters;
+pub use desk::{
+    Desk,
+    case::{Case, Choice, Condition, Summary, rough, shape_of, utc},
+    store::ConsoleStore,
+};
+pub use jobs::dead_letters::Letters;
+pub use lists::backlog::{Backlog, Listed, Overview, Waiting};
+pub use operation::{
+    details::{Details, Effect, Secrets},
+    report::{Note, Report},
+};
 pub use refused::Refused;
-pub use report::{Note, Report};
-pub use store::ConsoleStore;
 pub use web::{Console, Person};
 
 /// What the command shares with the pages. Not a stable interface.
 #[doc(hidden)]
 pub mod __command {
     pub use crate::{
-        account::JOBS_APART,
-        audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
-        batch::Proposal,
-        found::Found,
+        decisions::{
+            batch::Proposal,
+            stops::{Given, Orders},
+        },
+        desk::search_result::Found,
+        files::{
+            audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
+            reconcile::{Meaning, Plan, Reading},
+            sheet::{Sheet, utf16},
+        },
         incidents::incident_rows,
-        jobs::{DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState},
-        label::escape_directions,
-        letters::LetterGroup,
-        list::{Line, Query},
-        orders::{Given, Orders},
-        reconcile::{Meaning, Plan, Reading},
-        sheet::{Sheet, utf16},
+        jobs::{
+            DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState,
+            dead_letters::LetterGroup,
+        },
+        lists::operations::{Line, Query},
+        search::account::JOBS_APART,
+        text::escape::escape_directions,
     };
 }

@@ -1,5 +1,8 @@
 //! Finds the operations that a text names.
 
+pub(crate) mod account;
+pub(crate) mod terms;
+
 use std::{
     cmp::Reverse,
     time::{Duration, SystemTime},
@@ -15,12 +18,12 @@ use uuid::Uuid;
 
 use crate::{
     Case, Desk, Refused,
-    desk::{PATIENCE, STUCK},
-    found::Found,
-    label::escape_directions,
-    pasted::{bare, visible},
-    sought::{Sought, whole},
-    store::optional,
+    desk::{PATIENCE, STUCK, search_result::Found, store::optional},
+    search::terms::{Sought, whole},
+    text::{
+        escape::escape_directions,
+        sanitize::{bare, visible},
+    },
 };
 
 /// For how many records others of the same request are looked up.

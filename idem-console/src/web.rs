@@ -13,19 +13,20 @@ use axum::{
 use tokio::time::timeout;
 use uuid::Uuid;
 
-use crate::{Desk, desk::PATIENCE, sheet::Sheet};
+use crate::{Desk, desk::PATIENCE, files::sheet::Sheet};
 
 mod done;
 mod doubts;
 mod file;
 mod jobs;
 mod letters;
-mod lists;
+mod log;
 mod operation;
 mod operations;
-mod orders;
 mod overview;
 mod page;
+mod search;
+mod stops;
 
 /// The web console, to mount behind the login of your administrators.
 ///
@@ -113,10 +114,10 @@ impl Console {
             .route("/jobs", get(jobs::list))
             .route("/job/{id}", get(jobs::job).post(jobs::act))
             .route("/letter/{id}", get(letters::letter))
-            .route("/find", post(lists::find))
+            .route("/find", post(search::find))
             .route("/operation/{id}", get(operation::operation).post(operation::decide))
             .route("/letters", get(letters::letters).post(letters::act))
-            .route("/decisions", get(lists::decisions))
+            .route("/decisions", get(log::decisions))
             .layer(middleware::from_fn_with_state(self, guard))
     }
 }

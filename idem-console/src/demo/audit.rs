@@ -6,7 +6,7 @@ use idem_core::{BoxError, admin::Filter};
 
 use crate::{
     Desk,
-    audit::{AuditFile, AuditFiles, AuditFlags},
+    files::audit::{AuditFile, AuditFiles, AuditFlags},
 };
 
 impl AuditFiles {

@@ -14,11 +14,13 @@ use idem_core::{
 use super::pattern;
 use crate::{
     Case,
-    case::failure,
-    cause::{Cause, for_people, without_advice},
-    list::LONGEST_CAUSE,
+    desk::case::failure,
+    lists::operations::LONGEST_CAUSE,
+    text::{
+        format::{clipped, counted},
+        stored_error::{Cause, for_people, without_advice},
+    },
     utc,
-    words::{clipped, counted},
 };
 
 /// How many references an incident keeps.

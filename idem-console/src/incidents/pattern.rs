@@ -2,7 +2,7 @@
 
 use axum::http::StatusCode;
 
-use crate::ids::is_id;
+use crate::text::provider_ids::is_id;
 
 /// Returns the error with `#` for each number and id, except for HTTP statuses. It leaves out the names of these
 /// effects, since each item of a batch has its own.

@@ -8,7 +8,10 @@ use std::{
 use idem_core::{KeyId, KeyStatus, admin::copy::StoredMessage, outbox::MessageId};
 
 use super::{JobCounts, JobLine, JobQuery, JobState, preview::preview, scan::MOST};
-use crate::{Desk, Refused, cause::ErrorFilter, found::Found, letters::expiry_warning, refused::refused};
+use crate::{
+    Desk, Refused, desk::search_result::Found, jobs::dead_letters::expiry_warning, refused::refused,
+    text::stored_error::ErrorFilter,
+};
 
 /// How long a cancelled key is kept after the job's time: the default retention of a job.
 const CANCELLED_FOR: Duration = Duration::from_hours(30 * 24);

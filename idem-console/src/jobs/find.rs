@@ -11,8 +11,10 @@ use super::{
     search::{BYTES, JobSearch, Progress},
 };
 use crate::{
-    Case, Desk, Refused, cause::job_of_topic, found::Found, job_names::job_of_record, pasted::bare,
-    sought::whole, store::optional,
+    Case, Desk, Refused,
+    desk::{job_names::job_of_record, search_result::Found, store::optional},
+    search::terms::whole,
+    text::{sanitize::bare, stored_error::job_of_topic},
 };
 
 /// The most messages that a text finds.

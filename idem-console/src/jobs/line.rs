@@ -14,9 +14,8 @@ use uuid::Uuid;
 use super::JobState;
 use crate::{
     Condition, Desk, Refused,
-    cause::{Cause, job_of_topic},
-    job_names::job_of_record,
-    store::WITH_CONTENT,
+    desk::{job_names::job_of_record, store::WITH_CONTENT},
+    text::stored_error::{Cause, job_of_topic},
     utc,
 };
 

@@ -9,7 +9,12 @@ use std::{
 use uuid::Uuid;
 
 use super::JobLine;
-use crate::{Desk, cause::without_digits, letters::LetterGroup, utc, words::counted};
+use crate::{
+    Desk,
+    jobs::dead_letters::LetterGroup,
+    text::{format::counted, stored_error::without_digits},
+    utc,
+};
 
 /// The most causes that a preview spells out.
 const CAUSES: usize = 20;

@@ -9,12 +9,16 @@ use uuid::Uuid;
 use super::scan::{MOST, PAGE, Scan, filter_of};
 use crate::{
     Desk,
-    cause::{Cause, is_operation_name},
-    found::Found,
-    pasted::bare,
-    sought::whole,
-    store::{WITH_CONTENT, optional},
-    words::counted,
+    desk::{
+        search_result::Found,
+        store::{WITH_CONTENT, optional},
+    },
+    search::terms::whole,
+    text::{
+        format::counted,
+        sanitize::bare,
+        stored_error::{Cause, is_operation_name},
+    },
 };
 
 /// A bounded search stops once it has read so many bytes of content.

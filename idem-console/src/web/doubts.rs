@@ -15,13 +15,14 @@ use super::{
 };
 use crate::{
     Case, Choice, Desk, Refused,
-    batch::{Findings, Proposal},
-    case::both_forms,
-    ids::is_id,
+    decisions::{
+        batch::{Findings, Proposal},
+        result_shape::{CAVEATS, Known},
+    },
+    desk::case::both_forms,
     incidents::{Incident, Trouble},
-    label::label,
-    list::Line,
-    shape::{CAVEATS, Known},
+    lists::operations::Line,
+    text::{escape::label, provider_ids::is_id},
 };
 
 /// How many operations one page offers.

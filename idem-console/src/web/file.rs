@@ -17,8 +17,10 @@ use super::{
 };
 use crate::{
     Refused,
-    reconcile::{Meaning, Plan, Reading, export},
-    sheet::Sheet,
+    files::{
+        reconcile::{Meaning, Plan, Reading, export},
+        sheet::Sheet,
+    },
 };
 
 /// How many effects the page offers. Their names may come from requests.

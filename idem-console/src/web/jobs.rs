@@ -13,7 +13,7 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page, query},
 };
 use crate::{
-    found::Found,
+    desk::search_result::Found,
     jobs::{JobAction, JobCounts, JobLine, JobPlan, JobQuery, JobState},
     refused::refused,
 };

@@ -16,11 +16,13 @@ use super::{
     page::{Confirm, Fields, Notice, OrPage as _, Page, field, page},
 };
 use crate::{
-    cause::{Cause, job_of_topic},
-    job_names::JobNames,
-    jobs::{JobAction, JobLine},
-    letters::{LETTERS, LetterGroup, groups},
+    desk::job_names::JobNames,
+    jobs::{
+        JobAction, JobLine,
+        dead_letters::{LETTERS, LetterGroup, groups},
+    },
     refused::refused,
+    text::stored_error::{Cause, job_of_topic},
 };
 
 #[derive(Template)]

@@ -10,18 +10,18 @@ use axum::{
 };
 
 use super::{
-    Frame, orders,
+    Frame,
     page::{Confirm, Fields, OrPage as _, Page, field, page},
+    stops,
 };
 use crate::{
     Case, Choice, Condition, Desk, Details, Refused, Report, Ruling,
-    found::Found,
-    job_names::job_of_record,
+    desk::{job_names::job_of_record, search_result::Found},
     jobs::JobLine,
-    label::{label, route_words},
-    list::Line,
+    lists::operations::Line,
+    operation::timeline::Event,
     refused::refused,
-    timeline::Event,
+    text::escape::{label, route_words},
 };
 
 #[derive(Template)]
@@ -102,7 +102,7 @@ pub(super) async fn decide(
     frame.may_decide()?;
     if let Some(kind @ ("stop" | "retry")) = field(&fields, "kind") {
         let stop = kind == "stop";
-        return orders::give(frame, &id, stop, fields).await;
+        return stops::give(frame, &id, stop, fields).await;
     }
     let version = field(&fields, "version").unwrap_or_default();
     let case = frame.desk.as_seen(&id, version).await.or_page(&frame)?;

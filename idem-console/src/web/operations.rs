@@ -20,7 +20,7 @@ use super::{
 use crate::{
     Desk, Refused,
     incidents::Incident,
-    list::{Line, Query},
+    lists::operations::{Line, Query},
     utc,
 };
 

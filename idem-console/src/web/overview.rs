@@ -11,9 +11,9 @@ use super::{
 };
 use crate::{
     Refused,
-    activity::Quarter,
+    desk::store::optional,
     incidents::{Incident, Incidents, Trouble},
-    store::optional,
+    lists::activity::Quarter,
     utc,
 };
 

@@ -12,8 +12,8 @@ use axum::{
 use super::Frame;
 use crate::{
     Refused,
-    label::{escape_directions, replace_directions},
     refused::refused,
+    text::escape::{escape_directions, replace_directions},
 };
 
 pub(super) type Page = Result<Response, Failure>;

@@ -1,0 +1,153 @@
+//! Many decisions at once. Each is checked, tied to its version and logged as if it were the only one.
+
+use std::collections::BTreeMap;
+
+use idem_core::{admin::Decided, error::Invalid, store::OperationId};
+
+use crate::{
+    Case, Desk, Refused, Ruling,
+    decisions::{result_shape::Known, ruling::resumes},
+    lists::operations::Line,
+};
+
+/// The cells of a row that decide, each for a column of the preview.
+pub(crate) struct Excerpt {
+    pub(crate) key: String,
+    pub(crate) status: String,
+    pub(crate) filter: String,
+    /// All cells with their names, in the order of the file.
+    pub(crate) whole: String,
+}
+
+/// The findings of a person about one operation.
+pub(crate) struct Findings {
+    pub(crate) case: Case,
+    /// Each effect, and its result if it happened.
+    pub(crate) effects: Vec<(String, Option<String>)>,
+    /// Where they come from, such as `row 12`. It is added to the reason.
+    pub(crate) source: String,
+    /// The cells of those rows, as lines for the command and as columns for a page.
+    pub(crate) cells: Vec<String>,
+    pub(crate) excerpts: Vec<Excerpt>,
+    /// The label of the effect and the status of each of those rows.
+    pub(crate) statuses: Vec<(String, String)>,
+}
+
+/// A decision that has passed its checks.
+#[expect(missing_docs, reason = "as in `Findings`")]
+#[expect(missing_debug_implementations, reason = "cells must not reach a log")]
+pub struct Proposal {
+    pub case: Case,
+    pub ruling: Ruling,
+    pub source: String,
+    pub cells: Vec<String>,
+    pub(crate) excerpts: Vec<Excerpt>,
+    pub(crate) statuses: Vec<(String, String)>,
+}
+
+/// The operations that get no decision, each with its name and source, by the reason.
+#[derive(Default)]
+pub(crate) struct Refusals(BTreeMap<String, Vec<(OperationId, String)>>);
+
+impl Refusals {
+    /// Returns a sentence for each reason.
+    pub(crate) fn sentences(&self) -> impl Iterator<Item = String> {
+        self.0.iter().map(|(why, operations)| {
+            let names: Vec<_> = operations.iter().map(|(_, name)| name.as_str()).collect();
+            format!("{}: {why}", names.join(", "))
+        })
+    }
+
+    pub(crate) fn reasons(&self) -> impl Iterator<Item = (OperationId, String)> {
+        self.0.iter().flat_map(|(why, operations)| operations.iter().map(|(id, _)| (*id, why.clone())))
+    }
+}
+
+impl Desk {
+    /// Returns the decisions that can be made, and why the others are refused.
+    pub(crate) async fn propose(
+        &self,
+        all: Vec<Findings>,
+        any_shape: bool,
+        known: &mut Known,
+    ) -> (Vec<Proposal>, Refusals) {
+        let (mut proposals, mut refusals) = (Vec::new(), Refusals::default());
+        for Findings { case, effects, source, cells, excerpts, statuses } in all {
+            match self.settle_among(&case, &effects, any_shape, false, known).await {
+                Ok(ruling) => proposals.push(Proposal { case, ruling, source, cells, excerpts, statuses }),
+                Err(refused) => {
+                    let operations = refusals.0.entry(refused.to_string()).or_default();
+                    operations.push((case.record.operation, named(&case, &source)));
+                }
+            }
+        }
+        (proposals, refusals)
+    }
+
+    /// As [`Ruling::twin_warnings`].
+    pub(crate) async fn twins_of(&self, proposals: &[Proposal]) -> Vec<String> {
+        Ruling::twin_warnings(self, &proposals.iter().map(|it| (&it.case, &it.ruling)).collect::<Vec<_>>())
+            .await
+    }
+
+    /// Writes the decisions one by one. Returns how many are written, and a sentence for each of the others. After a
+    /// failure of the database it tries no more. Not a stable interface.
+    ///
+    /// # Errors
+    /// `Decision`, before the first write, if the name or the reason is empty or too long.
+    #[doc(hidden)]
+    pub async fn decide_all(
+        &self,
+        proposals: &[Proposal],
+        by: &str,
+        why: &str,
+    ) -> Result<(usize, Vec<String>), Refused> {
+        let signed = proposals.iter().map(|it| it.signed(by, why)).collect::<Result<Vec<_>, _>>()?;
+        let (mut written, mut problems, mut has_failed) = (0, Vec::new(), false);
+        for (Proposal { case, ruling, source, .. }, decided) in proposals.iter().zip(&signed) {
+            if has_failed {
+                problems.push(format!("{}: not tried, because the database has failed", named(case, source)));
+            } else if let Err(refused) = self.decide(case, ruling, decided).await {
+                has_failed = matches!(refused, Refused::Store(_) | Refused::Unknown(_));
+                problems.push(format!("{}: {refused}", named(case, source)));
+            } else {
+                written += 1;
+            }
+        }
+        Ok((written, problems))
+    }
+}
+
+impl Proposal {
+    /// Whether a call will be made again, which moves money twice if the finding is wrong.
+    pub(crate) fn repeats(&self) -> bool {
+        self.ruling.results.len() < self.case.open().len()
+    }
+
+    /// The words of the ruling, without the name before them and the sentence after them.
+    pub fn finding(&self) -> &str {
+        let words = &self.ruling.words;
+        let words = words.split_once(": ").map_or(&**words, |(_, rest)| rest);
+        words.strip_suffix(&resumes(&self.case)).unwrap_or(words)
+    }
+
+    pub(crate) fn line(&self) -> Line {
+        Line::of(&self.case)
+    }
+
+    /// Signs the decision, with its source behind the reason if that fits.
+    ///
+    /// # Errors
+    /// As for [`Ruling::signed`].
+    pub fn signed(&self, by: &str, why: &str) -> Result<Decided, Invalid> {
+        let plain = self.ruling.signed(by, why)?;
+        if self.source.is_empty() {
+            return Ok(plain);
+        }
+        Ok(self.ruling.signed(by, &format!("{}, {}", why.trim(), self.source)).unwrap_or(plain))
+    }
+}
+
+pub(crate) fn named(case: &Case, source: &str) -> String {
+    if source.is_empty() { case.name() } else { format!("{} ({source})", case.name()) }
+}

@@ -1,0 +1,381 @@
+//! Decisions, with all their checks.
+
+use std::{fmt, time::Duration};
+
+use idem_core::{
+    Policy, StoredResponse,
+    admin::{Decided, Decision, Doubt, LoggedDecision, Notes},
+    error::{Invalid, StoreErrorKind},
+    store::{Record, state::check_resolve},
+};
+use tokio::time::sleep;
+
+use crate::{
+    Case, Choice, Condition, Desk, Refused,
+    decisions::result_shape::{Known, caveat, describe, is_like, is_scalar, value},
+    desk::case::HANDLER,
+    refused::refused,
+    rough, shape_of,
+    text::escape::label,
+    text::sanitize,
+};
+
+/// How often a decision is sent while its outcome is unknown, and the first pause, which doubles.
+const TRIES: u32 = 6;
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// How many bytes of a body a person is asked to check.
+const SHOWN: usize = 4096;
+
+const NEW_KEY: &str = " with a NEW provider key, so the provider cannot recognise it as a repeat";
+const NOT_KEYED: &str = " (it is not keyed: a missing key proves nothing unless your code sent it)";
+
+/// A decision that has passed all checks, and is not written yet.
+#[derive(Clone)]
+#[must_use = "nothing changes until it is passed to `Desk::decide`"]
+pub struct Ruling {
+    decision: Decision,
+    /// What the log of decisions adds to the reason. It has no results.
+    facts: String,
+    /// The label of each effect that happened, and its result as JSON.
+    pub(crate) results: Vec<(String, String)>,
+    /// The effects that will be called again.
+    pub(crate) not_done: Vec<String>,
+    /// The finding of the person, and its meaning for the next request.
+    pub words: String,
+}
+
+impl Ruling {
+    /// Signs the decision with a name and a reason. The log of decisions gets the findings too.
+    ///
+    /// # Errors
+    /// [`Invalid`] if the name or the reason is empty or too long.
+    pub fn signed(&self, by: &str, why: &str) -> Result<Decided, Invalid> {
+        let (by, why) = (by.trim(), why.trim());
+        let plain = Decided::new(by, why)?;
+        // The findings may be too long.
+        Ok(Decided::new(by, format!("{why} ({})", self.facts)).unwrap_or(plain))
+    }
+}
+
+/// Hides the results and the body of the response.
+impl fmt::Debug for Ruling {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ruling").field("facts", &self.facts).finish_non_exhaustive()
+    }
+}
+
+/// Says who may continue the operation after a finding.
+fn next_caller(case: &Case) -> &'static str {
+    let has_worker = case.record.request.is_some() && !case.is_held();
+    match (has_worker, case.is_job()) {
+        (true, true) => "worker or the next run",
+        (true, false) => "worker or the next request",
+        (false, true) => "next run",
+        (false, false) => "next request",
+    }
+}
+
+/// The last sentence of a finding.
+pub(crate) fn resumes(case: &Case) -> String {
+    format!(". The {} resumes from there", next_caller(case))
+}
+
+/// Says why an operation in doubt has no effect to settle.
+fn unsettled(case: &Case) -> String {
+    let name = case.name();
+    if case.effects().is_empty() {
+        format!("the effects of {name} cannot be read: correct recovery_data in SQL, or give the response")
+    } else {
+        format!("{name} owes a void: give the response first, and only then cancel or book that call by hand")
+    }
+}
+
+impl Desk {
+    /// Returns the operation, unless it has changed since a person saw this version of it.
+    ///
+    /// # Errors
+    /// As for [`find_one`](Self::find_one). `Decision` if it has changed.
+    pub async fn as_seen(&self, operation: &str, version: &str) -> Result<Case, Refused> {
+        let case = self.find_one(operation).await?;
+        if sanitize::bare(&sanitize::visible(version)) == case.version() {
+            return Ok(case);
+        }
+        Err(moved(&case, self.last_decision(&case).await))
+    }
+
+    /// Settles each open effect: it happened, with this result, or it did not (`None`). The next request then
+    /// resumes the operation.
+    ///
+    /// A result is text such as `ch_3QK9`, or JSON. With `any_shape`, it may differ in kind from the last results of its effect. A
+    /// result that the handler cannot read puts the operation in doubt again.
+    ///
+    /// # Errors
+    /// `Decision` if an effect is missing or is not open, if a call may still be under way, or if a result has another shape.
+    /// `Store`.
+    pub async fn settle(
+        &self,
+        case: &Case,
+        findings: &[(String, Option<String>)],
+        any_shape: bool,
+    ) -> Result<Ruling, Refused> {
+        self.settle_among(case, findings, any_shape, false, &mut Known::new()).await
+    }
+
+    /// Like [`settle`](Self::settle), and each effect that did not happen gets a
+    /// [new provider key](idem_core::admin::Doubt::needs_new_key).
+    ///
+    /// # Errors
+    /// As for [`settle`](Self::settle). `Decision` also if no named effect is said not to have happened.
+    pub async fn settle_with_new_keys(
+        &self,
+        case: &Case,
+        findings: &[(String, Option<String>)],
+        any_shape: bool,
+    ) -> Result<Ruling, Refused> {
+        if !findings.iter().any(|(effect, result)| result.is_none() && effect != HANDLER) {
+            return refused("only a named effect that is not done can get a new key");
+        }
+        self.settle_among(case, findings, any_shape, true, &mut Known::new()).await
+    }
+
+    /// The same for one of many operations, which share the earlier results of their routes.
+    pub(crate) async fn settle_among(
+        &self,
+        case: &Case,
+        findings: &[(String, Option<String>)],
+        any_shape: bool,
+        has_new_keys: bool,
+        known: &mut Known,
+    ) -> Result<Ruling, Refused> {
+        let name = case.name();
+        let open = match case.choice() {
+            Choice::Nothing | Choice::TooEarly(_) => return Err(not_now(case)),
+            Choice::Answer if case.is_sealed("journal") => {
+                return refused(format!(
+                    "{name} cannot be settled without its keyring: {}",
+                    case.sealed().join(", and ")
+                ));
+            }
+            Choice::Answer if case.condition() == Condition::InDoubt => return refused(unsettled(case)),
+            Choice::Answer => {
+                let by_hand = if case.is_blocked() { ". To end it by hand, give the response" } else { "" };
+                return refused(format!(
+                    "{name} needs no finding: the next request {}{by_hand}",
+                    case.next_request()
+                ));
+            }
+            Choice::Handler => {
+                return match findings {
+                    [(effect, None)] if effect == HANDLER => Ok(Ruling {
+                        decision: Decision::NotDone,
+                        facts: "the handler did nothing".to_owned(),
+                        results: Vec::new(),
+                        not_done: vec![HANDLER.to_owned()],
+                        words: format!("{name}: the handler did nothing. The {} runs it", next_caller(case)),
+                    }),
+                    _ => refused(
+                        "the whole handler runs at most once. If it did nothing, say that `handler` is not done. \
+                         Otherwise, give the response that every retry gets",
+                    ),
+                };
+            }
+            Choice::Effects(open) => open,
+        };
+        let times = |effect: &String| findings.iter().filter(|(name, _)| name == effect).count();
+        if findings.len() != open.len() || open.iter().any(|effect| times(effect) != 1) {
+            let open: Vec<_> = open.iter().map(|effect| label(effect)).collect();
+            return refused(format!("give one finding for each of these effects: {}", open.join(", ")));
+        }
+        let mut doubt = Doubt::of(&case.record)?;
+        let (mut facts, mut results, mut words) = (Vec::new(), Vec::new(), Vec::new());
+        let notes = Notes::of(&case.record);
+        for (effect, result) in findings {
+            let label = label(effect);
+            let reference =
+                notes.reference(effect).map(|it| format!(" ({})", it.replace(char::is_control, " ")));
+            let reference = reference.unwrap_or_default();
+            let Some(text) = result else {
+                if notes.was_done(effect) {
+                    return refused(format!(
+                        "the call of {label} is known to have succeeded: give its result"
+                    ));
+                }
+                let caveat = match (notes.is_keyed(effect), has_new_keys) {
+                    (_, true) => NEW_KEY,
+                    (true, false) => " with the same provider key",
+                    (false, false) => NOT_KEYED,
+                };
+                facts.push(format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" }));
+                words.push(format!(
+                    "{label}{reference} did not happen, and the {} calls it{caveat}",
+                    next_caller(case)
+                ));
+                doubt =
+                    if has_new_keys { doubt.needs_new_key(effect) } else { doubt.did_not_happen(effect) }?;
+                continue;
+            };
+            let Some(known) =
+                self.last_results(case, effect, known).await.or_else(|| any_shape.then(Vec::new))
+            else {
+                return refused(format!(
+                    "the earlier results of {label} could not be read, to compare their type: try again, or say that the \
+                     result is JSON of any type (--any-shape)"
+                ));
+            };
+            let result =
+                value(&label, text, &known, any_shape || notes.expected(effect).is_some_and(is_scalar))?;
+            if !any_shape && !is_like(&known, &result) {
+                return refused(format!(
+                    "the result of {label} is usually {}, not {}. If the handler can read it, as another variant or \
+                     a new type, say that it is JSON of any type (--any-shape)",
+                    describe(&known),
+                    shape_of(result.get())
+                ));
+            }
+            facts.push(format!("{label} happened"));
+            words.push(format!("{label} happened, with {result}{reference}{}", caveat(&known, &result)));
+            doubt = doubt.happened(effect, &result)?;
+            results.push((label, result.get().to_owned()));
+        }
+        let words = format!("{name}: {}{}", words.join("; "), resumes(case));
+        let not_done = findings
+            .iter()
+            .filter(|(_, result)| result.is_none())
+            .map(|(effect, _)| effect.clone())
+            .collect();
+        Ok(Ruling { decision: doubt.resume()?, facts: facts.join(", "), results, not_done, words })
+    }
+
+    /// Ends an operation with the response that every retry gets. An empty body has no content type.
+    ///
+    /// # Errors
+    /// `Decision` if the operation has ended, or a call may still be under way.
+    pub fn answer(
+        &self,
+        case: &Case,
+        status: u16,
+        body: Vec<u8>,
+        content_type: &str,
+    ) -> Result<Ruling, Refused> {
+        if matches!(case.choice(), Choice::Nothing | Choice::TooEarly(_)) {
+            return Err(not_now(case));
+        }
+        if !body.is_empty() && matches!(status, 204 | 205 | 304) {
+            return refused(format!("a response with the status {status} has no body"));
+        }
+        let is_json = !body.is_empty() && content_type.contains("json");
+        let body = if is_json { sanitize::json_body(&body)? } else { body };
+        if case.is_job() && status < 300 && serde_json::from_slice::<serde_json::Value>(&body).is_err() {
+            return refused(
+                "a job that is done needs its result as JSON, which is `null` if it returns nothing",
+            );
+        }
+        let mut answer = StoredResponse::new(status, body)?;
+        if !answer.body().is_empty() {
+            answer = answer.header("content-type", content_type.to_owned());
+        }
+        let words = format!(
+            "{}: the operation ends with the response {} {}. Every retry gets it, and no later step runs",
+            case.name(),
+            answer.status(),
+            match answer.body().split_at_checked(SHOWN) {
+                _ if answer.body().is_empty() => "without a body".into(),
+                Some((start, rest @ [_, ..])) =>
+                    format!("{} and {} more bytes", String::from_utf8_lossy(start), rest.len()).into(),
+                _ => String::from_utf8_lossy(answer.body()),
+            }
+        );
+        let blind =
+            ". Its journal is sealed, so you have not seen what it has done: do this only if the key is lost";
+        let typed =
+            ". It is a job, whose caller gets an error unless this is a 200 with the type of its result";
+        let words = words + if case.is_job() { typed } else { "" };
+        let words = words + if case.is_sealed("journal") { blind } else { "" };
+        let facts = format!("every retry gets {}", answer.status());
+        let decision = Decision::Complete(answer);
+        // The store refuses an answer to a sealed journal unless it has a keyring.
+        let point = case.record.point.clone().filter(|_| !case.is_sealed("journal"));
+        check_resolve(&Record { point, ..case.record.clone() }, &decision, Policy::RETENTION)
+            .map_err(|error| Refused::Decision(error.to_string()))?;
+        Ok(Ruling { decision, facts, results: Vec::new(), not_done: Vec::new(), words })
+    }
+
+    /// Writes a decision that was [signed](Ruling::signed). Sends it again while its outcome is unknown, which has no further effect.
+    ///
+    /// # Errors
+    /// `Decision` if the record has changed since it was seen. `Unknown`: the decision may be written, so look again. `Store`.
+    #[expect(clippy::disallowed_methods, reason = "the pause between two attempts")]
+    pub async fn decide(&self, case: &Case, ruling: &Ruling, decided: &Decided) -> Result<(), Refused> {
+        let record = &case.record;
+        // At least as long as the route keeps its keys.
+        let retention = record.expires_at.duration_since(record.created_at).unwrap_or(Policy::RETENTION);
+        let (mut tries, mut may_be_written) = (0, false);
+        loop {
+            let Err(error) = self.store.records().resolve(record, &ruling.decision, decided, retention).await
+            else {
+                return Ok(());
+            };
+            tries += 1;
+            may_be_written |= error.kind() == StoreErrorKind::Unknown;
+            match error.kind() {
+                StoreErrorKind::ClaimLost => {
+                    let last = self.last_decision(case).await;
+                    // After a lost reply, a request may have gone on behind this decision.
+                    let is_this = last.as_ref().is_some_and(|it| it.decided == *decided && it.at >= case.now);
+                    return match (may_be_written, is_this) {
+                        (true, true) => Ok(()),
+                        (true, false) => Err(Refused::Unknown(error)),
+                        (false, _) => Err(moved(case, last)),
+                    };
+                }
+                StoreErrorKind::Invalid => return refused(error.to_string()),
+                StoreErrorKind::Unavailable | StoreErrorKind::Unknown if tries < TRIES => {
+                    sleep(PAUSE * 2_u32.pow(tries)).await;
+                }
+                StoreErrorKind::TooLate
+                | StoreErrorKind::Unavailable
+                | StoreErrorKind::Unknown
+                | StoreErrorKind::Corrupt
+                | _ => {
+                    return Err(if may_be_written { Refused::Unknown(error) } else { error.into() });
+                }
+            }
+        }
+    }
+
+    /// The last decision about this operation, if there is one and it can be read.
+    async fn last_decision(&self, case: &Case) -> Option<LoggedDecision> {
+        let decisions = self.decisions(case).await.unwrap_or_default();
+        decisions.into_iter().rfind(|decision| decision.operation == case.record.operation)
+    }
+}
+
+/// Says that a record has changed since it was seen, and by whose decision.
+fn moved(case: &Case, last: Option<LoggedDecision>) -> Refused {
+    let by = last.map_or_else(String::new, |last| {
+        format!(" The last decision is by {}: {}", last.decided.by(), last.decided.reason())
+    });
+    Refused::Decision(format!(
+        "{} has changed since you saw it. Nothing was written now. Look at it again.{by}",
+        case.name()
+    ))
+}
+
+/// Says why no decision is needed, or why it is too early.
+fn not_now(case: &Case) -> Refused {
+    Refused::Decision(match case.choice() {
+        Choice::TooEarly(early) => format!(
+            "a call of {} may still be under way: look again in {}, then decide",
+            case.name(),
+            rough(early + Duration::from_secs(1))
+        ),
+        Choice::Nothing | Choice::Handler | Choice::Effects(_) | Choice::Answer => format!(
+            "{} needs no decision: it is {}, and the next request {}{}",
+            case.name(),
+            case.words(),
+            case.next_request(),
+            case.hint_of_queue()
+        ),
+    })
+}

@@ -1,0 +1,176 @@
+//! Warns before a call is made again for something that another operation has done, or may do.
+
+use std::time::Duration;
+
+use idem_core::admin::{Filter, Notes};
+use tokio::time::{Instant, timeout_at};
+
+use crate::{
+    Case, Desk, Ruling,
+    desk::{PATIENCE, case::HANDLER},
+    text::escape::label,
+    utc,
+};
+
+/// The search is complete once it has reached so far before the oldest operation.
+const BEFORE: Duration = Duration::from_hours(24);
+/// A search reads at least so many records, and at most so many.
+const LEAST: usize = 5_000;
+const MOST: usize = 100_000;
+/// The most twins that are named for one call.
+const NAMED: usize = 3;
+
+/// The operations that one search compares with the calls.
+#[derive(Clone, Copy)]
+enum Others {
+    Open,
+    Completed,
+}
+
+type Rulings<'a> = [(&'a Case, &'a Ruling)];
+
+/// A call that is said not to have happened.
+struct Call<'a> {
+    case: &'a Case,
+    effect: &'a str,
+    reference: Option<String>,
+    twins: Vec<String>,
+    /// When each twin began. The last period of a subscription may have the same reference.
+    dates: Vec<String>,
+}
+
+impl Ruling {
+    /// Returns a warning for each call that these rulings let happen again, although another operation has
+    /// the same effect and reference, or the same request. Its searches are bounded, and it warns if one was
+    /// incomplete. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn twin_warnings(desk: &Desk, rulings: &[(&Case, &Self)]) -> Vec<String> {
+        // In this order, an operation that completes meanwhile is seen by one of the searches.
+        let open = desk.warnings_of(Others::Open, rulings).await;
+        let completed = desk.warnings_of(Others::Completed, rulings).await;
+        [completed, open].concat()
+    }
+}
+
+impl Desk {
+    async fn warnings_of(&self, others: Others, rulings: &Rulings<'_>) -> Vec<String> {
+        let mut calls = Vec::new();
+        for (case, ruling) in rulings {
+            let notes = Notes::of(&case.record);
+            for effect in &ruling.not_done {
+                let reference = notes.reference(effect).map(ToOwned::to_owned);
+                calls.push(Call { case, effect, reference, twins: Vec::new(), dates: Vec::new() });
+            }
+        }
+        let Some(oldest) = calls.iter().map(|call| call.case).min_by_key(|case| case.record.created_at)
+        else {
+            return Vec::new();
+        };
+        let mut has_sealed = false;
+        let visit = |other: &Case| {
+            has_sealed |= other.is_sealed("journal");
+            compare(&mut calls, other, rulings);
+        };
+        let is_complete = self.visit_others(others, oldest, visit).await && !has_sealed;
+        let warnings = calls.iter().filter(|call| !call.twins.is_empty()).map(|call| call.warning(others));
+        warnings.chain((!is_complete).then(|| others.incomplete())).collect()
+    }
+
+    /// Visits the newest operations, and returns whether it has reached the day before the `oldest` case.
+    async fn visit_others(&self, others: Others, oldest: &Case, mut visit: impl FnMut(&Case) + Send) -> bool {
+        let deadline = Instant::now() + PATIENCE;
+        let mut filter = Filter::default();
+        filter.state = Some(match others {
+            Others::Open => "in_progress",
+            Others::Completed => "completed",
+        });
+        filter.limit = 500;
+        let mut is_complete = false;
+        for read in (0..MOST).step_by(filter.limit as usize) {
+            if is_complete && read >= LEAST {
+                break;
+            }
+            let Ok(Ok(page)) = timeout_at(deadline, self.store.list_records(&filter)).await else { break };
+            for record in page.records.into_iter().filter(|record| !record.is_tombstone()) {
+                visit(&Case { record, now: oldest.now, longest_call: self.longest_call });
+            }
+            let Some(next) = page.next else { return true };
+            is_complete = next.0 + BEFORE < oldest.record.created_at;
+            filter.before = next;
+        }
+        is_complete
+    }
+}
+
+impl Others {
+    fn incomplete(self) -> String {
+        let state = match self {
+            Self::Open => "open",
+            Self::Completed => "completed",
+        };
+        format!(
+            "not all {state} operations since the day before were compared, so search for the reference \
+             before a call is made again"
+        )
+    }
+}
+
+fn compare(calls: &mut [Call<'_>], other: &Case, rulings: &Rulings<'_>) {
+    let notes = Notes::of(&other.record);
+    let mut effects: Vec<_> = other.effects().into_iter().map(|effect| effect.name).collect();
+    if other.record.state.ended_at().is_none() {
+        // A call that was found not done is no recorded effect, but the next run makes it.
+        effects.extend(notes.findings());
+    }
+    let references: Vec<_> = effects.iter().map(|name| (name.as_str(), notes.reference(name))).collect();
+    for call in calls.iter_mut().filter(|call| call.twins.len() < NAMED) {
+        let own = &call.case.record;
+        let is_same_request =
+            own.fingerprint == other.record.fingerprint && own.id.scope() == other.record.id.scope();
+        let is_twin = match &call.reference {
+            Some(reference) => references.contains(&(call.effect, Some(reference))),
+            // Jobs of one name often have the same input, such as an amount.
+            None => is_same_request && !other.is_job(),
+        };
+        if is_twin && own.operation != other.record.operation {
+            call.twins.push(describe(other, call.effect, rulings));
+            call.dates.push(format!("{} began at {}", other.name(), utc(&other.record.created_at)));
+        }
+    }
+}
+
+/// Names a twin with its response, with what the same rulings say about its call, or with its state.
+fn describe(twin: &Case, effect: &str, rulings: &Rulings<'_>) -> String {
+    let name = twin.name();
+    if twin.record.state.ended_at().is_some() {
+        let status = twin.summary().status.map(|status| format!(" (response {status})"));
+        return name + &status.unwrap_or_default();
+    }
+    let words = match rulings.iter().find(|(case, _)| case.record.operation == twin.record.operation) {
+        Some((_, ruling)) if ruling.not_done.iter().any(|it| it == effect) => "its call is made again too",
+        Some((_, ruling)) if ruling.results.iter().any(|(it, _)| *it == label(effect)) => "its call happened",
+        Some(_) | None => twin.words(),
+    };
+    format!("{name} ({words})")
+}
+
+impl Call<'_> {
+    fn warning(&self, others: Others) -> String {
+        let name = self.case.name();
+        let twins = self.twins.join(" and ");
+        let dates = self.dates.join(", and ");
+        let what = if self.effect == HANDLER { "the handler".to_owned() } else { label(self.effect) };
+        let same =
+            if self.reference.is_some() { "the same effect and reference" } else { "the same request" };
+        match others {
+            Others::Completed => format!(
+                "{name} runs {what} again, but {twins} has completed with {same}. {dates}. If that has \
+                 paid the order, give {name} a response with `idem answer` instead"
+            ),
+            Others::Open => format!(
+                "{name} runs {what} again, but {twins} is still open with {same}. {dates}. If they are for \
+                 one order, let only one pay, and give the other a response with `idem answer` instead"
+            ),
+        }
+    }
+}

@@ -1,0 +1,179 @@
+//! Reads the provider's export: which ids it has, and what money they have moved.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    io::Read,
+    sync::Arc,
+};
+
+use idem_core::BoxError;
+
+use super::{
+    AuditFlags,
+    amount::Money,
+    columns::{Columns, Movement},
+    limits, listed,
+    payment::{Entry, Payment},
+    shown,
+};
+use crate::{
+    Refused,
+    files::sheet::{Row, Table, UNDECODED},
+    refused::refused,
+    text::provider_ids::{can_be_id, is_formatted_number, is_id},
+};
+
+pub(super) const REWRITTEN: &str =
+    "a spreadsheet has turned the id into a number; use the file as it was exported";
+
+#[derive(Default)]
+pub(super) struct Export {
+    pub(super) rows: usize,
+    pub(super) payments: Vec<Payment>,
+    /// The place of each id in `payments`.
+    pub(super) by_id: HashMap<Arc<str>, usize>,
+    /// The places of the payments with each provider key, in lower case.
+    pub(super) by_key: HashMap<Box<str>, Vec<usize>>,
+    /// The paid and undone rows that have no id, each as a payment of its own.
+    pub(super) without_id: Vec<Payment>,
+    /// The number of rows with each status that is not paid.
+    unpaid: BTreeMap<(Movement, String), usize>,
+    /// The first paid row with an amount other than zero, and whether that is negative.
+    first_sign: Option<(usize, bool)>,
+    encoding_doubt: String,
+}
+
+impl Export {
+    pub(super) fn read(source: impl Read, flags: &AuditFlags) -> Result<Self, BoxError> {
+        let mut table = Table::open(source, &Columns::names(flags))?;
+        let columns = Columns::find(&table.header, flags)
+            .map_err(|why| Refused::Decision(why + &table.encoding_doubt()))?;
+        let mut export = Self::default();
+        while let Some(row) = table.next_row()? {
+            limits::check_rows(row.number, limits::EXPORT_ROWS)?;
+            let id = columns.id(&row);
+            let movement = columns.movement(&row);
+            let is_footer = row.cells.len() < table.header.cells.len() && !is_id(&id);
+            if movement != Movement::Neither && is_footer {
+                return Err(table.ragged(row.number).into());
+            }
+            let entry = export.entry(&row, movement, &columns);
+            let entry = entry.map_err(|why| Refused::Decision(format!("row {}: {why}", row.number)))?;
+            check_id(&id, &entry)?;
+            export.count(&entry);
+            // In a journal, the row of a refund or a fee does not say that its payment has failed.
+            if movement != Movement::Neither || !flags.is_journal {
+                export.add(&id, entry, columns.key(&row));
+            }
+        }
+        export.encoding_doubt = table.encoding_doubt();
+        Ok(export)
+    }
+
+    fn entry(&mut self, row: &Row, movement: Movement, columns: &Columns) -> Result<Entry, String> {
+        let status = columns.status(row)?;
+        let mut money = if movement == Movement::Neither { None } else { columns.money(row)? };
+        if let Some(Money { amount, .. }) = &mut money {
+            if movement == Movement::Paid && !amount.is_zero() {
+                self.check_sign(row.number, amount.is_sign_negative())?;
+            }
+            amount.set_sign_negative(movement == Movement::Undone && !amount.is_zero());
+        }
+        Ok(Entry { row: row.number, movement, status, money })
+    }
+
+    /// An export may write all its payments or refunds with a minus, but two signs mean two directions.
+    fn check_sign(&mut self, row: usize, is_negative: bool) -> Result<(), String> {
+        let (first, was_negative) = *self.first_sign.get_or_insert((row, is_negative));
+        if is_negative == was_negative {
+            return Ok(());
+        }
+        Err(format!(
+            "it counts as paid, as row {first} does, but its amount has the other sign. Leave one kind out of \
+             --where, or name it with --undone"
+        ))
+    }
+
+    fn count(&mut self, entry: &Entry) {
+        self.rows += 1;
+        if entry.movement != Movement::Paid {
+            *self.unpaid.entry((entry.movement, entry.status.clone())).or_default() += 1;
+        }
+    }
+
+    fn add(&mut self, id: &str, entry: Entry, key: Option<String>) {
+        if !can_be_id(id) {
+            if entry.movement != Movement::Neither {
+                let mut payment = Payment::new(id.into());
+                payment.add(entry);
+                self.without_id.push(payment);
+            }
+            return;
+        }
+        let at = self.by_id.get(id).copied().unwrap_or_else(|| {
+            let payment = Payment::new(id.into());
+            self.by_id.insert(Arc::clone(&payment.id), self.payments.len());
+            self.payments.push(payment);
+            self.payments.len() - 1
+        });
+        if let Some(payment) = self.payments.get_mut(at) {
+            payment.add(entry);
+        }
+        // A payment that was made by hand has no key, or a word such as `null` in its place.
+        if let Some(key) = key.filter(|key| can_be_id(key)) {
+            let places = self.by_key.entry(key.into()).or_insert_with(|| vec![at]);
+            // The list may still have a place twice, which is harmless.
+            if places.last() != Some(&at) {
+                places.push(at);
+            }
+        }
+    }
+
+    pub(super) fn has_moved(&self, at: usize) -> bool {
+        self.payments.get(at).is_some_and(Payment::has_moved)
+    }
+
+    /// Lets a person see a status that the filters should have named.
+    pub(super) fn notes(&self) -> Vec<String> {
+        if self.rows == 0 {
+            return vec!["The export has a header and no rows".to_owned()];
+        }
+        let mut notes = Vec::new();
+        if self.unpaid.values().sum::<usize>() == self.rows {
+            notes.push(format!("No row of the export is paid, according to --where{}", self.encoding_doubt));
+        }
+        for (movement, meaning) in
+            [(Movement::Neither, "count as not paid"), (Movement::Undone, "take money back")]
+        {
+            let rows = self.unpaid.iter().filter(|((it, _), _)| *it == movement);
+            let statuses: Vec<_> =
+                rows.map(|((_, status), rows)| format!("{} ({rows})", shown(status))).collect();
+            if !statuses.is_empty() {
+                notes.push(format!("These rows {meaning}: {}", listed(statuses.into_iter(), ", ")));
+            }
+        }
+        notes
+    }
+}
+
+/// Such as `8.81E+15`.
+pub(super) fn is_rewritten(id: &str) -> bool {
+    is_formatted_number(id) && id.contains(['e', 'E'])
+}
+
+/// Refuses a row that has moved money and cannot be compared with the books. With amounts, a row that merely has
+/// no id becomes a finding.
+fn check_id(id: &str, entry: &Entry) -> Result<(), Refused> {
+    let why = if entry.movement == Movement::Neither {
+        return Ok(());
+    } else if id.contains(char::REPLACEMENT_CHARACTER) {
+        format!("its id {UNDECODED}")
+    } else if is_rewritten(id) {
+        REWRITTEN.to_owned()
+    } else if !can_be_id(id) && entry.money.is_none() {
+        format!("{} is no id; check --id-column and --where", shown(id))
+    } else {
+        return Ok(());
+    };
+    refused(format!("row {} has moved money, but {why}", entry.row))
+}

@@ -1,0 +1,99 @@
+//! Says why a reference or an id proves nothing: which call is in the way, and what else a person can do.
+
+use super::{
+    calls::{Call, Calls},
+    columns::Columns,
+    others::Other,
+};
+use crate::text::escape::label;
+
+/// How many calls a sentence names.
+const NAMED: usize = 3;
+
+pub(super) const FILLED_DOWN: &str =
+    "one id is given for several calls, as after filling a column down; correct the cells";
+pub(super) const TWO_IDS: &str = "one reference has several ids; if the file has rows of other calls, such as \
+    payments beside refunds, keep those of one kind with a filter";
+
+/// Ways out, each of which is added to a cause only where it helps.
+pub(super) const FILTER: &str = ", or keep the rows of one kind with a filter (--where)";
+pub(super) const EXPORT_THE_OTHER: &str =
+    ", or export the row of that call too, so that the filter leaves it out";
+pub(super) const CHOOSE_AN_EFFECT: &str =
+    ". If all kept rows are about one of these effects, say so (--effect)";
+
+pub(super) fn choose_the_effect(effect: &str) -> String {
+    format!(". If all kept rows are about {}, say so (--effect)", label(effect))
+}
+
+/// A row names several calls in doubt.
+pub(super) fn several_in_doubt(matched: &[Call<'_>], calls: &Calls<'_>, columns: &Columns<'_>) -> String {
+    let name = |call: &Call<'_>| calls.case(*call).map(|case| call_of(call.effect, &case.name()));
+    let names = listed(matched.iter().filter_map(name).collect());
+    format!("the key fits several calls in doubt: {names}; {}", use_keys(columns))
+}
+
+/// A row names one call in doubt, and other calls have that reference too.
+pub(super) fn shared_reference(sharing: &[&Other], columns: &Columns<'_>) -> String {
+    format!(
+        "the key fits several calls, since it is also the reference of {}; {}",
+        calls(sharing),
+        use_keys(columns)
+    )
+}
+
+pub(super) fn other_try(failed: &str) -> String {
+    format!(
+        "the row may be about an earlier try or a later one, since the operation {failed} of this account has \
+         failed; settle it by hand, or with the console's list"
+    )
+}
+
+pub(super) fn other_result(owner: &Other, is_same_operation: bool) -> String {
+    if is_same_operation {
+        format!("its id is a result of {} in the same operation", label(&owner.effect))
+    } else {
+        format!("its id is a result of another operation: {}", calls(&[owner]))
+    }
+}
+
+/// The id of a row is its own reference, which other calls have too.
+pub(super) fn other_result_and_reference(cause: &str, sharing: &[&Other]) -> String {
+    by_key_only(&format!("{cause}, and also the reference of {}", calls(sharing)))
+}
+
+pub(super) fn by_key_only(cause: &str) -> String {
+    format!("{cause}; if this call returns that id too, match it by its provider key")
+}
+
+/// Another row, of this number, has turned out to be about this call.
+pub(super) fn mixed_file(row: usize, owner: &Other, columns: &Columns<'_>) -> String {
+    format!(
+        "the file seems to have rows of other calls with these references, since row {row} has the id of {}; {}{FILTER}",
+        calls(&[owner]),
+        use_keys(columns)
+    )
+}
+
+fn use_keys(columns: &Columns<'_>) -> &'static str {
+    // Only our own list has a version.
+    if columns.version.is_some() {
+        "use the column with provider keys"
+    } else {
+        "use a column with provider keys or the console's list"
+    }
+}
+
+fn calls(others: &[&Other]) -> String {
+    listed(others.iter().map(|other| call_of(&other.effect, &other.name)).collect())
+}
+
+fn call_of(effect: &str, operation: &str) -> String {
+    format!("{} of {operation}", label(effect))
+}
+
+pub(super) fn listed(mut names: Vec<String>) -> String {
+    let more = names.len().saturating_sub(NAMED);
+    names.truncate(NAMED);
+    if more > 0 { format!("{} and {more} more", names.join(", ")) } else { names.join(", ") }
+}

@@ -1,0 +1,139 @@
+//! What one row says, and whether it can be about the call that it names.
+
+use super::{
+    EVERY_ROW, Meaning, Reading,
+    calls::Calls,
+    columns::Columns,
+    template::{self, Filled, is_placeholder},
+};
+use crate::{
+    Case,
+    files::sheet::{Row, UNDECODED, is_named},
+    text::provider_ids::{can_be_id, is_formatted_number, is_id, names_an_id},
+};
+
+pub(super) const HAS_RUN_AGAIN: &str =
+    "the operation has run again, and the row may be about an earlier call; settle it by hand";
+
+/// What a row says about a call.
+pub(super) struct Said<'a> {
+    pub(super) row: &'a Row,
+    /// An export also has the rows of other calls with the same reference.
+    pub(super) is_by_reference: bool,
+    /// Nobody has said that the call happened: the file has only keys and results.
+    pub(super) is_assumed: bool,
+    /// The result, if the call happened. The error says why the row cannot be used.
+    pub(super) says: Result<Option<Filled>, String>,
+}
+
+impl<'a> Said<'a> {
+    pub(super) fn refused(row: &'a Row, why: &str) -> Self {
+        Self { row, is_by_reference: false, is_assumed: false, says: Err(why.to_owned()) }
+    }
+
+    pub(super) fn result(&self) -> Option<&Filled> {
+        self.says.as_ref().ok()?.as_ref()
+    }
+
+    pub(super) fn ids(&self) -> &[String] {
+        self.result().map_or(&[], |it| &it.ids)
+    }
+}
+
+/// The meaning of a status in our own list.
+fn own_meaning(status: &str) -> Option<Meaning> {
+    match &*status.replace(['_', '-'], " ") {
+        "happened" => Some(Meaning::Happened(String::new())),
+        "not done" | "did not happen" => Some(Meaning::NotDone),
+        _ => None,
+    }
+}
+
+impl Columns<'_> {
+    pub(super) fn status_of(&self, row: &Row) -> String {
+        self.status.map_or(EVERY_ROW, |at| row.cell(at)).to_lowercase().replace(char::is_control, " ")
+    }
+
+    pub(super) fn meaning(&self, row: &Row, reading: &Reading) -> Meaning {
+        let status = self.status_of(row);
+        let given = reading.meanings.iter().find(|(word, _)| word.trim().to_lowercase() == status);
+        let meaning = given.map(|(_, meaning)| meaning.clone()).or_else(|| own_meaning(&status));
+        meaning.unwrap_or(Meaning::Unknown)
+    }
+
+    /// Whether the row has as many cells as the header. Otherwise a separator may have moved them.
+    pub(super) fn is_whole(&self, row: &Row) -> bool {
+        row.cells.len() == self.header.cells.len()
+    }
+
+    /// Whether the filter shows that the row is about another call than those that it keeps.
+    pub(super) fn is_of_another_kind(&self, row: &Row) -> bool {
+        self.filter.as_ref().is_some_and(|(at, _)| Some(*at) != self.status && !row.cell(*at).is_empty())
+    }
+
+    pub(super) fn read<'a>(&self, row: &'a Row, reading: &Reading, is_by_reference: bool) -> Said<'a> {
+        let (status, meaning) = (self.status_of(row), self.meaning(row, reading));
+        // Any further column could say that the call has failed.
+        let is_pair = self.status.is_none() && self.header.filled() == 2 && row.filled() <= 2;
+        let is_assumed = is_pair && meaning == Meaning::Unknown;
+        let fill = |result: &str| {
+            let default = self.default_result();
+            template::fill(if result.is_empty() { &default } else { result }, self.header, row, self.rows)
+                .map(Some)
+        };
+        let says = match meaning {
+            _ if status.is_empty() => Err("the status is empty; fill it in to decide the call".to_owned()),
+            _ if status.contains(char::REPLACEMENT_CHARACTER) => Err(format!("the status {UNDECODED}")),
+            Meaning::Happened(result) => fill(&result),
+            Meaning::NotDone if self.has_result(row, &status, reading) => {
+                Err("it has a result, but is not marked as happened; correct its status, or empty the cell"
+                    .to_owned())
+            }
+            Meaning::NotDone => Ok(None),
+            Meaning::Unknown if is_assumed => fill(""),
+            Meaning::Unknown if self.status.is_none() => Err(NO_STATUS.to_owned()),
+            Meaning::Unknown | Meaning::Ignored => Err(format!("say what the status {status:?} means")),
+        };
+        Said { row, is_by_reference, is_assumed, says }
+    }
+
+    /// A provider gives an id also to what has failed, so only a list that a person has filled in contradicts itself.
+    fn has_result(&self, row: &Row, status: &str, reading: &Reading) -> bool {
+        let has_id = |(_, meaning): &(String, Meaning)| {
+            matches!(meaning, Meaning::Happened(result)
+                if template::fill(result, self.header, row, self.rows).is_ok_and(|it| it.has_id()))
+        };
+        if own_meaning(status).is_some() && reading.meanings.iter().any(has_id) {
+            return true;
+        }
+        let Some(at) = self.result.filter(|at| !is_placeholder(row.cell(*at))) else { return false };
+        let (cell, is_ours) = (row.cell(at), own_meaning(status).is_some());
+        match (is_ours, is_named(self.header.cell(at), "result")) {
+            (true, true) => !cell.is_empty(),
+            (true, false) if names_an_id(self.header.cell(at)) => can_be_id(cell),
+            (true, false) | (false, true) => is_id(cell),
+            (false, false) => false,
+        }
+    }
+
+    /// Says why the row may be about an earlier call of this operation.
+    pub(super) fn outdated(&self, said: &Said<'_>, case: &Case) -> Option<&'static str> {
+        match self.version.map(|at| case.version() == said.row.cell(at)) {
+            Some(false) => Some("the operation has changed since this list was made; download a new one"),
+            None if said.says == Ok(None) && case.record.token > 1 => Some(HAS_RUN_AGAIN),
+            Some(true) | None => None,
+        }
+    }
+}
+
+pub(super) const NO_STATUS: &str = "no column has a status; choose one, or say what every row (*) means";
+
+/// Says why a key that matches nothing may have been that of a call.
+pub(super) fn damage(key: &str, calls: &Calls<'_>) -> Option<String> {
+    if key.contains(char::REPLACEMENT_CHARACTER) {
+        return Some(format!("the key {UNDECODED}"));
+    }
+    let is_number = is_formatted_number(key) && key.contains(['e', 'E']) || calls.has_with_zeros(key);
+    is_number
+        .then(|| "a spreadsheet has turned the key into a number; use the file as it was exported".to_owned())
+}

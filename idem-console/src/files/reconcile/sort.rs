@@ -1,0 +1,123 @@
+//! Sorts the rows of a file by the calls that they are about.
+
+use super::{
+    Meaning, Plan, Reading, Rows,
+    calls::{Call, Calls},
+    causes,
+    columns::Columns,
+    remarks::Remarks,
+    reused::FilteredOut,
+    rows::{Said, damage},
+    template::Filled,
+};
+use crate::files::sheet::Row;
+
+/// The rows of a file, by what they are about.
+#[derive(Default)]
+pub(super) struct Sorted<'a> {
+    pub(super) said: Rows<'a>,
+    pub(super) filtered_out: FilteredOut<'a>,
+    /// The rows of calls that are not in doubt.
+    pub(super) unmatched: Vec<&'a Row>,
+    /// The rows that are left out, although another row says that their call did not happen.
+    pub(super) overruled: Vec<(Call<'a>, &'a Row)>,
+}
+
+impl Plan {
+    pub(super) fn read<'a>(
+        &mut self,
+        key: usize,
+        columns: &Columns<'a>,
+        reading: &Reading,
+        calls: &'a Calls<'_>,
+        unusable: &mut Remarks,
+    ) -> Sorted<'a> {
+        let Sorted { said: mut rows, mut filtered_out, mut unmatched, mut overruled } = Sorted::default();
+        let mut left_out = Vec::new();
+        for row in columns.rows {
+            let refused = |why: &str| Said::refused(row, why);
+            let matched = calls.named_by(row.cell(key));
+            // A row whose cells have moved holds up each call that a cell names. A footer names none.
+            if !columns.widths.fits(row) || matched.is_empty() && row.cells.len() < columns.header.cells.len()
+            {
+                let why = columns.widths.ragged();
+                let named: Vec<_> = row.cells.iter().flat_map(|cell| calls.named_by(cell)).collect();
+                unmatched.extend(named.is_empty().then_some(row));
+                for call in named {
+                    rows.entry(call).or_default().push(refused(&why));
+                }
+                continue;
+            }
+            let (is_kept, meaning) = (columns.is_kept(row), columns.meaning(row, reading));
+            if is_kept && !matched.is_empty() {
+                self.count(columns.status_of(row), &meaning);
+            }
+            match matched[..] {
+                _ if !is_kept || meaning == Meaning::Ignored => {
+                    self.left_out += 1;
+                    left_out.extend(matched.iter().map(|call| (*call, row, meaning.clone())));
+                }
+                [] => match damage(row.cell(key), calls) {
+                    Some(why) => unusable.add(why, row),
+                    None => unmatched.push(row),
+                },
+                [call] => {
+                    let said = columns.read(row, reading, !calls.is_id(row.cell(key)));
+                    let outdated = calls.case(call).and_then(|case| columns.outdated(&said, case));
+                    let outdated = outdated.filter(|_| !columns.status_of(row).is_empty());
+                    rows.entry(call).or_default().push(outdated.map_or(said, refused));
+                }
+                _ => {
+                    let why = several(row, &matched, calls, columns, reading);
+                    for call in matched {
+                        rows.entry(call).or_default().push(refused(&why));
+                    }
+                }
+            }
+        }
+        // A wrong "not done" moves money twice, so the other rows of such a call must not vanish.
+        for (call, row, meaning) in left_out {
+            if !columns.is_kept(row) {
+                filtered_out.entry(call).or_default().push(row);
+            }
+            let Some(rows) = rows.get_mut(&call).filter(|rows| rows.iter().any(|it| it.says == Ok(None)))
+            else {
+                continue;
+            };
+            if matches!(meaning, Meaning::Happened(_)) && !columns.is_of_another_kind(row) {
+                rows.push(Said::refused(
+                    row,
+                    "the filter leaves it out, but it says that a call happened which another row denies; filter by the kind of call, or settle it by hand",
+                ));
+            } else {
+                overruled.push((call, row));
+            }
+        }
+        Sorted { said: rows, filtered_out, unmatched, overruled }
+    }
+
+    fn count(&mut self, status: String, meaning: &Meaning) {
+        match self.statuses.iter_mut().find(|(known, ..)| *known == status) {
+            Some((_, rows, _)) => *rows += 1,
+            None if status.is_empty() || status.contains(char::REPLACEMENT_CHARACTER) => {}
+            None => self.statuses.push((status, 1, meaning.clone())),
+        }
+    }
+}
+
+/// Says why a row that names several calls in doubt decides none of them.
+fn several(
+    row: &Row,
+    matched: &[Call<'_>],
+    calls: &Calls<'_>,
+    columns: &Columns<'_>,
+    reading: &Reading,
+) -> String {
+    let has_id = columns.read(row, reading, true).result().is_some_and(Filled::has_id);
+    let is_only_one = |call: &Call<'_>| {
+        let is_alone = calls.case(*call).is_some_and(|case| case.open().len() == 1);
+        is_alone && matched.iter().filter(|it| it.effect == call.effect).count() == 1
+    };
+    let way_out = if has_id && matched.iter().any(is_only_one) { causes::CHOOSE_AN_EFFECT } else { "" };
+    causes::several_in_doubt(matched, calls, columns) + way_out
+}

@@ -1,0 +1,171 @@
+//! The dead letters of the outbox.
+
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+
+use idem_core::{
+    Policy,
+    outbox::{DeadLetter, MessageId},
+};
+use serde::Serialize;
+use uuid::Uuid;
+
+use crate::{
+    Desk, Refused,
+    desk::{job_names::JobNames, search_result::Found},
+    rough,
+    text::stored_error::{Cause, ErrorFilter},
+};
+
+/// How many dead letters are grouped at most.
+pub(crate) const LETTERS: u32 = 10_000;
+/// How many messages one statement releases, so that the relay can work meanwhile.
+const RELEASED: usize = 500;
+
+/// Dead letters with the same topic and error. Digits in errors are `#`. The error of a job is without its name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Letters {
+    /// The topic.
+    pub topic: String,
+    /// The error.
+    pub error: String,
+    /// The seconds since the first of them died.
+    pub oldest_seconds: u64,
+    /// The messages, the oldest first.
+    pub ids: Vec<String>,
+}
+
+impl Letters {
+    /// The time since the first of them died, for people.
+    pub fn oldest(&self) -> String {
+        rough(Duration::from_secs(self.oldest_seconds))
+    }
+}
+
+/// Dead letters with the same topic and error, and the names of their jobs.
+#[derive(Clone, Debug, Serialize)]
+#[expect(missing_docs, reason = "the fields of `idem outbox --json`")]
+pub struct LetterGroup {
+    #[serde(flatten)]
+    pub letters: Letters,
+    pub names: Vec<String>,
+    /// The name of their job, if they are jobs.
+    pub job_name: Option<String>,
+}
+
+impl LetterGroup {
+    /// As [`Desk::letters`].
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn all(desk: &Desk, topic: Option<&str>, error: &str) -> Result<Found<Self>, Refused> {
+        let mut letters = desk.store.dead_letters(LETTERS).await?;
+        let mut warnings = Vec::new();
+        if letters.len() >= LETTERS as usize {
+            warnings.push(format!("There may be more dead letters: only the oldest {LETTERS} were read"));
+        }
+        let mut errors = ErrorFilter::new(Some(error));
+        letters
+            .retain(|it| topic.is_none_or(|topic| topic == it.topic) && errors.keeps(&it.topic, &it.error));
+        warnings.extend(errors.warning());
+        let names = JobNames::read(desk, letters.iter().map(|it| (&*it.topic, it.id.uuid())).collect()).await;
+        Ok(Found { items: groups(letters, &names), warnings })
+    }
+
+    /// Returns the name of their job, if they are jobs.
+    pub fn job(&self) -> Option<&str> {
+        self.job_name.as_deref()
+    }
+
+    /// Returns the sentences that precede a retry of these groups, each after a full stop.
+    pub fn retry_warning(groups: &[Self]) -> String {
+        let ages =
+            groups.iter().filter(|group| group.job().is_some()).map(|group| group.letters.oldest_seconds);
+        expiry_warning(Duration::from_secs(ages.max().unwrap_or(0)))
+    }
+}
+
+/// Groups dead letters by topic and cause, the largest group first.
+pub(crate) fn groups(
+    letters: impl IntoIterator<Item = DeadLetter>,
+    job_names: &JobNames,
+) -> Vec<LetterGroup> {
+    let mut groups: BTreeMap<(String, String), LetterGroup> = BTreeMap::new();
+    for letter in letters {
+        let cause = Cause::read(&letter.topic, &letter.error);
+        let group =
+            groups.entry((letter.topic, cause.grouped())).or_insert_with_key(|(topic, error)| LetterGroup {
+                letters: Letters {
+                    topic: topic.clone(),
+                    error: error.clone(),
+                    oldest_seconds: 0,
+                    ids: Vec::new(),
+                },
+                names: Vec::new(),
+                job_name: job_names.of(topic).map(ToOwned::to_owned),
+            });
+        group.letters.oldest_seconds = group.letters.oldest_seconds.max(letter.dead_for.as_secs());
+        group.letters.ids.push(letter.id.to_string());
+        group.names.extend(cause.name.map(ToOwned::to_owned));
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.sort_by_key(|group| Reverse(group.letters.ids.len()));
+    groups
+}
+
+/// A job's key is kept for a time that only its code knows. It had not ended when its message died, so that time
+/// began later. Returns nothing, or sentences that each follow a full stop.
+pub(crate) fn expiry_warning(dead_for: Duration) -> String {
+    if dead_for < Policy::RETENTION {
+        return String::new();
+    }
+    format!(
+        ". Warning: a job has been dead for {}. If it was finished in another way and its key has expired since, which \
+         takes 30 days by default, it runs and may pay again. Look at your own rows first",
+        rough(dead_for)
+    )
+}
+
+impl Desk {
+    /// Groups the oldest 10,000 dead letters by topic and error, the largest group first. Only errors that contain `error` count, with
+    /// or without their numbers. For a job, `error` is compared with the cause, and with the whole name of
+    /// its operation.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
+        Ok(LetterGroup::all(self, topic, error)
+            .await?
+            .logged()
+            .into_iter()
+            .map(|group| group.letters)
+            .collect())
+    }
+
+    /// Publishes dead letters again, and returns how many. Another person may have sent some of them meanwhile.
+    ///
+    /// # Errors
+    /// `Decision` if an id is no UUID. `Store`.
+    pub async fn retry(&self, ids: &[String]) -> Result<u64, Refused> {
+        let mut released = 0;
+        for ids in message_ids(ids)?.chunks(RELEASED) {
+            released += self.store.retry_dead_letters(ids).await?;
+        }
+        Ok(released)
+    }
+
+    /// Deletes dead letters, and returns how many.
+    ///
+    /// # Errors
+    /// `Decision` if an id is no UUID. `Store`.
+    pub async fn discard(&self, ids: &[String]) -> Result<u64, Refused> {
+        Ok(self.store.discard_dead_letters(&message_ids(ids)?).await?)
+    }
+}
+
+fn message_ids(ids: &[String]) -> Result<Vec<MessageId>, Refused> {
+    let parse = |id: &String| match Uuid::parse_str(id) {
+        Ok(id) => Ok(id.into()),
+        Err(_) => Err(Refused::Decision(format!("{id} is not the id of a message"))),
+    };
+    ids.iter().map(parse).collect()
+}

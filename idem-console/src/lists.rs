@@ -1,0 +1,5 @@
+//! Lists and counts of operations.
+
+pub(crate) mod activity;
+pub(crate) mod backlog;
+pub(crate) mod operations;

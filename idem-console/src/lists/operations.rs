@@ -1,0 +1,276 @@
+//! The list of operations, with its filters as a person writes them.
+
+use std::{
+    cmp::Reverse,
+    time::{Duration, SystemTime},
+};
+
+use idem_core::{
+    Scope,
+    admin::{Filter, Listing, Notes},
+    error::{Invalid, StoreErrorKind},
+    store::{OperationId, Record},
+};
+use serde::Serialize;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::{
+    Case, Condition, Desk, Refused, Summary,
+    text::{escape::route_words, format::clipped, stored_error::for_people},
+};
+
+/// The most characters of a cause in a list.
+pub(crate) const LONGEST_CAUSE: usize = 240;
+
+/// The filters of a list. An empty text filters nothing.
+#[derive(Clone, Debug, Default)]
+#[expect(missing_docs, reason = "the options of `idem list`")]
+pub struct Query {
+    pub state: String,
+    pub route: String,
+    pub scope: Option<Scope>,
+    pub since: String,
+    pub until: String,
+    pub cursor: String,
+}
+
+/// An operation in a list.
+#[derive(Serialize)]
+#[expect(missing_docs, reason = "the fields of `idem list --json`")]
+#[expect(missing_debug_implementations, reason = "references must not reach a log")]
+pub struct Line {
+    #[serde(flatten)]
+    pub summary: Summary,
+    pub blocked: bool,
+    pub reference: Option<String>,
+    #[serde(skip)]
+    pub words: &'static str,
+    #[serde(skip)]
+    pub(crate) stopped: bool,
+    /// Why it waits, if it does.
+    #[serde(skip)]
+    pub(crate) cause: Option<String>,
+}
+
+impl Query {
+    /// The name of each state in a query, and its words.
+    pub const STATES: [(&str, &str); 7] = [
+        ("in_doubt", "in doubt"),
+        ("blocked", "blocked"),
+        ("abandoned", Condition::Abandoned.words()),
+        ("running", "running"),
+        ("completed", "completed"),
+        ("free", "failed or free"),
+        ("needs_retry", "in need of a retry"),
+    ];
+
+    /// Checks the filters without a store.
+    ///
+    /// # Errors
+    /// [`Invalid`] with the first one that cannot be read.
+    pub fn check(&self) -> Result<(), Invalid> {
+        self.read(SystemTime::UNIX_EPOCH).map(drop)
+    }
+
+    /// Returns the store's filter, and the words of the state, which the store cannot always tell.
+    fn read(&self, now: SystemTime) -> Result<(Filter, Option<&'static str>), Invalid> {
+        let mut filter = Filter::default();
+        let words = Self::STATES.iter().find(|(name, _)| *name == self.state).map(|(_, words)| *words);
+        filter.state = match (&*self.state, words) {
+            ("", _) => None,
+            ("completed", _) => Some("completed"),
+            ("free" | "needs_retry", _) => Some("failed"),
+            (_, Some(_)) => Some("in_progress"),
+            (_, None) => {
+                return Err(Invalid::new(
+                    "state",
+                    "in_doubt, blocked, abandoned, running, completed, free or needs_retry",
+                ));
+            }
+        };
+        if self.route.contains('\0') {
+            return Err(Invalid::new("route", "text without NUL"));
+        }
+        filter.route = Some(self.route.clone()).filter(|route| !route.is_empty());
+        filter.scope.clone_from(&self.scope);
+        let (first, last) = (filter.since, filter.before.0);
+        filter.since = time("since", &self.since, now)?.map_or(first, |since| since.clamp(first, last));
+        filter.before = Filter::at(time("until", &self.until, now)?.map_or(last, |until| until.min(last)));
+        if !self.cursor.is_empty() {
+            let cursor = cursor(&self.cursor).ok_or(Invalid::new("cursor", "one that a list has given"))?;
+            if cursor.0 < filter.before.0 {
+                filter.before = cursor;
+            }
+        }
+        Ok((filter, words.filter(|_| self.state != "free")))
+    }
+}
+
+/// Reads a span before now, or a date or a time in UTC.
+fn time(field: &'static str, text: &str, now: SystemTime) -> Result<Option<SystemTime>, Invalid> {
+    let text = text.trim();
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let ago = |span| now.checked_sub(span).unwrap_or(SystemTime::UNIX_EPOCH).max(SystemTime::UNIX_EPOCH);
+    let filled = ["", ":00", " 00:00:00"].map(|rest| format!("{text}{rest}"));
+    // The parser would pass over the offset of another zone.
+    let is_utc = !text.get(10..).is_some_and(|rest| rest.contains(['+', '-']));
+    let at = filled.iter().find_map(|text| humantime::parse_rfc3339_weak(text).ok().filter(|_| is_utc));
+    let at = at.or_else(|| humantime::parse_duration(text).ok().map(ago));
+    at.map(Some).ok_or(Invalid::new(field, "a span such as 2h, or a time in UTC such as 2026-12-24 14:30"))
+}
+
+fn cursor(text: &str) -> Option<(SystemTime, OperationId)> {
+    let (nanos, operation) = text.split_once('-')?;
+    let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_nanos(nanos.parse().ok()?))?;
+    Some((time, OperationId::from_bytes(Uuid::try_parse(operation).ok()?.into_bytes())))
+}
+
+fn cursor_text((time, operation): (SystemTime, OperationId)) -> String {
+    let nanos = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos();
+    format!("{nanos}-{}", Uuid::from_bytes(operation.to_bytes()).simple())
+}
+
+/// The reference of the first open effect, or else the last reference.
+pub(crate) fn reference(case: &Case) -> Option<String> {
+    let (notes, effects) = (Notes::of(&case.record), case.effects());
+    let open = effects.iter().filter(|effect| effect.result.is_none());
+    open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
+}
+
+/// The last failure of an operation that waits, or else the reason of its stop.
+fn cause(case: &Case) -> Option<String> {
+    if !case.record.is_stuck(case.now) {
+        return None;
+    }
+    if case.is_sealed("journal") {
+        return Some("encrypted".to_owned());
+    }
+    Notes::of(&case.record).failure().map(ToOwned::to_owned)
+}
+
+impl Line {
+    pub(crate) fn of(case: &Case) -> Self {
+        let (summary, reference) = (case.summary(), reference(case));
+        Self {
+            summary,
+            blocked: case.is_blocked(),
+            reference,
+            // The key of a job is free between two tries, but a relay may still run it.
+            words: if case.is_failed_job() && !case.needs_retry() {
+                Condition::Free.words()
+            } else {
+                case.words()
+            },
+            stopped: case.is_stopped(),
+            cause: cause(case).map(|cause| clipped(&for_people(&cause), LONGEST_CAUSE)),
+        }
+    }
+
+    /// The route for people.
+    pub(crate) fn route(&self) -> Option<String> {
+        self.summary.route.as_deref().map(route_words)
+    }
+
+    /// What a person knows it by: its reference, or else its route.
+    pub(crate) fn title(&self) -> String {
+        self.title_with(self.reference.as_deref())
+    }
+
+    /// The same for one of its calls.
+    pub(crate) fn title_with(&self, reference: Option<&str>) -> String {
+        let reference = reference.filter(|it| !it.trim().is_empty()).map(ToOwned::to_owned);
+        reference.or_else(|| self.route()).unwrap_or_else(|| "a request without a route".to_owned())
+    }
+}
+
+impl Desk {
+    /// Returns at most `limit` operations, the newest first. If more may follow, it also returns their cursor, and
+    /// the time to which it has read. After `patience` it stops with fewer. Not a stable interface.
+    #[doc(hidden)]
+    pub async fn list(
+        &self,
+        query: &Query,
+        limit: usize,
+        patience: Duration,
+    ) -> Result<(Vec<Line>, Option<(String, SystemTime)>), Refused> {
+        let (began, (_, now)) = (Instant::now(), self.store.place().await?);
+        let (mut filter, words) = query.read(now)?;
+        // One more shows whether there is a next page. Few of the operations that the store finds may have the state.
+        let wanted = if filter.state == Some("in_progress") || query.state == "needs_retry" {
+            500
+        } else {
+            limit.saturating_add(1)
+        };
+        filter.limit = u32::try_from(wanted).unwrap_or(u32::MAX).min(500);
+        let is_waiting = filter.state == Some("in_progress") && query.state != "running";
+        let (mut lines, mut last) = (Vec::new(), filter.before);
+        let next = 'pages: loop {
+            let page = match self.store.list_records(&filter).await {
+                Err(error) if error.kind() == StoreErrorKind::Invalid && is_waiting => {
+                    self.list_waiting(&filter).await?
+                }
+                page => page?,
+            };
+            for case in self.cases_at(now, page.records) {
+                // A stopped operation counts as blocked.
+                let state = match case.condition() {
+                    Condition::Abandoned if case.is_blocked() => "blocked",
+                    Condition::Abandoned => Condition::Abandoned.words(),
+                    Condition::InDoubt | Condition::Running | Condition::Completed | Condition::Free => {
+                        case.words()
+                    }
+                };
+                if words.is_some_and(|words| words != state) {
+                    continue;
+                }
+                if lines.len() == limit {
+                    break 'pages Some(last);
+                }
+                let Record { created_at, operation, .. } = case.record;
+                last = (created_at, operation);
+                lines.push(Line::of(&case));
+            }
+            match page.next {
+                Some(next) if began.elapsed() < patience && lines.len() < limit => filter.before = next,
+                next => break next,
+            }
+        };
+        Ok((lines, next.map(|next| (cursor_text(next), next.0))))
+    }
+
+    /// For a store that has no lists.
+    async fn list_waiting(&self, filter: &Filter) -> Result<Listing, Refused> {
+        let (waiting, mut listing) = (self.waiting(|_| true, usize::MAX).await?.0, Listing::default());
+        listing.records =
+            waiting.into_iter().map(|case| case.record).filter(|it| filter.matches(it)).collect();
+        listing.records.sort_by_key(|it| Reverse((it.created_at, it.operation.to_bytes())));
+        Ok(listing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::utc;
+
+    #[test]
+    fn a_time_is_a_span_before_now_or_in_utc() {
+        let now = humantime::parse_rfc3339("2026-12-24T14:30:00Z").expect("a time");
+        let read = |text| time("since", text, now).map(|it| utc(&it.expect("not empty"))).ok();
+        for (text, expected) in [
+            ("90m", Some("2026-12-24T13:00:00Z")),
+            ("2026-12-24", Some("2026-12-24T00:00:00Z")),
+            (" 2026-12-24 09:15 ", Some("2026-12-24T09:15:00Z")),
+            ("2026-12-24T09:15:07Z", Some("2026-12-24T09:15:07Z")),
+            ("9999y", Some("1970-01-01T00:00:00Z")),
+            ("2026-12-24T09:15:07+01:00", None),
+            ("24.12.2026", None),
+            ("2026-13-01", None),
+        ] {
+            assert_eq!(read(text).as_deref(), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! Everything that a person can read about one operation.
+
+pub(crate) mod details;
+pub(crate) mod report;
+pub(crate) mod timeline;

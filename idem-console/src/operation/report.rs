@@ -1,0 +1,168 @@
+//! The details of an operation, with what its handler and the engine noted for a person on call.
+
+use std::fmt;
+
+use idem_core::admin::Notes;
+use serde::Serialize;
+
+use crate::{
+    Case, Desk, Details, Effect, Refused,
+    decisions::result_shape::{Known, describe},
+    desk::case::{both_forms, failure},
+    operation::timeline::Event,
+    text::escape::label,
+    utc,
+};
+
+/// For how many open effects earlier results are looked up. Each search may read a large table.
+const SEARCHED: usize = 3;
+/// How many effects at each end of a long list are always shown.
+const ENDS: usize = 5;
+
+/// The [`Details`] of an operation, with the notes in its record. The names of the fields in JSON are stable.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The details.
+    #[serde(flatten)]
+    pub details: Details,
+    /// Whether no retry can finish the operation until its cause is removed, or it is stopped and not in doubt.
+    pub blocked: bool,
+    /// Whether no worker runs the operation, because of a limit or a stop.
+    pub stopped: bool,
+    /// Who has last stopped or retried it, and why.
+    pub order: Option<String>,
+    /// The last failure that was recorded, unless the operation has ended.
+    pub failure: Option<String>,
+    /// One note for each of the effects, in the same order.
+    pub notes: Vec<Note>,
+    /// A sentence for each value that is encrypted and could not be opened, with the id of its key.
+    pub sealed: Vec<String>,
+    /// Whether the key is cancelled, so that nothing was done. The state is then `completed`.
+    pub cancelled: bool,
+    /// The events as people read them. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub timeline: Vec<(String, String)>,
+}
+
+/// What is known of an effect beside its result.
+#[derive(Clone, Serialize)]
+#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Note {
+    /// The name as a person reads and types it: a JSON string if it has `=` or invisible characters.
+    pub label: String,
+    /// The handler's reference, such as an order and an amount.
+    pub reference: Option<String>,
+    /// Whether the result came from an operator or a reconciliation.
+    pub is_finding: bool,
+    /// Whether the effect is open and its provider is said to recognise keys.
+    pub is_keyed: bool,
+    /// Whether the call is known to have succeeded, although its result is missing.
+    pub was_done: bool,
+    /// Whether the handler has given the call up. It may stand until the effect `void …` has a result.
+    pub is_voided: bool,
+    /// The provider keys that an operator has replaced, as hex digits and as a UUID. A call under them may have arrived late.
+    pub replaced_keys: Vec<(String, String)>,
+    /// The Rust type of the result, once a result could not be read or stored.
+    pub expected_type: Option<String>,
+    /// The shapes of the results that handlers got in other operations or items, for the first three open effects.
+    pub expected_shape: Option<String>,
+}
+
+impl Desk {
+    /// Collects the [`details`](Self::details) and the notes of an operation.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn report(&self, case: &Case, reveal: bool) -> Result<Report, Refused> {
+        let events = self.timeline(case).await?;
+        let twins = self.twins(case).await.unwrap_or_default();
+        Ok(self.report_of(case, reveal, &events, &twins).await)
+    }
+
+    pub(crate) async fn report_of(
+        &self,
+        case: &Case,
+        reveal: bool,
+        events: &[Event],
+        twins: &[Case],
+    ) -> Report {
+        let details = Details::of(case, reveal, events, twins);
+        let recorded = Notes::of(&case.record);
+        let (mut notes, mut searches) = (Vec::new(), SEARCHED);
+        for Effect { name, provider_key, .. } in &details.effects {
+            let mut known = None;
+            // An effect has its key exactly when a person may give its result.
+            if provider_key.is_some() && searches > 0 {
+                known = self.last_results(case, name, &mut Known::new()).await;
+                searches = if known.is_some() { searches - 1 } else { 0 };
+            }
+            notes.push(Note {
+                label: label(name),
+                reference: recorded.reference(name).map(ToOwned::to_owned),
+                is_finding: recorded.is_finding(name),
+                is_keyed: recorded.is_keyed(name),
+                was_done: recorded.was_done(name),
+                is_voided: recorded.is_voided(name),
+                replaced_keys: case.record.replaced_keys(name).iter().map(both_forms).collect(),
+                expected_type: recorded.expected(name).map(ToOwned::to_owned),
+                expected_shape: known.filter(|known| !known.is_empty()).map(|known| describe(&known)),
+            });
+        }
+        Report {
+            details,
+            blocked: case.is_blocked(),
+            stopped: case.is_stopped(),
+            order: recorded.order().map(ToOwned::to_owned),
+            failure: failure(&recorded).filter(|_| !case.is_sealed("journal")),
+            notes,
+            sealed: case.sealed(),
+            cancelled: case.is_cancelled(),
+            timeline: events
+                .iter()
+                .filter_map(|event| Some((utc(&event.at), event.words.clone()?)))
+                .collect(),
+        }
+    }
+}
+
+impl Report {
+    /// Returns the effects with their notes. Without `all`, a list of more than 20 is cut down to the first
+    /// five, the last five, and those that are open or have a finding.
+    pub fn effects(&self, all: bool) -> Vec<(&Effect, &Note)> {
+        let count = self.notes.len();
+        let effects = self.details.effects.iter().zip(&self.notes).enumerate();
+        let shown = effects.filter(|(at, (effect, note))| {
+            all || count <= 4 * ENDS
+                || *at < ENDS
+                || at + ENDS >= count
+                || effect.result.is_none()
+                || note.is_finding
+                || note.is_voided
+        });
+        shown.map(|(_, effect)| effect).collect()
+    }
+}
+
+impl Note {
+    /// Says what a search at the provider can prove about this open effect.
+    pub const fn advice(&self) -> &'static str {
+        if self.was_done {
+            "The call succeeded, and only its result is missing."
+        } else if self.is_keyed {
+            "The provider knows the idempotency key only if your code sent it, and may have forgotten it."
+        } else {
+            "This effect is not keyed. Unless your code sent the key, a missing key proves nothing: search by \
+             order, amount and time."
+        }
+    }
+}
+
+/// Hides the reference, which may quote the request.
+impl fmt::Debug for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Note").field("label", &self.label).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,141 @@
+//! What has happened to an operation, in the order of time.
+
+use std::{slice, time::SystemTime};
+
+use idem_core::admin::{Notes, copy::StoredMessage};
+
+use crate::{
+    Case, Desk, Refused,
+    desk::{job_names::JobNames, store::optional},
+    jobs::JobState,
+    text::stored_error::job_of_topic,
+};
+
+pub(crate) struct Event {
+    pub(crate) at: SystemTime,
+    /// The text in JSON, which scripts may compare.
+    pub(crate) text: String,
+    /// The text for people, or `None` if the event would mislead them.
+    pub(crate) words: Option<String>,
+    /// The id of the dead letter that it is about.
+    pub(crate) letter: Option<String>,
+    /// The id of the job's message that it is about.
+    pub(crate) job: Option<String>,
+    pub(crate) is_bad: bool,
+}
+
+impl Event {
+    fn new(at: SystemTime, text: &str) -> Self {
+        // A line break would look like another event.
+        let text = text.replace(char::is_control, " ");
+        Self { at, words: Some(text.clone()), text, letter: None, job: None, is_bad: false }
+    }
+
+    fn worded(self, words: &str) -> Self {
+        Self { words: Some(words.replace(char::is_control, " ")), ..self }
+    }
+}
+
+impl Desk {
+    /// Effects are no events, because a record keeps their order but not their times.
+    pub(crate) async fn timeline(&self, case: &Case) -> Result<Vec<Event>, Refused> {
+        let record = &case.record;
+        let decisions = self.decisions(case).await?;
+        let messages = optional(self.store.messages_of(record.operation).await)?.unwrap_or_default();
+        let event = Event::new;
+        // An order takes the key like a run, and a sealed journal may have one.
+        let has_order =
+            Notes::of(record).order().is_some() || (case.is_stopped() && case.is_sealed("journal"));
+        let by = if has_order { "a retry, the worker or an operator" } else { "a retry or the worker" };
+        let began = event(case.began_at(), "began");
+        // A cancellation writes a record for work that has never begun.
+        let mut events = vec![if case.is_cancelled() { Event { words: None, ..began } } else { began }];
+        if record.claimed_at > case.began_at() {
+            // The token grows with each owner and each decision.
+            let decided = decisions.iter().filter(|it| it.operation == record.operation).count();
+            let text = match record.token.saturating_sub(1 + decided as u64) {
+                ..=1 => format!("taken over by {by}"),
+                times => format!("taken over by {by}, the last of {times} times"),
+            };
+            events.push(event(record.claimed_at, &text));
+        }
+        match record.state.ended_at() {
+            Some(ended_at) if case.is_cancelled() => {
+                events.push(event(ended_at, "ended").worded("cancelled, and nothing was done"));
+            }
+            Some(ended_at) if case.is_failed_job() => {
+                events.push(event(ended_at, "ended").worded("this try failed"));
+            }
+            Some(ended_at) => events.push(event(ended_at, "ended")),
+            None if record.lease_until <= case.now => {
+                let has_failed = Notes::of(record).failure().is_some();
+                let why = if has_failed { " after a run had failed" } else { ": the owner has gone" };
+                let why = if case.is_sealed("journal") || case.is_stopped() || has_order { "" } else { why };
+                events.push(event(record.lease_until, &format!("the lease was over{why}")));
+            }
+            None => {}
+        }
+        let names = JobNames::read(self, messages.iter().map(|it| (&*it.topic, it.id)).collect()).await;
+        for message in &messages {
+            if let Some(job) = job_of_topic(&message.topic) {
+                events.push(self.event_of_job(job, &names, message, case.now).await);
+                continue;
+            }
+            let StoredMessage { topic, tries, .. } = message;
+            let error = message.error.as_deref().unwrap_or_default();
+            events.push(match (message.published_at, message.dead_at) {
+                (Some(at), _) => event(at, &format!("the message {topic} was published")),
+                (None, Some(at)) => Event {
+                    letter: Some(message.id.to_string()),
+                    is_bad: true,
+                    ..event(at, &format!("the message {topic} became a dead letter: {error}"))
+                },
+                (None, None) if error.is_empty() => {
+                    event(message.created_at, &format!("the message {topic} waits for a relay"))
+                }
+                (None, None) => event(
+                    message.created_at,
+                    &format!("the message {topic} waits after try {tries}: {error}"),
+                ),
+            });
+        }
+        for it in decisions {
+            let decision = it.decision.replace('_', " ");
+            events.push(event(it.at, &format!("{decision} by {}: {}", it.decided.by(), it.decided.reason())));
+        }
+        events.sort_by_key(|event| event.at);
+        Ok(events)
+    }
+
+    async fn event_of_job(
+        &self,
+        job: &str,
+        names: &JobNames,
+        message: &StoredMessage,
+        now: SystemTime,
+    ) -> Event {
+        let error = message.error.as_deref().unwrap_or_default();
+        let state = JobState::of(message, now);
+        let has_ended = state.has_failed()
+            && self
+                .job_lines(slice::from_ref(message), now, false)
+                .await
+                .is_ok_and(|it| it.iter().any(|line| line.has_ended));
+        let text = match state {
+            _ if has_ended => "has ended, although the last try of its message failed".to_owned(),
+            JobState::Scheduled => "is scheduled for this time".to_owned(),
+            JobState::Waiting => "waits for a relay".to_owned(),
+            JobState::Failing => format!("waits after try {}: {error}", message.tries),
+            JobState::Dead => format!("became a dead letter: {error}"),
+            JobState::Done => "has ended".to_owned(),
+        };
+        let at = message.published_at.or(message.dead_at).unwrap_or(message.created_at);
+        let name = names.of(&message.topic).unwrap_or(job);
+        let is_bad = state == JobState::Dead && !has_ended;
+        Event {
+            job: Some(message.id.to_string()),
+            is_bad,
+            ..Event::new(at, &format!("the job {job} {text}")).worded(&format!("the job {name} {text}"))
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Finds the operations of the account whose id a person has searched for.
+
+use std::time::Duration;
+
+use idem_core::{Scope, error::StoreErrorKind};
+use tokio::time::timeout;
+
+use crate::{
+    Case, Desk, Refused,
+    desk::{PATIENCE, search_result::Found},
+    lists::operations::{Line, Query},
+};
+
+/// How many operations of the account are shown.
+const NEWEST: usize = 20;
+/// After this time the search begins no further read.
+const READING: Duration = Duration::from_secs(1);
+
+/// What a person has to know about the operations of an account.
+pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Search for their own keys, such as \
+    the id of an order or a subscription";
+
+impl Found<Line> {
+    /// Returns the newest operations of the account whose scope is exactly this text, unless the text names one of
+    /// these operations. A failure hides no other match, and becomes a warning.
+    pub async fn of_account(desk: &Desk, text: &str, cases: &[Case]) -> Self {
+        let text = text.trim();
+        let is_other = text.contains('\n')
+            || text.starts_with(Scope::JOB_PREFIX)
+            || cases.iter().any(|case| case.is_named_in(text));
+        let Some(scope) = Scope::new(text).ok().filter(|_| !is_other) else { return Self::default() };
+        let query = Query { scope: Some(scope), ..Query::default() };
+        let (items, warning) = match timeout(PATIENCE, desk.list(&query, NEWEST, READING)).await {
+            Ok(Ok((lines, None))) => (lines, None),
+            Ok(Ok((lines, Some(_)))) if !lines.is_empty() => {
+                (lines, Some("The account may have older operations, which its list has"))
+            }
+            // A store need not have lists.
+            Ok(Err(Refused::Store(error))) if error.kind() == StoreErrorKind::Invalid => (Vec::new(), None),
+            Ok(_) | Err(_) => (Vec::new(), Some("The text could not be looked up as an account in time")),
+        };
+        Self { items, warnings: Vec::from_iter(warning.map(ToOwned::to_owned)) }
+    }
+}

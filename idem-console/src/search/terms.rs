@@ -1,0 +1,96 @@
+//! Finds the words of a text that may name records.
+
+use std::collections::BTreeSet;
+
+use idem_core::store::{Key, OperationId};
+use uuid::Uuid;
+
+use crate::text::sanitize::{QUOTES, bare, visible};
+
+/// The names, operations and keys that a text may contain.
+pub(crate) struct Sought {
+    pub(crate) names: Vec<String>,
+    pub(crate) operations: Vec<OperationId>,
+    pub(crate) keys: Vec<String>,
+    /// Whether the text is one word, and so means one record.
+    pub(crate) is_one: bool,
+}
+
+impl Sought {
+    pub(crate) fn of(text: &str) -> Self {
+        let (whole, unescaped) = (whole(text), whole(&unescaped(text)));
+        let lower = format!("{whole} {unescaped}").to_ascii_lowercase();
+        let words: BTreeSet<_> = lower.split(|it: char| !it.is_ascii_alphanumeric() && it != '-').collect();
+        let is_name = |word: &&&str| word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit());
+        let operations = words.iter().filter_map(|word| Uuid::parse_str(word).ok());
+        // A backslash or a full stop may belong to the key, so both readings count.
+        let keys = parts(&whole).chain(parts(&unescaped)).flat_map(|part| [part, bare(part)]);
+        let keys = keys.chain([text.trim()]);
+        let keys: BTreeSet<_> = keys.filter(|part| part.parse::<Key>().is_ok()).collect();
+        Self {
+            names: words.iter().filter(is_name).map(ToString::to_string).collect(),
+            operations: operations.map(|id| OperationId::from_bytes(id.into_bytes())).collect(),
+            keys: keys.into_iter().map(ToOwned::to_owned).collect(),
+            is_one: !bare(&whole).is_empty() && !bare(&whole).contains(is_between),
+        }
+    }
+}
+
+/// The text as one key or id.
+pub(crate) fn whole(text: &str) -> String {
+    visible(text).trim().trim_matches('"').to_owned()
+}
+
+fn is_between(it: char) -> bool {
+    it.is_whitespace() || QUOTES.contains(it) || "=,;()[]{}".contains(it)
+}
+
+/// Undoes the escapes of a line inside a JSON log, as far as they hide words.
+fn unescaped(text: &str) -> String {
+    let escapes = [
+        (r"\u001b", "\u{1b}"),
+        (r"\u001B", "\u{1b}"),
+        (r"\x1b", "\u{1b}"),
+        (r"\u0022", "\""),
+        (r"\n", "\n"),
+        (r"\r", "\r"),
+        (r"\t", "\t"),
+        ("\\", ""),
+    ];
+    escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+}
+
+fn parts(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(is_between).chain(text.split_whitespace()).chain(text.split('"'));
+    // In a line of a log, a short word is hardly a key.
+    words.filter(|word| word.len() >= 6).chain(labelled(text)).chain(text.lines().map(str::trim))
+}
+
+/// The words behind `key:` or `key=`. Other colons divide nothing: `refund:order-1` is not `order-1`.
+fn labelled(text: &str) -> impl Iterator<Item = &str> {
+    text.match_indices([':', '=']).filter_map(|(at, _)| {
+        let label = text.get(..at)?.trim_end_matches('"').as_bytes().last_chunk::<3>()?;
+        let value = text.get(at + 1..).filter(|_| label.eq_ignore_ascii_case(b"key"))?;
+        let value = value.trim_start_matches([' ', '"']);
+        // No key is longer.
+        let value = value.get(..value.floor_char_boundary(1024))?;
+        value.split(|it: char| it.is_whitespace() || "\"',;&}".contains(it)).next()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_of_a_log_names_records_by_their_names_operations_and_keys() {
+        let line = r#"POST /charges key="Order-1042" idem{key=KeyId(3857A445) operation=0b9c41d2-5e0f-4c55-9d0e-6a1f7f0a2b11}"#;
+        let sought = Sought::of(line);
+        assert_eq!(sought.names, ["3857a445"]);
+        assert_eq!(sought.operations.len(), 1);
+        assert!(sought.keys.contains(&"Order-1042".to_owned()) && !sought.is_one, "{:?}", sought.keys);
+        let key = Sought::of(" \"42\"\n");
+        // With `raw_keys`, the quotes belong to the key.
+        assert!(key.is_one && key.keys == ["\"42\"", "42"], "{:?}", key.keys);
+    }
+}

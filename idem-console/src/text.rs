@@ -1,0 +1,7 @@
+//! Text that comes from people, providers and stored errors, and text that goes to people. Nothing here reads a store.
+
+pub(crate) mod escape;
+pub(crate) mod format;
+pub(crate) mod provider_ids;
+pub(crate) mod sanitize;
+pub(crate) mod stored_error;

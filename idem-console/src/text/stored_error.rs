@@ -1,0 +1,117 @@
+//! Reads the error that is stored with a message or an operation. No other module knows the core's sentences.
+
+use idem_core::store::sentence::Sentence;
+
+use crate::text::format::counted;
+
+/// Why the last try of a message has failed.
+pub(crate) struct Cause<'a> {
+    stored: &'a str,
+    /// The name of the job's operation. An event has none.
+    pub(crate) name: Option<&'a str>,
+    /// The cause as lists print it.
+    pub(crate) text: &'a str,
+}
+
+impl<'a> Cause<'a> {
+    pub(crate) fn read(topic: &str, stored: &'a str) -> Self {
+        match stored.split_once(": ") {
+            Some((name, rest)) if job_of_topic(topic).is_some() && is_operation_name(name) => {
+                // The advice to run the job again is for a program.
+                let text = rest.strip_prefix(&Sentence::Retry.to_string()).unwrap_or(rest);
+                Self { stored, name: Some(name), text }
+            }
+            Some(_) | None => Self { stored, name: None, text: stored },
+        }
+    }
+
+    /// Returns the text that a group of causes has in common.
+    pub(crate) fn grouped(&self) -> String {
+        without_digits(self.text)
+    }
+
+    pub(crate) fn is_encrypted(&self) -> bool {
+        self.text.starts_with(&Sentence::LeftOut.to_string())
+    }
+
+    /// Returns whether `--error` with this text selects the message. A part of the name would match by
+    /// chance, and the advice would match every job, so neither counts by itself.
+    fn matches(&self, text: &str) -> bool {
+        // A timeline prints the stored error with its name.
+        let has_whole_name = self.name.is_some_and(|name| text.starts_with(name));
+        // The job's caller sees this text. A part of it that ends early in the cause would select many jobs.
+        let whole_error = self.name.and(self.stored.split_once(": ")).map(|(_, error)| error);
+        self.text.contains(text)
+            || whole_error == Some(text)
+            || self.grouped().contains(text)
+            || (has_whole_name && self.stored.starts_with(text))
+    }
+}
+
+/// The filter `--error`, which counts the messages that it cannot judge.
+pub(crate) struct ErrorFilter<'a> {
+    text: Option<&'a str>,
+    uncompared: usize,
+}
+
+impl<'a> ErrorFilter<'a> {
+    pub(crate) const fn new(text: Option<&'a str>) -> Self {
+        Self { text, uncompared: 0 }
+    }
+
+    pub(crate) fn keeps(&mut self, topic: &str, stored: &str) -> bool {
+        let cause = Cause::read(topic, stored);
+        let is_kept = self.text.is_none_or(|text| cause.matches(text));
+        self.uncompared += usize::from(!is_kept && cause.is_encrypted());
+        is_kept
+    }
+
+    pub(crate) fn warning(&self) -> Option<String> {
+        (self.uncompared > 0).then(|| {
+            format!(
+                "{} could not be compared, because a message keeps no cause under encryption. Read the \
+                 service's log, and choose those jobs without --error",
+                counted(self.uncompared, "cause", "causes")
+            )
+        })
+    }
+}
+
+/// Returns the last failure of an operation without the words that every unknown outcome has.
+pub(crate) fn without_advice(failure: &str) -> String {
+    failure.replacen(&format!("{}: ", Sentence::MayBeDone), "", 1)
+}
+
+/// The same for people, without the marks around the name of its effect.
+pub(crate) fn for_people(failure: &str) -> String {
+    let failure = without_advice(failure);
+    let parts = failure.strip_prefix('`').and_then(|rest| rest.split_once("`: "));
+    parts.map_or_else(|| failure.clone(), |(effect, cause)| format!("{effect}: {cause}"))
+}
+
+/// Returns the name of the job, with `_` for each space, if this is the topic of one.
+pub(crate) fn job_of_topic(topic: &str) -> Option<&str> {
+    topic.strip_prefix("idem.job.")
+}
+
+pub(crate) fn is_operation_name(word: &str) -> bool {
+    word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit())
+}
+
+/// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
+pub(crate) fn without_digits(error: &str) -> String {
+    // The id of a key of encryption is what a person needs.
+    if error.starts_with(&format!("the message{}", Sentence::Sealed)) {
+        return error.replace(char::is_control, " ");
+    }
+    let mut text = String::new();
+    for it in error.chars() {
+        if !it.is_ascii_digit() {
+            // A browser would send another line break back.
+            text.push(if it.is_control() { ' ' } else { it });
+        } else if !text.ends_with('#') {
+            text.push('#');
+        }
+    }
+    text
+}

@@ -1,0 +1,69 @@
+//! Stops the worker from the page of an operation, or lets it try again.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use idem_core::admin::Decided;
+
+use super::{
+    Frame,
+    page::{Confirm, Fields, OrPage as _, Page, field, page},
+};
+use crate::{Case, decisions::stops::Orders, desk::job_names::job_of_record, lists::operations::Line};
+
+/// How many operations a confirmation lists.
+const LISTED: usize = 200;
+
+#[derive(Template)]
+#[template(path = "stopped.html")]
+struct Ordered<'a> {
+    frame: Frame,
+    id: &'a str,
+    is_partial: bool,
+    lines: Vec<String>,
+}
+
+pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
+    let why = field(&fields, "why").unwrap_or_default();
+    let decided = Decided::new(frame.person.name.trim(), why.trim()).or_page(&frame)?;
+    let is_account = field(&fields, "account").is_some();
+    let mut orders = if is_account {
+        let case = frame.desk.find_one(id).await.or_page(&frame)?;
+        Orders::for_account(&frame.desk, case.record.id.scope().clone(), stop).await
+    } else {
+        let version = field(&fields, "version").unwrap_or_default();
+        frame.desk.as_seen(id, version).await.and_then(|case| Orders::for_one(case, stop))
+    }
+    .or_page(&frame)?;
+    if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
+        let names: Vec<_> = orders.cases.iter().map(Case::name).collect();
+        let facts = facts(&orders.cases, is_account, decided.reason());
+        fields.push(("shown".to_owned(), names.join(" ")));
+        let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
+        return Ok(page(&Confirm { frame, question, words, facts, fields, button }));
+    }
+    if is_account && !stop {
+        // What somebody has stopped since the question stays stopped.
+        let shown: Vec<_> = field(&fields, "shown").unwrap_or_default().split(' ').collect();
+        orders.keep(&shown);
+    }
+    let given = orders.give(&frame.desk, &decided, false).await;
+    let is_partial = given.is_partial();
+    if is_account || is_partial {
+        return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given) }));
+    }
+    Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
+}
+
+/// Returns what a person checks before an order.
+fn facts(cases: &[Case], is_for_all: bool, reason: &str) -> Vec<(&'static str, String)> {
+    let job = cases.first().and_then(|case| job_of_record(&case.record.id));
+    let whose = if is_for_all { ", for all customers" } else { "" };
+    let mut facts = Vec::from_iter(job.map(|job| ("Job", format!("{job}{whose}"))));
+    let named = |case: &Case| ("Operation", format!("{} ({})", Line::of(case).title(), case.name()));
+    facts.extend(cases.iter().take(LISTED).map(named));
+    if cases.len() > LISTED {
+        facts.push(("Not listed", format!("{} more", cases.len() - LISTED)));
+    }
+    facts.push(("Reason", reason.to_owned()));
+    facts
+}
