@@ -145,6 +145,8 @@ async fn debit_and_credit_may_have_a_decimal_comma_and_a_zero_beside_the_amount(
     assert_eq!(findings(&shop.audit_files(export, "ch_a_1,1000.25,eur", &flags).await), [""; 0]);
     let said = shop.audit_files(export.replace("0,00", "0,30"), "", &flags).await;
     assert!(said.code == 3 && said.error.contains("row 2: it has two amounts, 1250.5 and 0.3"), "{said:?}");
+    let said = shop.audit_files(export.replace("chargeback", "paid"), "", &flags).await;
+    assert!(said.code == 3 && said.error.contains("row 3: it counts as paid, as row 2 does"), "{said:?}");
 }
 
 #[tokio::test]
@@ -164,6 +166,7 @@ async fn an_amount_that_cannot_be_read_is_refused_with_its_place_and_the_cause()
         (row, "ch_a_1;5,00;eur", "line 1: "),
         (row, "ch_a_1|acct_1|5|eur", "line 1: a line needs an id, an amount"),
         (row, "ch_a_1|5|eur\nch_2|$5.00|eur\nch_3|5|eur", "line 2: \"$5.00\" is no plain amount"),
+        (row, "ch_a_1|5|eur\nnull|9.00|", "line 2: "),
         (row, "ch_a_1|5|eur\n8.81E+15|5|eur", "line 2: a spreadsheet"),
     ] {
         let said = audit(&shop, rows, booked, &[]).await;

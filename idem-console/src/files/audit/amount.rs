@@ -22,7 +22,8 @@ pub(super) fn of_export(cell: &str, has_decimal_comma: bool) -> Result<Decimal, 
             "is no amount; a spreadsheet may have rounded it, so use the file as it was exported".to_owned()
         );
     }
-    let is_negative = is_negative(before, after).ok_or("has more than a number, a sign and a currency")?;
+    let is_negative = is_negative(before, after)
+        .ok_or("has more than a number, one sign, and a currency such as EUR or €")?;
     let point = if has_decimal_comma { ',' } else { '.' };
     let (whole, fraction) = number.split_once(point).unwrap_or((number, "0"));
     let Some(whole) = ungrouped(whole).filter(|_| is_digits(fraction)) else {
@@ -97,7 +98,8 @@ fn is_currency(word: &str) -> bool {
     let is_symbol = |it: char| "$¢£¤¥￥円元".contains(it) || ('\u{20a0}'..='\u{20cf}').contains(&it);
     let letters = word.strip_suffix(is_symbol);
     let is_capitals = |text: &str| text.bytes().all(|it| it.is_ascii_uppercase());
-    letters.map_or(word.len() == 3 && is_capitals(word), |it| it.len() <= 2 && is_capitals(it))
+    let is_code = word.len() == 3 && is_capitals(word) || ["kr", "zł", "Kč"].contains(&word);
+    letters.map_or(is_code, |it| it.len() <= 2 && is_capitals(it))
 }
 
 #[cfg(test)]
@@ -117,7 +119,7 @@ mod tests {
             ("+007", false, "7"),
             ("-0.00", false, "0"),
             ("999999999999.99999999", false, "999999999999.99999999"),
-            ("2600,00", true, "2600"),
+            ("2600,00 kr", true, "2600"),
             ("1.000,50", true, "1000.5"),
             ("1\u{202f}250,50\u{a0}€", true, "1250.5"),
         ] {

@@ -24,6 +24,13 @@ pub(super) enum Movement {
     Paid,
 }
 
+/// The sign and the column of an amount, which together say which way its money has moved.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Direction {
+    is_negative: bool,
+    column: usize,
+}
+
 /// The values in each column, in lower case. A row fits if it has one of the values of each column.
 struct Filter(BTreeMap<usize, Vec<String>>);
 
@@ -111,31 +118,36 @@ impl Columns {
         }
     }
 
-    /// Returns the row's money with the export's sign, if amounts are compared.
-    pub(super) fn money(&self, row: &Row) -> Result<Option<Money>, String> {
+    /// Returns the row's money without a sign, if amounts are compared. A zero has no direction.
+    pub(super) fn money(&self, row: &Row) -> Result<Option<(Money, Option<Direction>)>, String> {
         if self.amounts.is_empty() {
             return Ok(None);
         }
-        let amount = self.amount(row)?;
+        let (amount, direction) = self.amount(row)?;
         let currency = self.currency.map(|at| currency(row.cell(at))).transpose()?;
-        Ok(Some(Money { amount, currency: currency.unwrap_or_default() }))
+        Ok(Some((Money { amount, currency: currency.unwrap_or_default() }, direction)))
     }
 
-    fn amount(&self, row: &Row) -> Result<Decimal, String> {
+    fn amount(&self, row: &Row) -> Result<(Decimal, Option<Direction>), String> {
         let mut amounts = Vec::new();
-        for cell in self.amounts.iter().map(|at| visible(row.cell(*at))).filter(|cell| !cell.is_empty()) {
-            let amount = amount::of_export(&cell, self.has_decimal_comma);
-            amounts.push(amount.map_err(|why| format!("{} {why}", shown(&cell)))?);
+        for &column in &self.amounts {
+            let cell = visible(row.cell(column));
+            if !cell.is_empty() {
+                let amount = amount::of_export(&cell, self.has_decimal_comma);
+                amounts.push((amount.map_err(|why| format!("{} {why}", shown(&cell)))?, column));
+            }
         }
         if amounts.is_empty() {
             return Err("it has no amount; check --amount-column".to_owned());
         }
         // Some exports write a zero into the column that they do not use.
-        amounts.retain(|it| !it.is_zero());
+        amounts.retain(|(amount, _)| !amount.is_zero());
         match amounts[..] {
-            [] => Ok(Decimal::ZERO),
-            [amount] => Ok(amount),
-            [one, other, ..] => Err(format!(
+            [] => Ok((Decimal::ZERO, None)),
+            [(amount, column)] => {
+                Ok((amount.abs(), Some(Direction { is_negative: amount.is_sign_negative(), column })))
+            }
+            [(one, _), (other, _), ..] => Err(format!(
                 "it has two amounts, {one} and {other}; repeat --amount-column only for a debit and a credit"
             )),
         }

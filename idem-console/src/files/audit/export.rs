@@ -10,8 +10,7 @@ use idem_core::BoxError;
 
 use super::{
     AuditFlags,
-    amount::Money,
-    columns::{Columns, Movement},
+    columns::{Columns, Direction, Movement},
     limits, listed,
     payment::{Entry, Payment},
     shown,
@@ -38,8 +37,8 @@ pub(super) struct Export {
     pub(super) without_id: Vec<Payment>,
     /// The number of rows with each status that is not paid.
     unpaid: BTreeMap<(Movement, String), usize>,
-    /// The first paid row with an amount other than zero, and whether that is negative.
-    first_sign: Option<(usize, bool)>,
+    /// The first paid row with an amount other than zero, and the direction of that amount.
+    first_direction: Option<(usize, Direction)>,
     encoding_doubt: String,
 }
 
@@ -72,25 +71,25 @@ impl Export {
 
     fn entry(&mut self, row: &Row, movement: Movement, columns: &Columns) -> Result<Entry, String> {
         let status = columns.status(row)?;
-        let mut money = if movement == Movement::Neither { None } else { columns.money(row)? };
-        if let Some(Money { amount, .. }) = &mut money {
-            if movement == Movement::Paid && !amount.is_zero() {
-                self.check_sign(row.number, amount.is_sign_negative())?;
-            }
-            amount.set_sign_negative(movement == Movement::Undone && !amount.is_zero());
+        let read = if movement == Movement::Neither { None } else { columns.money(row)? };
+        let (mut money, direction) = read.unzip();
+        match (movement, &mut money, direction.flatten()) {
+            (Movement::Paid, _, Some(direction)) => self.check_direction(row.number, direction)?,
+            (Movement::Undone, Some(money), Some(_)) => money.amount = -money.amount,
+            _ => {}
         }
         Ok(Entry { row: row.number, movement, status, money })
     }
 
-    /// An export may write all its payments or refunds with a minus, but two signs mean two directions.
-    fn check_sign(&mut self, row: usize, is_negative: bool) -> Result<(), String> {
-        let (first, was_negative) = *self.first_sign.get_or_insert((row, is_negative));
-        if is_negative == was_negative {
+    /// An export may write all its payments or refunds with a minus, or as debits, but not only some of them.
+    fn check_direction(&mut self, row: usize, direction: Direction) -> Result<(), String> {
+        let (first, first_direction) = *self.first_direction.get_or_insert((row, direction));
+        if direction == first_direction {
             return Ok(());
         }
         Err(format!(
-            "it counts as paid, as row {first} does, but its amount has the other sign. Leave one kind out of \
-             --where, or name it with --undone"
+            "it counts as paid, as row {first} does, but its amount has the other sign or column. Leave one kind \
+             out of --where, or name it with --undone"
         ))
     }
 

@@ -139,7 +139,8 @@ impl Line {
             }
             Ok(item) => &item.id,
             Err(why) => {
-                let begins_with_id = self.text.split(' ').next().is_some_and(&is_known);
+                let begins_with_id =
+                    self.text.split(' ').next().is_some_and(|it| is_known(it) || is_nothing(it));
                 return (begins_with_id || self.text.split(' ').any(is_surely_id)).then(|| why.clone());
             }
         };
