@@ -79,6 +79,7 @@ list! { ($)
         jobs_list_goes_on_behind_events "a page that ends among events has a `next` that leads to the later jobs"
         jobs_are_found_with_their_content "`find_messages` returns exactly the named messages, with their content"
         jobs_are_shown_as_they_are "a message that is found or listed has the times, tries and error of its state"
+        jobs_failing_events_are_listed "`failing_events` lists the waiting events that have an error, the oldest first"
     }
     relay {
         jobs_relay_runs_each_once "a relay runs each queued and delayed job once, and publishes only the events"

@@ -44,7 +44,7 @@ macro_rules! __forward {
     (@Admin ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => sweep stuck find resolve decisions
         drop_answers sweep_decisions erase_scope export_rows import_rows); };
     (@Search ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => search latest_decisions place
-        list_records count_begun count_states messages_of list_jobs find_messages); };
+        list_records count_begun count_states messages_of list_jobs find_messages failing_events); };
     (@OutboxStore ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => claim_messages mark_published
         mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth dead_letters
         emit_again retry_dead_letters discard_dead_letters discard_messages); };
@@ -95,6 +95,7 @@ macro_rules! __forward {
     (@list_jobs $to:tt) => { $crate::__forward!($to list_jobs<'a>(filter: &'a JobFilter) -> JobListing); };
     (@find_messages $to:tt) => { $crate::__forward!($to
         find_messages<'a>(ids: &'a [Uuid]) -> Vec<StoredMessage>); };
+    (@failing_events $to:tt) => { $crate::__forward!($to failing_events<>(limit: u32) -> Vec<StoredMessage>); };
 
     (@claim_messages $to:tt) => { $crate::__forward!($to
         claim_messages<'a, 'b>(request: &'a BatchRequest, cursor: &'b mut Cursor) -> Option<Vec<ClaimedMessage>>); };

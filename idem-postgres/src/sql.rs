@@ -79,7 +79,7 @@ statements! {
     DeadLetters OutboxAgain OutboxRetry OutboxDiscard OutboxDelete OutboxDepth OutboxSweep
     SearchAny SearchSameRequest SearchContent SearchContentParts SearchEffect SearchEffectParts LatestDecisions Place
     ListNewest ListInScope ListInProgress ListWindow CountScope CountBegun CountStates MessagesOf
-    WaitingJobs DeadJobs FindMessages
+    WaitingJobs DeadJobs FindMessages FailingEvents
     Identity Outcome BeforeCommit RoleOfStore RoleOfApplication
 }
 

@@ -1,4 +1,4 @@
-//! What the console reads about queued jobs.
+//! What the console reads about queued jobs and failing events.
 
 use std::time::{Duration, SystemTime};
 
@@ -221,6 +221,33 @@ pub(super) async fn jobs_are_shown_as_they_are(scene: &Scene) {
         check_time("expires_at", message.expires_at, (state == "published").then_some(25));
     }
     assert_listed_as_found(scene).await;
+}
+
+pub(super) async fn jobs_failing_events_are_listed(scene: &Scene) {
+    let [older, dead, published, job] = scene.add([event("t"), event("t"), event("t"), scene.job(1)]).await;
+    scene.elapse(HOUR).await;
+    let [newer] = scene.add([event("other")]).await;
+    let claim = scene.hold().await;
+    scene.publish(&claim, &[published]).await;
+    // While a broker is down, a failure counts no try.
+    let failures =
+        [failure(older, 0, DAY), failure(newer, 1, HOUR), failure(job, 1, HOUR), last_failure(dead, 1)];
+    scene.fail(&claim, &failures).await;
+    scene.add([event("untried")]).await;
+
+    let Some(search) = scene.search() else { return };
+    let Some(found) = scene.optional("failing_events", search.failing_events(100).await) else { return };
+    assert_eq!(ids_of(&found), [older, newer], "the failing events, the oldest first");
+    for (found, topic) in found.iter().zip(["t", "other"]) {
+        assert_eq!(
+            (&*found.topic, &found.error),
+            (topic, &Some(error_of(found.id.into()))),
+            "topic and error"
+        );
+        assert!(found.payload.is_empty() && found.headers.is_empty(), "a list has headers or payloads");
+    }
+    let first = search.failing_events(1).await.expect("a read");
+    assert_eq!(ids_of(&first), [older], "the failing events within a `limit` of 1");
 }
 
 /// Checks that each listed job has the fields that `find_messages` gives it, and no content.

@@ -20,7 +20,7 @@ use crate::{
 /// A store that operators can search. `search!` of `idem-conformance` checks its contract.
 ///
 /// The methods with a default are optional, and their default returns `Invalid`. The console needs them for
-/// its lists and its chart. `listing!` checks those about records, and `jobs!` those about jobs.
+/// its lists and its chart. `listing!` checks those about records, and `jobs!` those about jobs and events.
 ///
 /// # Errors
 /// Each method has the errors of [`Admin::find`].
@@ -70,6 +70,13 @@ pub trait Search: Admin {
     /// Returns those of these messages that exist, with their content, in any order.
     async fn find_messages(&self, _ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
         Err(StoreError::unsupported("find_messages"))
+    }
+
+    /// Returns at most `limit` failing events, the earliest `created_at` first, without headers and payload.
+    /// These are the messages that queue no job, are neither published nor dead, and have the error of a try. A
+    /// store may read only its oldest [`JobFilter::WINDOW`] waiting messages.
+    async fn failing_events(&self, _limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
+        Err(StoreError::unsupported("failing_events"))
     }
 }
 

@@ -120,5 +120,6 @@ impl<S: Search> Search for Encrypted<S> {
         Ok(self.store.find_messages(ids).await?.into_iter().map(|it| it.opened(&self.keyring)).collect())
     }
 
-    crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of list_jobs);
+    crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of list_jobs
+        failing_events);
 }

@@ -107,6 +107,12 @@ impl Search for Unencrypted {
             self.call(Kind::Search).fetch(Statement::FindMessages, |query| query.bind(ids.to_vec())).await?;
         rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
     }
+
+    async fn failing_events(&self, limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
+        let bind = |query: Bound<'static>| query.bind(i64::from(JobFilter::WINDOW)).bind(i64::from(limit));
+        let rows = self.call(Kind::Search).fetch(Statement::FailingEvents, bind).await?;
+        rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
+    }
 }
 
 impl PostgresStore {

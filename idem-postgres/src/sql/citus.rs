@@ -49,7 +49,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
         | S::OutboxDiscard | S::OutboxDepth | S::OutboxSweep | S::ExportEvents | S::ExportQueues
         | S::ExportMessages | S::ImportEvents | S::ImportMessages | S::MessagesOf | S::OutboxDelete | S::WaitingJobs
         | S::DeadJobs | S::FindMessages | S::OutboxFirstDue | S::OutboxCountDue | S::EmittedMessages
-        | S::OutboxWindowEnd
+        | S::OutboxWindowEnd | S::FailingEvents
         // These are not sent there.
         | S::FastCheckpoint | S::FastComplete | S::FastFence
         // Write sets share no transaction there, and the others name no table.

@@ -121,3 +121,15 @@ FROM (
 WHERE is_wanted OR is_last ORDER BY w.{column}, w.seq, w.id LIMIT (SELECT $6::bigint)"
     )
 }
+
+/// Lists at most `$2` events with an error, among the oldest `$1` waiting messages.
+pub(super) fn failing_events(outbox: &str) -> String {
+    let times = ["created_at", "due_at", "published_at", "expires_at", "dead_at"].map(micros).join(",\n  ");
+    format!(
+        "
+SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
+  {times}
+FROM (SELECT * FROM {outbox} WHERE published_at IS NULL AND dead_at IS NULL ORDER BY created_at LIMIT $1) w
+WHERE error IS NOT NULL AND content_type NOT LIKE 'application/vnd.idem.job.%' ORDER BY w.created_at LIMIT $2"
+    )
+}

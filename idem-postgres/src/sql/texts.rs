@@ -98,6 +98,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
         S::MessagesOf => list::messages_of(outbox).into(),
         S::WaitingJobs => list::jobs(outbox, "published_at IS NULL AND dead_at IS NULL", "due_at").into(),
         S::DeadJobs => list::jobs(outbox, "dead_at IS NOT NULL", "dead_at").into(),
+        S::FailingEvents => list::failing_events(outbox).into(),
         S::FindMessages => copy::these_messages(outbox).into(),
         S::Identity => session::identity(),
         S::RoleOfStore => session::role_of_store(parameters),

@@ -142,6 +142,10 @@ impl Search for Unencrypted {
     async fn find_messages(&self, ids: &[Uuid]) -> Result<Vec<StoredMessage>, StoreError> {
         named("search", self.messages(ids)).await
     }
+
+    async fn failing_events(&self, limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
+        named("search", self.events_with_error(limit)).await
+    }
 }
 
 impl SqliteStore {

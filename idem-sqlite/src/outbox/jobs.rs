@@ -1,4 +1,4 @@
-//! Lists queued jobs for operators.
+//! Lists queued jobs and failing events for operators.
 
 use idem_core::admin::{JobFilter, JobListing, copy::StoredMessage};
 use uuid::Uuid;
@@ -37,7 +37,22 @@ macro_rules! statements {
 const WAITING: [&str; 2] = statements!("published_at IS NULL AND dead_at IS NULL", "due_at");
 const DEAD: [&str; 2] = statements!("dead_at IS NOT NULL", "dead_at");
 
+/// Lists at most `$2` events with an error, among the oldest `$1` waiting messages.
+const FAILING_EVENTS: &str = "
+    SELECT id, seq, operation, topic, order_key, content_type, x'' AS headers, x'' AS payload, token, tries, error,
+      created_at, due_at, published_at, expires_at, dead_at
+    FROM idempotency_key_outbox
+    WHERE seq IN (SELECT seq FROM idempotency_key_outbox WHERE published_at IS NULL AND dead_at IS NULL
+                  ORDER BY created_at LIMIT $1)
+      AND error IS NOT NULL AND content_type NOT GLOB 'application/vnd.idem.job.*'
+    ORDER BY created_at LIMIT $2";
+
 impl SqliteStore {
+    pub(crate) async fn events_with_error(&self, limit: u32) -> Result<Vec<StoredMessage>, Failure> {
+        let query = sqlx::query(FAILING_EVENTS).bind(JobFilter::WINDOW).bind(limit);
+        query.fetch_all(&mut *self.database.read().await?).await?.iter().map(copy::message).collect()
+    }
+
     pub(crate) async fn jobs(&self, filter: &JobFilter) -> Result<JobListing, Failure> {
         let [end, jobs] = if filter.is_dead { DEAD } else { WAITING };
         let after = stored(filter.after.0);

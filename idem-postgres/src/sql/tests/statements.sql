@@ -1000,6 +1000,17 @@ SELECT * FROM (
 WHERE before < $4::bigint ORDER BY scope, key
 ;
 
+-- failing_events
+SELECT id, seq, operation, topic, order_key, content_type, ''::bytea AS headers, ''::bytea AS payload, token, tries, error,
+  (extract(epoch FROM created_at) * 1000000)::bigint AS created_at,
+  (extract(epoch FROM due_at) * 1000000)::bigint AS due_at,
+  (extract(epoch FROM published_at) * 1000000)::bigint AS published_at,
+  (extract(epoch FROM expires_at) * 1000000)::bigint AS expires_at,
+  (extract(epoch FROM dead_at) * 1000000)::bigint AS dead_at
+FROM (SELECT * FROM "public"."idempotency_key_outbox" WHERE published_at IS NULL AND dead_at IS NULL ORDER BY created_at LIMIT $1) w
+WHERE error IS NOT NULL AND content_type NOT LIKE 'application/vnd.idem.job.%' ORDER BY w.created_at LIMIT $2
+;
+
 -- fast_checkpoint
 UPDATE "public"."idempotency_key" k
 SET checkpoint = $6, recovery_point = $7, recovery_data = $8, version = k.version + 1, repeat_until = CASE WHEN $9 = 'always' THEN 'infinity' WHEN $9 = 'never' THEN '-infinity'

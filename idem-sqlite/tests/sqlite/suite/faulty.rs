@@ -102,8 +102,8 @@ async fn a_store_without_optional_abilities_passes_and_is_told_what_it_lacks() {
     for (case, _) in suites::jobs::CASES {
         skipped.extend(suites::jobs::__run_on(case, Faulty::with(Defect::Minimal, true)).await);
     }
-    let lacking = "add_marker add_slowly commit_in_work damage_record discard_messages find_messages finish_job \
-        first_tries is_in_progress key_status list_jobs not_before only_topics wait_for_jobs";
+    let lacking = "add_marker add_slowly commit_in_work damage_record discard_messages failing_events \
+        find_messages finish_job first_tries is_in_progress key_status list_jobs not_before only_topics wait_for_jobs";
     assert_eq!(skipped, lacking.split(' ').collect());
 }
 

@@ -168,3 +168,24 @@ INSERT INTO outbox (id, payload) VALUES (id(1), 'wanted'), (id(2), 'other');
 EXECUTE it (ids(1, 3));
 --> payload
 --> wanted
+
+PREPARE it (bigint, bigint) AS failing_events;
+CALL without_indexes();
+INSERT INTO outbox (id, seq, content_type, error, created_at) SELECT id(n), n, type, error, in_hours(hours) FROM (VALUES
+  (5, 'application/json', 'refused', -1), (4, 'application/json', NULL, -2), (3, 'application/json', 'refused', -3),
+  (2, 'application/vnd.idem.job.v1+json', 'failed', -4), (6, 'application/json', 'refused', -5)) m (n, type, error, hours);
+INSERT INTO outbox (id, error, created_at, dead_at, published_at, expires_at) VALUES
+  (id(7), 'refused', in_hours(-9), NULL, now(), now()),
+  (id(8), 'refused', in_hours(-9), now(), NULL, NULL);
+EXECUTE it (9, 9);
+--> seq
+--> 6
+--> 3
+--> 5
+EXECUTE it (3, 9);
+--> seq
+--> 6
+--> 3
+EXECUTE it (9, 1);
+--> seq
+--> 6

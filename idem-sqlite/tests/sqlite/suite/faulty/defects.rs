@@ -38,6 +38,7 @@ pub(super) enum Defect {
     RecordsFilter(fn(&mut Filter)),
     JobsFilter(fn(&mut JobFilter)),
     JobsPage(fn(&mut JobListing)),
+    FailingEvents(fn(&mut Vec<StoredMessage>)),
     FoundMessage(fn(&mut StoredMessage)),
     DeadLetters(fn(&mut [DeadLetter])),
 

@@ -5,9 +5,9 @@ use uuid::Uuid;
 use super::defects::{
     Defect::{
         Added, AlsoDeletes, AnyRecordIsInProgress, Changed, ClaimReplacesDamage, ClaimsTwice,
-        CursorNeverGoesBack, DeadLetters, DoubtIsUnknown, EmitsInPlain, FindMissesDamage, FinishesWith201,
-        FoundMessage, IgnoresRollback, JobsFilter, JobsPage, LocksInSearch, NeverAbandoned, Request,
-        RetriesThePublished, SkipsLowerNumbers, Spins, Sql, StopsAtABacklog, StuckFailsOnDamage,
+        CursorNeverGoesBack, DeadLetters, DoubtIsUnknown, EmitsInPlain, FailingEvents, FindMissesDamage,
+        FinishesWith201, FoundMessage, IgnoresRollback, JobsFilter, JobsPage, LocksInSearch, NeverAbandoned,
+        Request, RetriesThePublished, SkipsLowerNumbers, Spins, Sql, StopsAtABacklog, StuckFailsOnDamage,
         SweepCountsRecords, SweepDoesNotMeasure, SweepFailsOnDamage, SweepStopsAtDamage, WorkCommits,
     },
     Planted,
@@ -96,6 +96,7 @@ pub(super) const JOBS: &[Planted] = &[
         "jobs_list_goes_on_behind_events",
         "a page without any match",
     ),
+    (FailingEvents(|it| it.retain(|event| event.tries > 0)), "jobs_failing_events_are_listed", "the failing events"),
     (FoundMessage(|it| it.headers.clear()), "jobs_are_found_with_their_content", "the headers of"),
     (FoundMessage(|it| it.token = None), "jobs_are_shown_as_they_are", "`token` of a message that is claimed"),
     (IgnoresRollback, "jobs_relay_runs_each_once", "the committed jobs"),

@@ -177,5 +177,14 @@ impl Search for FaultyStore {
         Ok(found)
     }
 
+    async fn failing_events(&self, limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
+        self.optional("failing_events")?;
+        let mut found = self.inner.failing_events(limit).await?;
+        if let Defect::FailingEvents(change) = self.defect {
+            change(&mut found);
+        }
+        Ok(found)
+    }
+
     idem_core::__forward!(self, self.inner => latest_decisions place count_begun count_states messages_of);
 }
