@@ -275,7 +275,7 @@ pub(crate) struct Jobs {
     /// Only jobs in this state
     #[arg(long, value_parser = job_state())]
     pub(crate) state: Option<JobState>,
-    /// Only jobs whose printed cause contains this text, with its numbers or with `#` for each. A job's
+    /// Only jobs whose own cause contains this text, with its numbers or with `#` for each. A job's
     /// whole name in the list matches too, and so does its whole error with the advice before the cause
     #[arg(long)]
     pub(crate) error: Option<String>,
@@ -393,7 +393,8 @@ pub(crate) struct Audit {
     /// The export has a row for each movement, so ignore the rows that are neither paid nor undone
     ///
     /// Without it, a booked id that has only such rows counts as not paid. That is right for a list of statuses,
-    /// and wrong for the row of a refund or a fee whose payment is older than the export.
+    /// and wrong for the row of a refund or a fee whose payment is older than the export. With it, a kind of row
+    /// that `--where` lacks or misspells is no finding, so read which rows the output counts as not paid.
     #[arg(long)]
     pub(crate) journal: bool,
     /// Compare amounts too: the column with the gross amount, in the customer's currency
@@ -404,7 +405,8 @@ pub(crate) struct Audit {
     ///
     /// Repeat it for an export with one column for debit and one for credit. A zero beside an amount counts as
     /// empty. Amounts are read only in paid and undone rows, and may look like `1,653.75`, `-$0.95`, `1'250.50` or
-    /// `5.00 EUR`, with up to 12 digits and 8 decimals. Their signs say nothing, but all paid rows need the same one.
+    /// `5.00 EUR`, with up to 12 digits and 8 decimals. Their signs say nothing, but all paid rows need the same
+    /// sign and column. Currencies are compared only with `--currency-column`.
     #[arg(long, value_name = "NAME")]
     pub(crate) amount_column: Vec<String>,
     /// The column with the currency of that amount. Its letter case does not matter
@@ -493,7 +495,7 @@ pub(crate) struct Which {
     /// Only messages of this topic
     #[arg(long)]
     pub(crate) topic: Option<String>,
-    /// Only messages whose printed error contains this text, with its numbers or with `#` for each. A
+    /// Only messages whose own error contains this text, with its numbers or with `#` for each. A
     /// job's whole name matches too
     #[arg(long, default_value = "")]
     pub(crate) error: String,

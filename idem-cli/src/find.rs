@@ -51,9 +51,10 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
         return Ok((format!("{others}{absent}{warnings}"), code));
     }
     let rows = cases.iter().map(|case| {
-        let summary = case.summary();
-        let twin =
-            case.twin_among(&cases).map(|twin| format!("the same request as {twin}, with another key"));
+        let mut line = Line::of(case);
+        line.twin = case.twin_among(&cases);
+        let note = line.note();
+        let summary = line.summary;
         let status = summary.status.map(|status| status.to_string());
         [
             summary.name,
@@ -61,7 +62,7 @@ pub(crate) async fn run(desk: &Desk, text: &str, json: bool) -> Output {
             summary.created_at,
             jobs.state_of(case).to_owned(),
             none(status),
-            none(twin),
+            none(note),
         ]
     });
     let note =

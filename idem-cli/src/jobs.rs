@@ -20,6 +20,9 @@ use crate::{
     table::{line, one_per_line, table},
 };
 
+const NO_JOBS: &str = "No queued job is scheduled, waiting, failing or dead.\n\
+    Events are not listed here. Plain `idem` counts them, and says why they fail.\n";
+
 pub(crate) async fn run(desk: &Desk, arguments: Jobs, json: bool) -> Output {
     // Scripts pass an empty text for no filter, such as the cursor of the first page.
     let filter = |text: &Option<String>| text.clone().filter(|text| !text.is_empty());
@@ -50,7 +53,7 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
     let (Found { items: lines, warnings, .. }, next) =
         query.list(desk, arguments.limit as usize, usize::MAX, arguments.reveal).await?;
     if json {
-        let JobCounts { counts, counts_are_partial, dead_groups } = counts;
+        let JobCounts { counts, counts_are_partial, dead_groups, .. } = counts;
         return json_lines(&json!({
             "counts": counts, "counts_are_partial": counts_are_partial, "dead_groups": dead_groups, "jobs": lines,
             "next_cursor": next, "warnings": warnings,
@@ -59,7 +62,7 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
     let is_filtered =
         !matches!(query, JobQuery { name: None, state: None, error: None, due_before: None, cursor: None });
     if counts.counts.is_empty() && lines.is_empty() && !is_filtered {
-        return Ok(("No queued job is scheduled, waiting, failing or dead.\n".to_owned(), exit::DONE));
+        return Ok((NO_JOBS.to_owned(), exit::DONE));
     }
     let rows = counts.counts.iter().map(|it| {
         let [scheduled, waiting, failing, dead] =
@@ -73,8 +76,8 @@ async fn list(desk: &Desk, query: &JobQuery, arguments: &Jobs, json: bool) -> Ou
     if counts.counts_are_partial {
         text.push_str("There are more messages than were counted, so these are lower bounds.\n");
     }
-    if !counts.dead_groups.is_empty() {
-        write!(text, "\n{}", outbox::table_of(&counts.dead_groups))?;
+    if !counts.dead_causes.is_empty() {
+        write!(text, "\n{}", outbox::table_of(&counts.dead_causes))?;
     }
     if !text.is_empty() {
         text.push('\n');

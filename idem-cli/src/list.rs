@@ -53,13 +53,15 @@ pub(crate) async fn run(desk: &Desk, list: List, json: bool) -> Output {
 }
 
 pub(crate) fn table_of(lines: &[Line]) -> String {
-    let rows = lines.iter().map(|Line { summary, reference, words, .. }| {
+    let rows = lines.iter().map(|line| {
+        let Line { summary, reference, words, .. } = line;
+        let response = none(summary.status.map(|status| status.to_string()));
         [
             summary.name.clone(),
             summary.created_at.clone(),
             none(summary.route.clone()),
             (*words).to_owned(),
-            none(summary.status.map(|status| status.to_string())),
+            line.note().map_or(response.clone(), |note| format!("{response} ({note})")),
             none(reference.clone()),
         ]
     });

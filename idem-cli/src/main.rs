@@ -16,6 +16,7 @@ mod list;
 mod log;
 mod look;
 mod outbox;
+mod overview;
 mod progress;
 mod reconcile;
 mod serve;
@@ -144,12 +145,12 @@ async fn run(arguments: Arguments) -> Output {
     let idem = shell::idem(&database);
     match command {
         None => {
-            let limits = look::Limits {
+            let limits = overview::Limits {
                 overdue: overdue.map(Into::into),
                 waiting: waiting.map(Into::into),
                 oldest_message: oldest_message.map(Into::into),
             };
-            look::overview(&desk().await?, &idem, json, check, limits).await
+            overview::run(&desk().await?, &idem, json, check, limits).await
         }
         Some(Command::Audit(arguments)) => {
             let files = audit::files(arguments, database.demo)?;

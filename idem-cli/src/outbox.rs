@@ -17,9 +17,17 @@ use crate::{
 const FAILING_JOBS: &str = "Some queued jobs are failing. An open job is no dead letter, even after its last try.\n\
     List them with `idem jobs --state failing`, and try them again with `idem jobs retry --name JOB`.\n";
 
+const MASKED: &str =
+    "A # stands for what differs within a group. To select one, give --error words without a #.\n";
+
 pub(crate) async fn run(desk: &Desk, action: Option<Action>, which: &Which, json: bool) -> Output {
-    let Found { items: groups, warnings, .. } =
-        LetterGroup::all(desk, which.topic.as_deref(), &which.error).await?;
+    let topic = which.topic.as_deref();
+    // An action with `--limit` takes the first letters of the groups in JSON.
+    let Found { items: groups, warnings, .. } = if json || action.is_some() {
+        LetterGroup::all(desk, topic, &which.error).await?
+    } else {
+        LetterGroup::by_cause(desk, topic, &which.error).await?
+    };
     let Some(action) = action else { return list(&groups, &warnings, which, json) };
     let all = groups.iter().flat_map(|group| &group.letters.ids);
     let ids: Vec<_> = all.take(which.limit.unwrap_or(usize::MAX)).cloned().collect();
@@ -121,9 +129,11 @@ pub(crate) fn table_of(groups: &[LetterGroup]) -> String {
         }
     });
     let table = table(["COUNT", "TOPIC", "ERROR", "OLDEST"], rows);
+    let is_masked = groups.iter().any(|it| it.letters.ids.len() > 1 && it.letters.error.contains('#'));
     table
         .lines()
         .zip([String::new()].into_iter().chain(names))
         .flat_map(|(row, names)| [format!("{row}\n"), names])
+        .chain(is_masked.then(|| MASKED.to_owned()))
         .collect()
 }

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use idem_console::{
-    __command::{Meaning, Plan, Reading, Sheet},
+    __command::{Meaning, Plan, Reading, Sheet, merge_equal},
     Desk,
 };
 use idem_core::error::Invalid;
@@ -115,7 +115,7 @@ fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
             )?;
         }
     }
-    for sentence in plan.problems.iter().chain(&plan.unmatched) {
+    for sentence in merge_equal(&plan.problems).iter().chain(&plan.unmatched) {
         writeln!(text, "{}.", sentence.replace(char::is_control, " "))?;
     }
     let unknown = plan.statuses.iter().find(|(.., meaning)| *meaning == Meaning::Unknown);

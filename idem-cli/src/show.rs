@@ -93,7 +93,7 @@ async fn queued(desk: &Desk, idem: &str, text: String, reveal: bool, json: bool)
 
 fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
     let shown = report.effects(all);
-    if shown.is_empty() {
+    if shown.is_empty() && report.unsettled.is_empty() {
         return Ok(());
     }
     let hidden = if report.details.revealed.is_some() { "" } else { "hidden, of type " };
@@ -112,7 +112,10 @@ fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
             effect.result.as_ref().filter(|_| !note.is_voided).map(|result| format!("{hidden}{result}"));
         [note.label.clone(), state.to_owned(), none(note.reference.clone()), none(result)]
     });
-    *text += &table(["EFFECT", "STATE", "REFERENCE", "RESULT"], rows);
+    let unsettled = report.unsettled.iter().map(|call| {
+        [call.label.clone(), "MAY HAVE HAPPENED".to_owned(), none(call.reference.clone()), none(None)]
+    });
+    *text += &table(["EFFECT", "STATE", "REFERENCE", "RESULT"], rows.chain(unsettled));
     let count = report.notes.len();
     if shown.len() < count {
         writeln!(text, "{} more done. Add --all to see all {count} effects.", count - shown.len())?;
@@ -132,7 +135,29 @@ fn effects(text: &mut String, report: &Report, all: bool) -> fmt::Result {
             writeln!(text, "  Earlier calls returned {shape}")?;
         }
     }
+    unsettled_calls(text, report)?;
     writeln!(text)
+}
+
+fn unsettled_calls(text: &mut String, report: &Report) -> fmt::Result {
+    if report.unsettled.is_empty() {
+        return Ok(());
+    }
+    let keys = if report.details.revealed.is_none() { " --reveal adds any provider key." } else { "" };
+    writeln!(
+        text,
+        "\nThe operation has ended without the result of a call, so look it up at the provider.{keys}"
+    )?;
+    for call in &report.unsettled {
+        if let Some((hex, uuid)) = &call.provider_key {
+            writeln!(
+                text,
+                "If your code sent the idempotency key of {}, it was {hex}, or {uuid}",
+                call.label
+            )?;
+        }
+    }
+    Ok(())
 }
 
 /// The provider key of an effect in both of its forms.
@@ -182,7 +207,7 @@ fn history(text: &mut String, report: Report, is_job: bool) -> fmt::Result {
         writeln!(text, "{at}  {event}")?;
     }
     for twin in same_request {
-        let state = twin.state.words();
+        let state = twin.state.state_name();
         writeln!(
             text,
             "{}  the same request came with another key: {} ({state})",
@@ -190,10 +215,11 @@ fn history(text: &mut String, report: Report, is_job: bool) -> fmt::Result {
         )?;
     }
     if let Some(secrets) = revealed {
+        let request = report.request.map(|lines| lines.0.join("\n         ")).or(secrets.request);
         let rows = [
             (if is_job { "scope" } else { "account" }, Some(secrets.account)),
             ("key", Some(secrets.key)),
-            (if is_job { "input" } else { "request" }, secrets.request),
+            (if is_job { "input" } else { "request" }, request),
             (if is_job { "result" } else { "answer" }, secrets.answer),
         ];
         text.push('\n');

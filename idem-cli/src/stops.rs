@@ -1,7 +1,11 @@
 //! `idem stop` and `idem retry`: hold the worker back, or let it go on.
 
-use idem_console::{__command::Orders, Desk};
+use idem_console::{
+    __command::{Given, Orders},
+    Desk,
+};
 use idem_core::admin::Decided;
+use serde::Serialize;
 
 use crate::{
     Output,
@@ -10,7 +14,16 @@ use crate::{
     look::json_lines,
     shell,
     show::ending_of_job,
+    table::one_per_line,
 };
+
+/// The fields of `idem stop --json`.
+#[derive(Serialize)]
+struct Reported<'a> {
+    #[serde(flatten)]
+    given: &'a Given,
+    warnings: &'a [String],
+}
 
 pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bool, json: bool) -> Output {
     let Order { operation, scope, decided: decision } = order;
@@ -35,8 +48,9 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
         _ if given.is_partial() => exit::NEEDS_PERSON,
         _ => exit::DONE,
     };
+    let warnings = Vec::from_iter(orders.warning_on_account(desk).await);
     if json {
-        return Ok((json_lines(&given)?.0, code));
+        return Ok((json_lines(&Reported { given: &given, warnings: &warnings })?.0, code));
     }
     let idem = shell::idem(database);
     let end = match orders.only_job().filter(|_| stop && !given.changed.is_empty()) {
@@ -45,7 +59,8 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
         Some(job) => ending_of_job(&desk.find_one(&job.record.operation.to_string()).await?, &idem) + "\n",
         None => String::new(),
     };
-    Ok((format!("{words}\n{}\n{end}", orders.report(&given).join("\n")), code))
+    let warnings = one_per_line(&warnings, ".");
+    Ok((format!("{words}\n{}\n{warnings}{end}", orders.report(&given).join("\n")), code))
 }
 
 /// A client's key may have an `@` too.

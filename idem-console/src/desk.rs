@@ -5,7 +5,9 @@
 pub(crate) mod case;
 pub(crate) mod job_names;
 pub(crate) mod search_result;
+pub(crate) mod states;
 pub(crate) mod store;
+pub(crate) mod unsettled;
 
 use std::{
     collections::{BTreeMap, HashMap},

@@ -1,120 +1,158 @@
 //! Groups the work that has gone wrong into incidents: a state, a route or job, and a cause.
 
+mod groups;
 mod incident;
-mod pattern;
+mod summary;
+mod trouble;
+mod wording;
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, HashMap, HashSet},
-    time::SystemTime,
-};
+use std::{collections::HashSet, time::SystemTime};
 
 use idem_core::{
     admin::{Stuck, copy::StoredMessage},
-    error::StoreErrorKind,
     outbox::Depth,
 };
 use tracing::warn;
 
-pub(crate) use incident::{Incident, Trouble};
-use incident::{Reason, Work};
+use groups::{Groups, MESSAGES, READ};
+pub(crate) use incident::Incident;
+pub use summary::IncidentSummary;
+pub(crate) use trouble::Trouble;
 
 use crate::{
     Case, Desk, Refused,
-    desk::{STUCK, job_names::JobNames},
+    desk::{STUCK, store::optional},
     jobs::JobState,
-    lists::operations::reference,
-    text::{
-        escape::route_words,
-        stored_error::{Cause, job_of_topic},
-    },
+    text::format::counted,
 };
 
-/// For how many operations of each state the record is read.
-pub(crate) const READ: usize = 200;
-/// How many dead letters are read.
-const LETTERS: u32 = 1000;
-/// The most incidents that are shown for one state. If there are more, the last stands for the rest.
-const SHOWN: usize = 6;
+/// A store counts the messages of its outbox up to this number.
+const MAX_DEPTH: u64 = 100_000;
 
 /// All incidents, and what else waits.
 /// It has no `Debug`, because references and causes must not reach a log.
 pub(crate) struct Incidents {
     /// The states that have any, the most urgent first, each with its largest incident first.
     pub(crate) states: Vec<(Trouble, Vec<Incident>)>,
+    /// The names of their operations.
+    names: HashSet<String>,
     /// The time of the store.
     pub(crate) now: SystemTime,
     /// When each operation that needs a person has last run.
     pub(crate) last_runs: Vec<SystemTime>,
     /// The operations that wait only for the worker or their client.
     pub(crate) abandoned: usize,
+    /// Those of them of which it is unknown whether they have failed.
+    unchecked: usize,
     pub(crate) outbox: Depth,
     /// The number of scheduled jobs, if the store can tell.
     pub(crate) scheduled: Option<usize>,
     /// Whether more jobs may be scheduled or failing than were read.
     pub(crate) has_more_jobs: bool,
     /// Whether more operations may wait than were counted.
-    pub(crate) has_more_operations: bool,
+    has_more_operations: bool,
+    /// The number of failing events that were read, if the store can tell.
+    failing_events: Option<usize>,
 }
 
-/// The incidents so far, by their state and id.
-#[derive(Default)]
-struct Groups(BTreeMap<Trouble, BTreeMap<String, Incident>>);
-
 impl Incidents {
-    /// Reads at most 200 records of each state, 1,000 dead letters and 1,000 jobs, and counts the rest.
+    /// Reads at most 200 records of each state, and 1,000 each of dead letters, jobs and events. It counts the rest.
     pub(crate) async fn of(desk: &Desk) -> Result<Self, Refused> {
         let (_, now) = desk.store.place().await?;
         let stuck = desk.store.records().stuck(STUCK).await?;
         let outbox = desk.store.outbox_depth().await?;
         let mut groups = Groups::default();
         groups.add_operations(desk, &stuck, now).await;
-        // An open job has a failing message too, and only its operation counts.
-        let open: HashSet<_> = stuck.iter().map(|it| it.id.name()).collect();
-        let urgent = || stuck.iter().filter(|it| Trouble::of(it).is_some());
+        groups.count_twins(desk).await;
+        let urgent = || stuck.iter().filter(|it| Trouble::of(it).needs_person());
         if outbox.dead > 0 {
-            // A dead letter needs a person, so it is left out only if its operation has a card.
             groups.add_dead_letters(desk, outbox.dead, &urgent().map(|it| it.id.name()).collect(), now).await;
         }
         let jobs = desk.jobs_not_due(now).await;
-        let (messages, has_more_jobs) = jobs.as_ref().map_or((&[][..], false), |(all, more)| (all, *more));
-        groups.add_failing_jobs(desk, messages, &open, now).await;
+        let has_more_jobs = jobs.as_ref().is_some_and(|(_, has_more)| *has_more);
+        let in_state = |state| {
+            let (jobs, _) = jobs.as_ref()?;
+            Some(jobs.iter().filter(|it| JobState::of(it, now) == state).cloned().collect::<Vec<_>>())
+        };
+        groups.add_failing(desk, Trouble::FailingJob, &in_state(JobState::Failing).unwrap_or_default()).await;
+        let events = if outbox.waiting > 0 { failing_events(desk).await } else { Some(Vec::new()) };
+        groups.add_failing(desk, Trouble::FailingEvent, events.as_deref().unwrap_or_default()).await;
 
-        let scheduled = messages.iter().filter(|it| JobState::of(it, now) == JobState::Scheduled).count();
         let last_runs: Vec<_> = urgent().map(|it| now - it.stuck_for).collect();
         Ok(Self {
-            states: groups.0.into_iter().map(|(state, all)| (state, largest(all))).collect(),
+            states: groups.largest(),
+            names: groups.names,
             now,
             abandoned: stuck.len() - last_runs.len(),
+            unchecked: groups.unchecked,
             last_runs,
             outbox,
-            scheduled: jobs.is_some().then_some(scheduled),
+            scheduled: in_state(JobState::Scheduled).map(|jobs| jobs.len()),
             has_more_jobs,
             has_more_operations: stuck.len() >= STUCK as usize,
+            failing_events: events.map(|events| events.len()),
         })
     }
 
-    pub(crate) fn needs_person(&self) -> bool {
-        self.states.iter().any(|(state, _)| *state != Trouble::Failing)
+    /// Returns the heading of a state, such as `12 in doubt`. `spell` writes the number.
+    pub(crate) fn heading(
+        &self,
+        state: Trouble,
+        incidents: &[Incident],
+        spell: fn(&usize) -> String,
+    ) -> String {
+        let count = incidents.iter().map(|it| it.count).sum();
+        let is_partial = match state {
+            Trouble::InDoubt | Trouble::Stopped | Trouble::Blocked => false,
+            Trouble::Dead => self.outbox.dead >= MAX_DEPTH,
+            Trouble::Abandoned => self.unchecked > 0,
+            Trouble::FailingJob => self.has_more_jobs,
+            Trouble::FailingEvent => self.failing_events == Some(MESSAGES as usize),
+        };
+        let least = if is_partial { "at least " } else { "" };
+        let failed = if state == Trouble::Abandoned { " after a failure" } else { "" };
+        format!("{least}{} {}{failed}", spell(&count), state.words(count))
+    }
+
+    /// Returns sentences on what was not checked and, if there is no incident, on what was.
+    pub(crate) fn notes(&self) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.states.is_empty() {
+            notes.push(
+                "No operation is in doubt, stopped or blocked, and there are no dead letters.".to_owned(),
+            );
+            let others = [
+                (self.unchecked == 0).then_some("abandoned operation"),
+                (self.scheduled.is_some() && !self.has_more_jobs).then_some("job"),
+                self.failing_events.map(|_| "event"),
+            ];
+            let others: Vec<_> = others.into_iter().flatten().collect();
+            if !others.is_empty() {
+                notes.push(format!("No {} was found that waits after a failure.", others.join(" or ")));
+            }
+            notes.push(
+                "A request whose only call the provider refuses leaves nothing open, and is not seen here."
+                    .to_owned(),
+            );
+        }
+        if self.unchecked > 0 {
+            let unchecked = counted(self.unchecked, "abandoned operation was", "abandoned operations were");
+            notes.push(format!("{unchecked} not read or cannot be decrypted, and may have failed too."));
+        }
+        if self.has_more_operations {
+            notes.push("More operations may wait than were counted.".to_owned());
+        }
+        if self.has_more_jobs {
+            notes.push("Only the next jobs were read, so more may be failing.".to_owned());
+        }
+        notes
     }
 }
 
-/// Returns a row for each incident, the most urgent first: its size and state, its route or job (`-` if that
-/// is unknown), the time of its oldest work, and its cause.
-///
-/// # Errors
-/// `Store`.
-pub async fn incident_rows(desk: &Desk) -> Result<Vec<[String; 4]>, Refused> {
-    let incidents = Incidents::of(desk).await?;
-    let mut rows = Vec::new();
-    for (state, all) in &incidents.states {
-        rows.extend(all.iter().map(|it| {
-            let what = format!("{} {}", it.count, state.words(it.count));
-            let subject = it.subject.clone().unwrap_or_else(|| "-".to_owned());
-            [what, subject, it.since(incidents.now), it.cause()]
-        }));
-    }
-    Ok(rows)
+/// Returns `None` if the store cannot tell, which must not hide the rest.
+async fn failing_events(desk: &Desk) -> Option<Vec<StoredMessage>> {
+    let events = optional(desk.store.failing_events(MESSAGES).await);
+    events.inspect_err(|error| warn!(%error, "the failing events could not be read")).ok().flatten()
 }
 
 impl Desk {
@@ -123,129 +161,10 @@ impl Desk {
         let (_, now) = self.store.place().await?;
         let mut groups = Groups::default();
         groups.add_operations(self, &self.store.records().stuck(STUCK).await?, now).await;
-        let Some(incident) = groups.0.into_values().find_map(|mut all| all.remove(id)) else {
-            return Ok(None);
-        };
-        let is_member = |it: &Stuck| {
-            Trouble::of(it) == Some(incident.state) && incident.operations.contains(&it.operation)
-        };
+        let Some(incident) = groups.take(id) else { return Ok(None) };
+        let is_member =
+            |it: &Stuck| Trouble::of(it) == incident.state && incident.operations.contains(&it.operation);
         let (cases, _) = self.waiting(is_member, READ).await?;
         Ok(Some((incident, cases)))
     }
-}
-
-impl Groups {
-    fn add(&mut self, state: Trouble, subject: Option<String>, reason: Reason, work: Work) {
-        let new = Incident::new(state, subject, reason, work.since);
-        let all = self.0.entry(state).or_default();
-        all.entry(new.id.clone()).or_insert_with(|| new.clone()).add(&new, work);
-    }
-
-    async fn add_operations(&mut self, desk: &Desk, stuck: &[Stuck], now: SystemTime) {
-        let mut reads = HashMap::<_, usize>::new();
-        let mut has_failed = false;
-        for (state, it) in in_turns(stuck) {
-            let since = now - it.stuck_for;
-            let mut work = Work { count: 1, since, operation: Some(it.operation), reference: None };
-            let route = it.route.as_deref().map(|route| route.strip_prefix("idem:sealed ").unwrap_or(route));
-            let read = reads.entry(state).or_default();
-            *read += 1;
-            if *read > READ || has_failed {
-                self.add(state, route.map(route_words), Reason::NotRead, work);
-                continue;
-            }
-            let record = match desk.store.records().find(&it.id).await {
-                // A damaged record must not hide the others.
-                Err(error) if error.kind() == StoreErrorKind::Corrupt => None,
-                // The counts are worth showing, and each further read might wait for its timeout.
-                Err(error) => {
-                    warn!(%error, "the causes could not be read");
-                    has_failed = true;
-                    None
-                }
-                Ok(found) => found.filter(|record| record.operation == it.operation),
-            };
-            let Some(case) = desk.cases_at(now, Vec::from_iter(record)).pop() else {
-                self.add(state, route.map(route_words), Reason::NotRead, work);
-                continue;
-            };
-            // A retry moves the end of the lease, which would make an old outage look fresh.
-            work.since = since.min(case.record.created_at);
-            work.reference = reference(&case);
-            self.add(state, case.record.route().as_deref().map(route_words), Reason::of(state, &case), work);
-        }
-    }
-
-    async fn add_dead_letters(&mut self, desk: &Desk, all: u64, open: &HashSet<String>, now: SystemTime) {
-        let letters = desk.store.dead_letters(LETTERS).await.unwrap_or_else(|error| {
-            warn!(%error, "the dead letters could not be read");
-            Vec::new()
-        });
-        let names = JobNames::read(desk, letters.iter().map(|it| (&*it.topic, it.id.uuid())).collect()).await;
-        let mut since = now;
-        for letter in &letters {
-            since = now - letter.dead_for;
-            let cause = Cause::read(&letter.topic, &letter.error);
-            if !cause.name.is_some_and(|name| open.contains(name)) {
-                let reason = Reason::of_message(&cause, cause.grouped());
-                self.add(Trouble::Dead, Some(subject(&letter.topic, &names)), reason, Work::message(since));
-            }
-        }
-        let count = usize::try_from(all).unwrap_or(usize::MAX).saturating_sub(letters.len());
-        if count > 0 {
-            self.add(Trouble::Dead, None, Reason::NotRead, Work { count, ..Work::message(since) });
-        }
-    }
-
-    async fn add_failing_jobs(
-        &mut self,
-        desk: &Desk,
-        messages: &[StoredMessage],
-        open: &HashSet<String>,
-        now: SystemTime,
-    ) {
-        let failing = || messages.iter().filter(|it| JobState::of(it, now) == JobState::Failing);
-        let names = JobNames::read(desk, failing().map(|it| (&*it.topic, it.id)).collect()).await;
-        for message in failing() {
-            let cause = Cause::read(&message.topic, message.error.as_deref().unwrap_or_default());
-            if !cause.name.is_some_and(|name| open.contains(name)) {
-                let reason = Reason::of_message(&cause, pattern::of(cause.text, &[]));
-                let work = Work::message(message.created_at);
-                self.add(Trouble::Failing, Some(subject(&message.topic, &names)), reason, work);
-            }
-        }
-    }
-}
-
-/// Returns the operations that need a person. The routes take turns, so that the outage of one does not use up
-/// all reads.
-fn in_turns(stuck: &[Stuck]) -> Vec<(Trouble, &Stuck)> {
-    let mut turns = HashMap::<_, usize>::new();
-    let mut all = Vec::new();
-    for it in stuck {
-        let Some(state) = Trouble::of(it) else { continue };
-        let turn = turns.entry((state, &it.route)).or_default();
-        *turn += 1;
-        all.push((*turn, state, it));
-    }
-    all.sort_by_key(|(turn, ..)| *turn);
-    all.into_iter().map(|(_, state, it)| (state, it)).collect()
-}
-
-fn subject(topic: &str, names: &JobNames) -> String {
-    match names.of(topic).or(job_of_topic(topic)) {
-        Some(job) => format!("job {job}"),
-        None => format!("event {topic}"),
-    }
-}
-
-/// Keeps the largest incidents, and joins the others into one.
-fn largest(all: BTreeMap<String, Incident>) -> Vec<Incident> {
-    let mut all: Vec<_> = all.into_values().collect();
-    all.sort_by_key(|it| (Reverse(it.count), it.since));
-    if all.len() > SHOWN {
-        let rest = all.split_off(SHOWN - 1);
-        all.extend(Incident::rest(&rest));
-    }
-    all
 }

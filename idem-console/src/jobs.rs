@@ -32,7 +32,7 @@ pub use state::JobState;
 use crate::{
     Desk, Refused,
     desk::{job_names::JobNames, search_result::Found, store::optional},
-    jobs::dead_letters::{LetterGroup, groups},
+    jobs::dead_letters::{LetterGroup, causes, groups},
     rough,
     text::stored_error::{ErrorFilter, job_of_topic},
 };
@@ -62,6 +62,9 @@ pub struct JobCounts {
     /// Not all messages were read, so there may be more jobs and more names.
     pub counts_are_partial: bool,
     pub dead_groups: Vec<LetterGroup>,
+    /// The same jobs as people see them; see [`LetterGroup::by_cause`].
+    #[serde(skip)]
+    pub dead_causes: Vec<LetterGroup>,
 }
 
 /// The jobs of one name.
@@ -114,9 +117,13 @@ impl JobCounts {
             count.oldest_seconds = count.oldest_seconds.max(age.map(|age| age.as_secs()));
         }
         let counts = counts.into_values().collect();
-        let dead_groups =
-            groups(messages.into_iter().filter_map(|message| dead_letter(message, now)), &names);
-        Ok(Self { counts, counts_are_partial, dead_groups })
+        let dead: Vec<_> = messages.into_iter().filter_map(|message| dead_letter(message, now)).collect();
+        Ok(Self {
+            counts,
+            counts_are_partial,
+            dead_groups: groups(&dead, &names),
+            dead_causes: causes(&dead, &names),
+        })
     }
 
     /// Counts the scheduled jobs with one small read, and also returns whether there may be more. Returns

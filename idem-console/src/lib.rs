@@ -59,10 +59,10 @@ pub mod __command {
         desk::search_result::Found,
         files::{
             audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
-            reconcile::{Meaning, Plan, Reading},
+            reconcile::{Meaning, Plan, Reading, merge_equal},
             sheet::{Sheet, utf16},
         },
-        incidents::incident_rows,
+        incidents::IncidentSummary,
         jobs::{
             DueBefore, JobAction, JobCount, JobCounts, JobLine, JobPlan, JobQuery, JobState,
             dead_letters::LetterGroup,

@@ -2,4 +2,5 @@
 
 pub(crate) mod details;
 pub(crate) mod report;
+pub(crate) mod request;
 pub(crate) mod timeline;

@@ -36,7 +36,7 @@ async fn dead_letters_are_sent_again_by_their_error() {
     sqlx::raw_sql(die).execute(&world.pool).await.expect("the broker was down");
 
     let groups = world.idem(&["outbox"]).await.text;
-    assert!(groups.contains("5      order.charged  refused by #.#.#.#"), "{groups}");
+    assert!(groups.contains("5      order.charged  refused by #"), "{groups}");
     let one = world.idem(&["outbox", "retry", "--error", "refused", "--limit", "1", "--yes"]).await;
     assert!(one.code == 0 && one.text.contains("1 message will"), "{one:?}");
     assert_eq!(world.idem(&["outbox", "retry", "--error", "refused", "--yes"]).await.code, 0);

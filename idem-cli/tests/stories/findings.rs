@@ -109,7 +109,7 @@ async fn a_key_that_needs_a_retry_and_a_void_that_is_too_late_are_listed() {
     world.elapse(7 * 60).await;
     let overview = world.idem(&[]).await.text;
     assert!(
-        overview.contains("1 needs a retry") && overview.contains("list --state needs_retry"),
+        overview.contains("1 in need of a retry") && overview.contains("list --state needs_retry"),
         "{overview}"
     );
     let listed = world.idem(&["list", "--state", "needs_retry"]).await.text;

@@ -50,7 +50,7 @@ async fn the_command_speaks_of_a_job_and_the_ledger_agrees() {
 
     let show = async |key| world.idem(&["show", key, "--reveal"]).await.text;
     let listed = world.idem(&["list", "--route", "payout"]).await.text;
-    assert_eq!(listed.matches("unfinished").count(), 2, "{listed}");
+    assert_eq!(listed.matches("abandoned").count(), 2, "{listed}");
     assert!(world.idem(&["show", "owed"]).await.text.contains("[number, string]"));
     for text in [show("owed").await, show("lost").await, world.idem(&["doubts", "--all"]).await.text] {
         assert!(

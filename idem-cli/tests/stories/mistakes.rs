@@ -147,7 +147,7 @@ async fn a_thousand_effects_fit_on_a_screen() {
 #[tokio::test]
 async fn the_demo_starts_without_warnings() {
     let said = idem("", &["--demo"]).await;
-    assert!(said.error.is_empty() && said.text.contains("1 request is unfinished"), "{said:?}");
+    assert!(said.error.is_empty() && said.text.contains("1 abandoned after a failure"), "{said:?}");
 }
 
 #[tokio::test]

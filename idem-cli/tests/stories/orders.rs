@@ -214,18 +214,23 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
     async fn a_stored_request_that_waits_too_long_fails_the_check(&self) {
         self.send(id("a", "keyed-unstored"), false, false).await;
         (self.elapse)(120).await;
-        self.says("--check --waiting=1h", 0, &["1 waits for its client"]).await;
-        self.says("show keyed-unstored", 0, &["is waiting for its client"]).await;
+        self.says("--check --waiting=1h", 0, &["1 abandoned request waits for its client"]).await;
+        self.says("show keyed-unstored", 0, &["is abandoned. The next request"]).await;
 
         self.abandon("a", "keyed-stored").await;
         (self.elapse)(50).await;
-        self.says("--check --waiting=1h", 0, &["  1 request is unfinished", "1 waits for its client"]).await;
+        self.says(
+            "--check --waiting=1h",
+            0,
+            &["  1 abandoned request waits for the worker", "1 abandoned request waits for its client"],
+        )
+        .await;
         (self.elapse)(11).await;
-        self.says("--check --waiting=1h", 5, &["! 1 request is unfinished"]).await;
+        self.says("--check --waiting=1h", 5, &["! 1 abandoned request waits for the worker"]).await;
         self.says("--check --waiting=1h --json", 5, &[]).await;
         self.says("--check", 0, &[]).await;
         self.says("--waiting=1h", 2, &["--check"]).await;
-        self.says("show keyed-stored", 0, &["is unfinished. The worker or the next request"]).await;
+        self.says("show keyed-stored", 0, &["is abandoned. The worker or the next request"]).await;
         let resumes = ["resumes with the worker or the next request", "resumes with the next request"];
         self.says("doubts --all", 0, &resumes).await;
         self.says("list --route=POST", 0, &["recorded no effect, step or value"]).await;
@@ -245,9 +250,9 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         let check = "--check --overdue=1h";
         self.send(id("o", "large-upload"), false, false).await;
         (self.elapse)(50).await;
-        self.says(check, 0, &["  1 waits for its client"]).await;
+        self.says(check, 0, &["  1 abandoned request waits for its client"]).await;
         (self.elapse)(11).await;
-        self.says(check, 5, &["! 1 waits for its client", "answer NAME@VERSION"]).await;
+        self.says(check, 5, &["! 1 abandoned request waits for its client", "answer NAME@VERSION"]).await;
         self.says("--check --overdue=1h --waiting=1d --json", 5, &[]).await;
         self.says("--overdue=1h", 2, &["--check"]).await;
         let shown = self.says("show large-upload", 0, &[]).await;
@@ -257,7 +262,8 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
 
         self.abandon("o", "keyed-small").await;
         (self.elapse)(61).await;
-        let text = self.says(check, 5, &["! 1 request is unfinished", "IdemAbandoned"]).await;
+        let text =
+            self.says(check, 5, &["! 1 abandoned request waits for the worker", "IdemAbandoned"]).await;
         assert!(!text.contains("by hand"), "{text}");
         let same = Fingerprint::of("buy").finish();
         let request =

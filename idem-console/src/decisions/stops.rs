@@ -2,13 +2,14 @@
 
 use idem_core::{
     KeyId, Scope,
-    admin::{self, Decided, Filter},
+    admin::{self, Decided, Erased, Filter},
     error::ErrorKind,
 };
 use serde::Serialize;
+use tokio::time::timeout;
 use tracing::warn;
 
-use crate::{Case, Condition, Desk, Refused, jobs::Uncovered};
+use crate::{Case, Condition, Desk, Refused, desk::PATIENCE, jobs::Uncovered};
 
 /// Orders that have passed their checks, and are not written yet.
 #[derive(Debug, Default)]
@@ -23,6 +24,8 @@ pub struct Orders {
     open: Vec<KeyId>,
     /// The queued jobs that have no open operation.
     waiting_jobs: Uncovered,
+    /// The account that is stopped, unless the scope is that of a job.
+    account: Option<Scope>,
 }
 
 /// What has become of the orders. Operations are given by their names.
@@ -65,6 +68,7 @@ impl Orders {
     /// # Errors
     /// `Store`.
     pub async fn for_account(desk: &Desk, scope: Scope, stop: bool) -> Result<Self, Refused> {
+        let account = Some(scope.clone()).filter(|it| stop && !it.as_str().starts_with(Scope::JOB_PREFIX));
         let job = Scope::new(format!("{}{}", Scope::JOB_PREFIX, scope.as_str()));
         let (mut orders, scope) = match (Self::for_scope(desk, scope.clone(), stop).await?, job) {
             (it, Ok(job)) if it.open.is_empty() && !scope.as_str().starts_with(Scope::JOB_PREFIX) => {
@@ -80,6 +84,9 @@ impl Orders {
                 Uncovered { is_partial: true, ..Uncovered::default() }
             });
         }
+        let has_work = !orders.open.is_empty() || orders.waiting_jobs.count > 0;
+        let is_job = scope.as_str().starts_with(Scope::JOB_PREFIX) && has_work;
+        orders.account = account.filter(|_| !is_job);
         Ok(orders)
     }
 
@@ -171,6 +178,27 @@ impl Orders {
             }
         }
         given
+    }
+
+    /// Warns that the stop of an account does not cover its queued jobs. It counts them for at most five seconds,
+    /// so call it after [`give`](Self::give). Returns a sentence without its full stop.
+    pub async fn warning_on_account(&self, desk: &Desk) -> Option<String> {
+        let counted = timeout(PATIENCE, desk.store.records().erase_scope(self.account.as_ref()?, true)).await;
+        // Even without a message now, a job that runs may queue another.
+        let count = match counted {
+            Ok(Ok(Erased { unpublished: 0, .. })) => {
+                "No unpublished message was found, but a job may queue others".to_owned()
+            }
+            Ok(Ok(Erased { unpublished: 1, .. })) => "It has at least 1 unpublished message".to_owned(),
+            Ok(Ok(Erased { unpublished, .. })) => {
+                format!("It has at least {unpublished} unpublished messages")
+            }
+            Ok(Err(_)) | Err(_) => "Its unpublished messages could not be counted".to_owned(),
+        };
+        Some(format!(
+            "Not covered: the jobs and events that this account has queued, such as payouts, which still run. \
+             {count}. \"Stop this account\" in the runbook names and cancels its jobs"
+        ))
     }
 
     /// Tells a person what has become of them, one sentence in a line.

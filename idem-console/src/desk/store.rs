@@ -81,6 +81,12 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
         Err(unsupported("find_messages"))
     }
 
+    /// As [`Search::failing_events`]. Not a stable interface.
+    #[doc(hidden)]
+    async fn failing_events(&self, _limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
+        Err(unsupported("failing_events"))
+    }
+
     /// As [`OutboxStore::emit_again`]. It has another name, since a store has both traits.
     async fn retry_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
         Err(unsupported("retry_messages"))
@@ -112,7 +118,7 @@ impl<S: Search + OutboxStore> ConsoleStore for S {
 
     // Without the casts, each name would also mean the method of this trait.
     idem_core::__forward!(self, self as &dyn Search => place search latest_decisions list_records count_begun
-        count_states messages_of list_jobs find_messages);
+        count_states messages_of list_jobs find_messages failing_events);
     idem_core::__forward!(self, self as &dyn OutboxStore => outbox_depth dead_letters retry_dead_letters
         discard_dead_letters discard_messages);
 

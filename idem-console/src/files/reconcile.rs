@@ -6,6 +6,7 @@ mod columns;
 mod decided;
 mod excerpt;
 mod findings;
+mod left_out;
 mod others;
 mod piles;
 mod remarks;
@@ -27,8 +28,10 @@ pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
 use findings::findings;
+use left_out::LeftOut;
 pub(crate) use piles::Pile;
 use piles::Reasons;
+pub use remarks::merge_equal;
 use remarks::{Remarks, spans};
 use reused::Comparison;
 use rows::Said;
@@ -151,6 +154,7 @@ impl Desk {
         self.refuse_other_results(&calls, &mut said, &columns, reading.any_shape, &mut known, &mut warnings)
             .await;
         let mut comparison = Comparison::of(&said, &columns, key, filtered_out);
+        let left_out = LeftOut::of(&columns, key, reading, &cases, &mut comparison.others);
         self.read_others(&mut comparison.others, &cases, &mut progress).await?;
         comparison.refuse_reused(&calls, &mut said, &mut warnings);
         for it in said.values().flatten() {
@@ -184,8 +188,7 @@ impl Desk {
         plan.warnings.extend(warnings.sentences());
         plan.warnings.splice(..0, self.twins_of(&proposals).await);
         plan.proposals = proposals;
-        let keys: Vec<_> = columns.rows.iter().map(|row| row.cell(key)).collect();
-        plan.sort_undecided(&cases, &said, &keys, &reasons);
+        plan.sort_undecided(&cases, &said, &left_out, &comparison.others, &reasons);
         Ok(plan)
     }
 }

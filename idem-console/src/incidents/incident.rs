@@ -1,4 +1,4 @@
-//! One incident, and the words for it.
+//! One incident, and what its pieces of work have in common.
 
 use std::{
     collections::HashSet,
@@ -6,37 +6,25 @@ use std::{
     time::SystemTime,
 };
 
-use idem_core::{
-    admin::{Notes, Stuck},
-    store::OperationId,
-};
+use idem_core::{admin::Notes, store::OperationId};
 
-use super::pattern;
+use super::trouble::Trouble;
 use crate::{
     Case,
     desk::case::failure,
-    lists::operations::LONGEST_CAUSE,
     text::{
-        format::{clipped, counted},
-        stored_error::{Cause, for_people, without_advice},
+        error_pattern::Pattern,
+        format::clipped,
+        stored_error::{Cause, without_advice},
     },
-    utc,
 };
 
 /// How many references an incident keeps.
 const REFERENCES: usize = 3;
 /// The most characters of a reference.
 const LONGEST_REFERENCE: usize = 60;
-
-/// What is wrong with a piece of work, the most urgent first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Trouble {
-    InDoubt,
-    Stopped,
-    Blocked,
-    Dead,
-    Failing,
-}
+/// How many effects an incident names.
+pub(super) const EFFECTS: usize = 3;
 
 /// Pieces of work with the same state, route or job, and cause.
 /// It has no `Debug`, because references and causes must not reach a log.
@@ -47,23 +35,38 @@ pub(crate) struct Incident {
     pub(crate) state: Trouble,
     /// The route, job or topic, if it is known.
     pub(crate) subject: Option<String>,
-    reason: Reason,
+    pub(super) reason: Reason,
     /// The number of operations or messages.
     pub(crate) count: usize,
     pub(crate) since: SystemTime,
     pub(crate) operations: HashSet<OperationId>,
     /// The references of its first operations.
     pub(crate) references: Vec<(OperationId, String)>,
+    pub(super) tally: Tally,
+}
+
+/// What the work of an incident has begun, and who can finish it.
+#[derive(Clone, Default)]
+pub(super) struct Tally {
+    /// The calls that may have happened, and the operations that have any.
+    pub(super) open_calls: usize,
+    pub(super) with_open_call: usize,
+    /// The operations that have recorded a call or a step.
+    pub(super) with_effect: usize,
+    /// The names of the open or last effects, and of the earlier ones. Each list ends one after [`EFFECTS`].
+    pub(super) last_effects: Vec<String>,
+    pub(super) earlier_effects: Vec<String>,
+    /// The operations that no worker can finish.
+    pub(super) without_request: usize,
+    /// The operations that are known to have come again under another key.
+    pub(super) twins: usize,
+    pub(super) is_job: bool,
 }
 
 /// Why the work of an incident waits.
 #[derive(Clone)]
 pub(super) enum Reason {
-    /// `text` is that of all its work, or else the `pattern` that they have in common.
-    Recorded {
-        pattern: String,
-        text: String,
-    },
+    Recorded(Pattern),
     NoneRecorded,
     Encrypted,
     NotRead,
@@ -77,35 +80,47 @@ pub(super) struct Work {
     pub(super) since: SystemTime,
     pub(super) operation: Option<OperationId>,
     pub(super) reference: Option<String>,
+    pub(super) tally: Tally,
 }
 
 impl Work {
-    pub(super) const fn message(since: SystemTime) -> Self {
-        Self { count: 1, since, operation: None, reference: None }
+    pub(super) fn of(count: usize, since: SystemTime) -> Self {
+        Self { count, since, operation: None, reference: None, tally: Tally::default() }
     }
 }
 
-impl Trouble {
-    pub(super) fn of(stuck: &Stuck) -> Option<Self> {
-        if stuck.in_doubt {
-            Some(Self::InDoubt)
-        } else if stuck.is_stopped() {
-            Some(Self::Stopped)
-        } else {
-            stuck.is_blocked().then_some(Self::Blocked)
+impl Tally {
+    pub(super) fn of(case: &Case) -> Self {
+        let open = case.open();
+        let effects: Vec<_> = case.effects().into_iter().rev().map(|it| it.name).collect();
+        Self {
+            open_calls: open.len(),
+            with_open_call: usize::from(!open.is_empty()),
+            with_effect: usize::from(!effects.is_empty()),
+            last_effects: if open.is_empty() { Vec::from_iter(effects.first().cloned()) } else { open },
+            earlier_effects: effects,
+            without_request: usize::from(case.record.request.is_none()),
+            twins: 0,
+            is_job: case.is_job(),
         }
     }
 
-    /// The words that follow a count.
-    pub(crate) const fn words(self, count: usize) -> &'static str {
-        match (self, count) {
-            (Self::InDoubt, _) => "in doubt",
-            (Self::Stopped, _) => "stopped",
-            (Self::Blocked, _) => "blocked",
-            (Self::Dead, 1) => "dead letter",
-            (Self::Dead, _) => "dead letters",
-            (Self::Failing, 1) => "failing job",
-            (Self::Failing, _) => "failing jobs",
+    fn add(&mut self, other: Self) {
+        self.open_calls += other.open_calls;
+        self.with_open_call += other.with_open_call;
+        self.with_effect += other.with_effect;
+        add_names(&mut self.last_effects, other.last_effects);
+        add_names(&mut self.earlier_effects, other.earlier_effects);
+        self.without_request += other.without_request;
+        self.is_job |= other.is_job;
+    }
+}
+
+/// Keeps one name more than is shown, which tells that there are others.
+pub(super) fn add_names(names: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
+    for name in more {
+        if names.len() <= EFFECTS && !names.contains(&name) {
+            names.push(name);
         }
     }
 }
@@ -121,14 +136,14 @@ impl Reason {
             return Self::NoneRecorded;
         };
         let effects: Vec<_> = case.effects().into_iter().map(|effect| effect.name).collect();
-        Self::Recorded { pattern: pattern::of(&without_advice(&text), &effects), text: for_people(&text) }
+        Self::Recorded(Pattern::of(&without_advice(&text), &effects))
     }
 
-    pub(super) fn of_message(cause: &Cause<'_>, pattern: String) -> Self {
+    pub(super) fn of_message(cause: &Cause<'_>) -> Self {
         match cause.text {
             "" => Self::NoneRecorded,
             _ if cause.is_encrypted() => Self::Encrypted,
-            text => Self::Recorded { pattern, text: text.to_owned() },
+            _ => Self::Recorded(cause.pattern()),
         }
     }
 }
@@ -137,8 +152,8 @@ impl Incident {
     pub(super) fn new(state: Trouble, subject: Option<String>, reason: Reason, since: SystemTime) -> Self {
         let mut hasher = DefaultHasher::new();
         (state, &subject, std::mem::discriminant(&reason)).hash(&mut hasher);
-        if let Reason::Recorded { pattern, .. } = &reason {
-            pattern.hash(&mut hasher);
+        if let Reason::Recorded(pattern) = &reason {
+            pattern.key().hash(&mut hasher);
         }
         Self {
             id: format!("{:016x}", hasher.finish()),
@@ -149,20 +164,19 @@ impl Incident {
             since,
             operations: HashSet::new(),
             references: Vec::new(),
+            tally: Tally::default(),
         }
     }
 
     /// Adds work that by itself would have been the incident `alone`.
     pub(super) fn add(&mut self, alone: &Self, work: Work) {
-        if let (Reason::Recorded { pattern, text }, Reason::Recorded { text: other, .. }) =
-            (&mut self.reason, &alone.reason)
-            && text != other
-        {
-            text.clone_from(pattern);
+        if let (Reason::Recorded(pattern), Reason::Recorded(other)) = (&mut self.reason, &alone.reason) {
+            pattern.join(other);
         }
         self.count += work.count;
         self.since = self.since.min(work.since);
         self.operations.extend(work.operation);
+        self.tally.add(work.tally);
         if let (Some(operation), Some(reference)) = (work.operation, work.reference)
             && self.references.len() < REFERENCES
         {
@@ -173,42 +187,14 @@ impl Incident {
     pub(super) fn rest(others: &[Self]) -> Option<Self> {
         let oldest = others.iter().min_by_key(|it| it.since)?;
         let mut rest = Self::new(oldest.state, None, Reason::Others(others.len()), oldest.since);
-        rest.count = others.iter().map(|it| it.count).sum();
+        for other in others {
+            rest.count += other.count;
+            rest.tally.add(other.tally.clone());
+        }
         Some(rest)
     }
 
     pub(crate) const fn is_rest(&self) -> bool {
         matches!(self.reason, Reason::Others(_))
-    }
-
-    /// The cause for people. A `#` stands for a number or an id that differs among the work.
-    pub(crate) fn cause(&self) -> String {
-        match &self.reason {
-            Reason::Recorded { text, .. } => clipped(text, LONGEST_CAUSE),
-            Reason::NoneRecorded => "none recorded".to_owned(),
-            Reason::Encrypted => "encrypted".to_owned(),
-            Reason::NotRead => "cause not read".to_owned(),
-            Reason::Others(count) => counted(*count, "smaller incident", "smaller incidents"),
-        }
-    }
-
-    /// The time of its oldest work in UTC, with the date unless that is today's.
-    pub(crate) fn since(&self, now: SystemTime) -> String {
-        let (since, now) = (utc(&self.since), utc(&now));
-        let start = if since.get(..10) == now.get(..10) { 11 } else { 0 };
-        since.get(start..16).unwrap_or_default().replace('T', " ")
-    }
-
-    /// What a person does about it. For a doubt it never depends on the error, which proves no outcome.
-    pub(crate) const fn advice(&self) -> &'static str {
-        match (self.state, &self.reason) {
-            (Trouble::Dead | Trouble::Failing, Reason::Encrypted) => "Read the cause in the service's log.",
-            (_, Reason::Encrypted) => "Give the console the keyring of your service.",
-            (Trouble::InDoubt, _) => "Upload the provider's export, or look each call up.",
-            (Trouble::Stopped, _) => "Let the worker retry, or end each with a response.",
-            (Trouble::Blocked, _) => "Remove the cause, and the next retry finishes the work.",
-            (Trouble::Dead, _) => "Remove the cause, and then retry or discard them.",
-            (Trouble::Failing, _) => "A relay tries again, so act only if the cause lasts.",
-        }
     }
 }

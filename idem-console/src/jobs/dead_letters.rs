@@ -13,7 +13,10 @@ use crate::{
     Desk, Refused,
     desk::{job_names::JobNames, search_result::Found},
     rough,
-    text::stored_error::{Cause, ErrorFilter},
+    text::{
+        error_pattern::Pattern,
+        stored_error::{Cause, ErrorFilter},
+    },
 };
 
 /// How many dead letters are grouped at most.
@@ -58,6 +61,23 @@ impl LetterGroup {
     /// # Errors
     /// `Store`.
     pub async fn all(desk: &Desk, topic: Option<&str>, error: &str) -> Result<Found<Self>, Refused> {
+        Self::read(desk, topic, error, groups).await
+    }
+
+    /// Groups the same letters as incidents are grouped, for people. `--error` need not accept their `error`.
+    ///
+    /// # Errors
+    /// `Store`.
+    pub async fn by_cause(desk: &Desk, topic: Option<&str>, error: &str) -> Result<Found<Self>, Refused> {
+        Self::read(desk, topic, error, causes).await
+    }
+
+    async fn read(
+        desk: &Desk,
+        topic: Option<&str>,
+        error: &str,
+        group: fn(&[DeadLetter], &JobNames) -> Vec<Self>,
+    ) -> Result<Found<Self>, Refused> {
         let mut letters = desk.store.dead_letters(LETTERS).await?;
         let mut warnings = Vec::new();
         if letters.len() >= LETTERS as usize {
@@ -68,7 +88,7 @@ impl LetterGroup {
             .retain(|it| topic.is_none_or(|topic| topic == it.topic) && errors.keeps(&it.topic, &it.error));
         warnings.extend(errors.warning());
         let names = JobNames::read(desk, letters.iter().map(|it| (&*it.topic, it.id.uuid())).collect()).await;
-        Ok(Found { items: groups(letters, &names), warnings })
+        Ok(Found { items: group(&letters, &names), warnings })
     }
 
     /// Returns the name of their job, if they are jobs.
@@ -84,30 +104,46 @@ impl LetterGroup {
     }
 }
 
-/// Groups dead letters by topic and cause, the largest group first.
-pub(crate) fn groups(
-    letters: impl IntoIterator<Item = DeadLetter>,
+/// Groups dead letters by topic, and by their error without its digits.
+pub(crate) fn groups(letters: &[DeadLetter], job_names: &JobNames) -> Vec<LetterGroup> {
+    group_by(letters, job_names, |cause| Pattern::exactly(&cause.grouped()))
+}
+
+/// Groups dead letters by topic and cause, as incidents are grouped.
+pub(crate) fn causes(letters: &[DeadLetter], job_names: &JobNames) -> Vec<LetterGroup> {
+    group_by(letters, job_names, |cause| cause.pattern())
+}
+
+/// The largest group comes first.
+fn group_by(
+    letters: &[DeadLetter],
     job_names: &JobNames,
+    pattern_of: fn(&Cause<'_>) -> Pattern,
 ) -> Vec<LetterGroup> {
-    let mut groups: BTreeMap<(String, String), LetterGroup> = BTreeMap::new();
+    let mut groups = BTreeMap::<_, (Pattern, LetterGroup)>::new();
     for letter in letters {
         let cause = Cause::read(&letter.topic, &letter.error);
-        let group =
-            groups.entry((letter.topic, cause.grouped())).or_insert_with_key(|(topic, error)| LetterGroup {
-                letters: Letters {
-                    topic: topic.clone(),
-                    error: error.clone(),
-                    oldest_seconds: 0,
-                    ids: Vec::new(),
-                },
-                names: Vec::new(),
-                job_name: job_names.of(topic).map(ToOwned::to_owned),
-            });
+        let pattern = pattern_of(&cause);
+        let (common, group) = groups.entry((&letter.topic, pattern.key())).or_insert_with(|| {
+            let letters = Letters {
+                topic: letter.topic.clone(),
+                error: String::new(),
+                oldest_seconds: 0,
+                ids: Vec::new(),
+            };
+            let job_name = job_names.of(&letter.topic).map(ToOwned::to_owned);
+            (pattern.clone(), LetterGroup { letters, names: Vec::new(), job_name })
+        });
+        common.join(&pattern);
         group.letters.oldest_seconds = group.letters.oldest_seconds.max(letter.dead_for.as_secs());
         group.letters.ids.push(letter.id.to_string());
         group.names.extend(cause.name.map(ToOwned::to_owned));
     }
-    let mut groups: Vec<_> = groups.into_values().collect();
+    let with_error = |(common, mut group): (Pattern, LetterGroup)| {
+        group.letters.error = common.text();
+        group
+    };
+    let mut groups: Vec<_> = groups.into_values().map(with_error).collect();
     groups.sort_by_key(|group| Reverse(group.letters.ids.len()));
     groups
 }

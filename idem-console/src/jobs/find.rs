@@ -65,7 +65,7 @@ impl Found<JobLine> {
     /// message tells that the job goes on.
     pub fn state_of(&self, case: &Case) -> &'static str {
         let queued = self.items.iter().find(|line| line.name == Some(case.name()));
-        queued.filter(|_| case.is_failed_job()).map_or(case.words(), |line| line.words)
+        queued.filter(|_| case.is_failed_job()).map_or(case.state_name(), |line| line.words)
     }
 }
 

@@ -14,6 +14,7 @@ use uuid::Uuid;
 use super::JobState;
 use crate::{
     Condition, Desk, Refused,
+    desk::states::ABANDONED,
     desk::{job_names::job_of_record, store::WITH_CONTENT},
     text::stored_error::{Cause, job_of_topic},
     utc,
@@ -137,12 +138,12 @@ impl Desk {
             let Some(case) = self.cases_at(now, Vec::from_iter(record)).pop() else { continue };
             line.operation = Some(case.record.operation.to_string());
             line.has_ended = case.condition() == Condition::Completed && !case.record.is_expired(now);
-            line.is_settled = case.words() == "unfinished"
+            line.is_settled = case.state_name() == ABANDONED
                 && case.open().is_empty()
                 && !Notes::of(&case.record).findings().is_empty();
             if case.is_cancelled() {
                 line.is_cancelled = true;
-                line.words = case.words();
+                line.words = case.state_name();
             }
         }
         Ok(lines)

@@ -6,7 +6,7 @@ use std::{
 };
 
 use idem_core::{
-    Scope,
+    Fingerprint, Scope,
     admin::{Filter, Listing, Notes},
     error::{Invalid, StoreErrorKind},
     store::{OperationId, Record},
@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::{
     Case, Condition, Desk, Refused, Summary,
+    desk::states::ABANDONED,
     text::{escape::route_words, format::clipped, stored_error::for_people},
 };
 
@@ -43,7 +44,20 @@ pub struct Line {
     #[serde(flatten)]
     pub summary: Summary,
     pub blocked: bool,
+    /// In an operation that has ended, only an effect with a result counts here.
+    #[serde(rename = "reference")]
+    reference_in_json: Option<String>,
+    #[serde(skip)]
     pub reference: Option<String>,
+    /// Says that a call may have happened although the operation has a response.
+    #[serde(skip)]
+    pub unsettled: Option<String>,
+    /// The name of another operation with the same request, if the list was searched for one.
+    #[serde(skip)]
+    pub twin: Option<String>,
+    /// A tombstone has none.
+    #[serde(skip)]
+    pub(crate) fingerprint: Option<Fingerprint>,
     #[serde(skip)]
     pub words: &'static str,
     #[serde(skip)]
@@ -58,7 +72,7 @@ impl Query {
     pub const STATES: [(&str, &str); 7] = [
         ("in_doubt", "in doubt"),
         ("blocked", "blocked"),
-        ("abandoned", Condition::Abandoned.words()),
+        ("abandoned", ABANDONED),
         ("running", "running"),
         ("completed", "completed"),
         ("free", "failed or free"),
@@ -152,21 +166,37 @@ fn cause(case: &Case) -> Option<String> {
 }
 
 impl Line {
-    pub(crate) fn of(case: &Case) -> Self {
-        let (summary, reference) = (case.summary(), reference(case));
+    /// Makes the line of an operation.
+    pub fn of(case: &Case) -> Self {
+        let reference = reference(case);
+        let of_unsettled_call = case.unsettled_calls(false).into_iter().find_map(|it| it.reference);
         Self {
-            summary,
+            summary: case.summary(),
             blocked: case.is_blocked(),
-            reference,
+            reference: of_unsettled_call.or_else(|| reference.clone()),
+            reference_in_json: reference,
+            unsettled: case.unsettled_note(),
+            twin: None,
+            fingerprint: (!case.record.is_tombstone()).then_some(case.record.fingerprint),
             // The key of a job is free between two tries, but a relay may still run it.
             words: if case.is_failed_job() && !case.needs_retry() {
                 Condition::Free.words()
             } else {
-                case.words()
+                case.state_name()
             },
             stopped: case.is_stopped(),
             cause: cause(case).map(|cause| clipped(&for_people(&cause), LONGEST_CAUSE)),
         }
+    }
+
+    /// What a person must not overlook beside its state.
+    pub fn note(&self) -> Option<String> {
+        let twin = self.twin.as_ref().map(|twin| format!("the same request as {twin}, with another key"));
+        self.unsettled
+            .clone()
+            .into_iter()
+            .chain(twin)
+            .reduce(|unsettled, twin| format!("{unsettled}; {twin}"))
     }
 
     /// The route for people.
@@ -218,9 +248,9 @@ impl Desk {
                 // A stopped operation counts as blocked.
                 let state = match case.condition() {
                     Condition::Abandoned if case.is_blocked() => "blocked",
-                    Condition::Abandoned => Condition::Abandoned.words(),
+                    Condition::Abandoned => ABANDONED,
                     Condition::InDoubt | Condition::Running | Condition::Completed | Condition::Free => {
-                        case.words()
+                        case.state_name()
                     }
                 };
                 if words.is_some_and(|words| words != state) {

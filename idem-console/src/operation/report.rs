@@ -5,10 +5,12 @@ use std::fmt;
 use idem_core::admin::Notes;
 use serde::Serialize;
 
+use super::request::RequestLines;
 use crate::{
     Case, Desk, Details, Effect, Refused,
     decisions::result_shape::{Known, describe},
     desk::case::{both_forms, failure},
+    desk::unsettled::UnsettledCall,
     operation::timeline::Event,
     text::escape::label,
     utc,
@@ -44,6 +46,14 @@ pub struct Report {
     #[doc(hidden)]
     #[serde(skip)]
     pub timeline: Vec<(String, String)>,
+    /// The calls that were open when the operation was given its response. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub unsettled: Vec<UnsettledCall>,
+    /// The stored request as people read it, if it is revealed. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub request: Option<RequestLines>,
 }
 
 /// What is known of an effect beside its result.
@@ -120,6 +130,8 @@ impl Desk {
             notes,
             sealed: case.sealed(),
             cancelled: case.is_cancelled(),
+            unsettled: case.unsettled_calls(reveal),
+            request: reveal.then(|| RequestLines::of(case)).flatten(),
             timeline: events
                 .iter()
                 .filter_map(|event| Some((utc(&event.at), event.words.clone()?)))

@@ -30,7 +30,7 @@ impl Found<Line> {
             || cases.iter().any(|case| case.is_named_in(text));
         let Some(scope) = Scope::new(text).ok().filter(|_| !is_other) else { return Self::default() };
         let query = Query { scope: Some(scope), ..Query::default() };
-        let (items, warning) = match timeout(PATIENCE, desk.list(&query, NEWEST, READING)).await {
+        let (mut items, warning) = match timeout(PATIENCE, desk.list(&query, NEWEST, READING)).await {
             Ok(Ok((lines, None))) => (lines, None),
             Ok(Ok((lines, Some(_)))) if !lines.is_empty() => {
                 (lines, Some("The account may have older operations, which its list has"))
@@ -39,6 +39,18 @@ impl Found<Line> {
             Ok(Err(Refused::Store(error))) if error.kind() == StoreErrorKind::Invalid => (Vec::new(), None),
             Ok(_) | Err(_) => (Vec::new(), Some("The text could not be looked up as an account in time")),
         };
+        mark_twins(&mut items);
         Self { items, warnings: Vec::from_iter(warning.map(ToOwned::to_owned)) }
+    }
+}
+
+/// Takes the operations of one account.
+fn mark_twins(lines: &mut [Line]) {
+    let requests: Vec<_> = lines.iter().map(|it| (it.summary.name.clone(), it.fingerprint)).collect();
+    for line in lines.iter_mut().filter(|it| it.fingerprint.is_some()) {
+        let twin = requests
+            .iter()
+            .find(|(name, request)| *request == line.fingerprint && *name != line.summary.name);
+        line.twin = twin.map(|(name, _)| name.clone());
     }
 }

@@ -2,7 +2,7 @@
 
 use idem_core::store::sentence::Sentence;
 
-use crate::text::format::counted;
+use super::{error_pattern::Pattern, format::counted};
 
 /// Why the last try of a message has failed.
 pub(crate) struct Cause<'a> {
@@ -25,7 +25,12 @@ impl<'a> Cause<'a> {
         }
     }
 
-    /// Returns the text that a group of causes has in common.
+    /// Returns what people see of it, and by which it is grouped for them.
+    pub(crate) fn pattern(&self) -> Pattern {
+        if names_a_key(self.text) { Pattern::exactly(self.text) } else { Pattern::of(self.text, &[]) }
+    }
+
+    /// Returns the text by which it is grouped in JSON, and which `--error` and the forms take.
     pub(crate) fn grouped(&self) -> String {
         without_digits(self.text)
     }
@@ -98,10 +103,14 @@ pub(crate) fn is_operation_name(word: &str) -> bool {
     word.len() == 8 && word.bytes().all(|it| it.is_ascii_hexdigit())
 }
 
+/// The id of a key of encryption is what a person needs, so no group hides it.
+fn names_a_key(error: &str) -> bool {
+    error.starts_with(&format!("the message{}", Sentence::Sealed))
+}
+
 /// Replaces each number by `#`, so that errors that differ in a port or a size are one group.
 pub(crate) fn without_digits(error: &str) -> String {
-    // The id of a key of encryption is what a person needs.
-    if error.starts_with(&format!("the message{}", Sentence::Sealed)) {
+    if names_a_key(error) {
         return error.replace(char::is_control, " ");
     }
     let mut text = String::new();

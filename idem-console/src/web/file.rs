@@ -18,7 +18,7 @@ use super::{
 use crate::{
     Refused,
     files::{
-        reconcile::{Meaning, Plan, Reading, export},
+        reconcile::{Meaning, Plan, Reading, export, merge_equal},
         sheet::Sheet,
     },
 };
@@ -122,7 +122,8 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         }
     };
     let decided = plan.decided_calls();
-    let (proposals, problems) = (std::mem::take(&mut plan.proposals), std::mem::take(&mut plan.problems));
+    let proposals = std::mem::take(&mut plan.proposals);
+    let problems = merge_equal(&plan.problems);
     let preview = Preview { proposals, problems, why: String::new() };
     let page = page(&FilePage { frame, text: sheet.text, plan, reading, decided, preview, refusal });
     Ok(if page.status().is_success() { (status, page).into_response() } else { page })

@@ -25,6 +25,8 @@ use crate::{
     text::stored_error::{Cause, job_of_topic},
 };
 
+const GONE: &str = "These messages are no dead letters any more.";
+
 #[derive(Template)]
 #[template(path = "letters.html")]
 struct LettersPage {
@@ -36,7 +38,7 @@ struct LettersPage {
 
 pub(super) async fn letters(Extension(frame): Extension<Frame>, Query(fields): Query<Fields>) -> Page {
     let done = done::sentence(&fields, "dead letter");
-    let found = LetterGroup::all(&frame.desk, None, "").await.or_page(&frame)?;
+    let found = LetterGroup::by_cause(&frame.desk, None, "").await.or_page(&frame)?;
     Ok(page(&LettersPage { frame, groups: found.items, warnings: found.warnings, done }))
 }
 
@@ -62,10 +64,9 @@ pub(super) async fn letter(Extension(frame): Extension<Frame>, Path(id): Path<St
     if is_job && !JobLine::find(&frame.desk, &id, false).await.or_page(&frame)?.items.is_empty() {
         return Ok(Redirect::to(&format!("{}/job/{id}", frame.base)).into_response());
     }
-    let error = Cause::read(&letter.topic, &letter.error).grouped();
-    group.retain(|other| {
-        other.topic == letter.topic && Cause::read(&other.topic, &other.error).grouped() == error
-    });
+    let key_of = |letter: &DeadLetter| Cause::read(&letter.topic, &letter.error).pattern().key();
+    let key = key_of(&letter);
+    group.retain(|other| other.topic == letter.topic && key_of(other) == key);
     let at = group.iter().position(|other| other.id == letter.id).unwrap_or(0);
     Ok(page(&LetterPage { frame, letter, group, at }))
 }
@@ -74,8 +75,8 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
     frame.may_decide()?;
     let action = field(&fields, "action").unwrap_or_default().to_owned();
     let is_discarded = action == "discard";
-    let ids: Vec<_> = if let Some(ids) = field(&fields, "ids") {
-        // Exactly the messages that the person has confirmed.
+    let mut ids: Vec<_> = if let Some(ids) = field(&fields, "ids") {
+        // Exactly the messages that the person has seen or confirmed.
         ids.split(' ').map(ToOwned::to_owned).collect()
     } else {
         let groups = frame.desk.letters(field(&fields, "topic"), "").await.or_page(&frame)?;
@@ -84,13 +85,21 @@ pub(super) async fn act(Extension(frame): Extension<Frame>, Form(mut fields): Fo
         all.into_iter().take(if action == "one" { 1 } else { usize::MAX }).collect()
     };
     if ids.is_empty() {
-        return refused("These messages are no dead letters any more.").or_page(&frame);
+        return refused(GONE).or_page(&frame);
     }
     if field(&fields, "confirmed").is_none() {
         let mut letters = frame.desk.store.dead_letters(LETTERS).await.or_page(&frame)?;
+        let has_all = letters.len() < LETTERS as usize;
         let chosen: HashSet<_> = ids.iter().collect();
         letters.retain(|letter| chosen.contains(&letter.id.to_string()));
-        let groups = groups(letters, &JobNames::default());
+        // Somebody else may have acted since the page was shown.
+        if has_all {
+            ids = letters.iter().map(|letter| letter.id.to_string()).collect();
+        }
+        if ids.is_empty() {
+            return refused(GONE).or_page(&frame);
+        }
+        let groups = groups(&letters, &JobNames::default());
         let preview = LetterGroup::preview(&frame.desk, &groups, &ids).await;
         let facts = preview.into_iter().map(|line| ("Selected", line)).collect();
         let (question, words, button) = confirmation(&groups, ids.len(), is_discarded);

@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use super::{
     Frame,
+    overview::list_of,
     page::{Fields, OrPage as _, Page, field, incident_is_over, page, query, when},
 };
 use crate::{
@@ -61,6 +62,11 @@ impl<'a> OperationsPage<'a> {
     fn routes(&self) -> BTreeSet<&str> {
         let routes = self.lines.iter().filter_map(|line| line.summary.route.as_deref());
         routes.filter(|route| !route.starts_with(Scope::JOB_PREFIX)).collect()
+    }
+
+    /// The address of all operations in the state of the incident.
+    fn whole_list(&self) -> &'static str {
+        self.incident.as_ref().and_then(|it| list_of(it.state)).unwrap_or("operations")
     }
 
     fn is_filtered(&self) -> bool {

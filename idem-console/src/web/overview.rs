@@ -59,35 +59,31 @@ pub(super) async fn overview(Extension(frame): Extension<Frame>, Query(fields): 
     Ok(page(&OverviewPage { frame, incidents, running, chart, is_live }))
 }
 
-/// Returns the heading of a state, such as `12 in doubt`.
-fn heading(state: Trouble, incidents: &[Incident]) -> String {
-    let count = incidents.iter().map(|it| it.count).sum();
-    let shown = if state == Trouble::Dead { super::page::depth(&count) } else { number(&count) };
-    format!("{shown} {}", state.words(count))
+impl OverviewPage {
+    fn heading(&self, state: Trouble, incidents: &[Incident]) -> String {
+        self.incidents.heading(state, incidents, number)
+    }
 }
 
-/// Returns the address of all work in a state, below the console.
-const fn list_of(state: Trouble) -> &'static str {
+/// Returns the address of all work in a state, below the console. Events have no list.
+pub(super) const fn list_of(state: Trouble) -> Option<&'static str> {
     match state {
-        Trouble::InDoubt => "doubts",
-        Trouble::Stopped | Trouble::Blocked => "operations?state=blocked",
-        Trouble::Dead => "letters",
-        Trouble::Failing => "jobs?state=failing",
+        Trouble::InDoubt => Some("doubts"),
+        Trouble::Stopped | Trouble::Blocked => Some("operations?state=blocked"),
+        Trouble::Dead => Some("letters"),
+        Trouble::Abandoned => Some("operations?state=abandoned"),
+        Trouble::FailingJob => Some("jobs?state=failing"),
+        Trouble::FailingEvent => None,
     }
 }
 
 /// Returns the address of the work of one incident. The pages of messages show the causes themselves.
-fn link_of(incident: &Incident) -> String {
-    match incident.state {
-        Trouble::InDoubt if !incident.is_rest() => format!("doubts?incident={}", incident.id),
-        Trouble::Stopped | Trouble::Blocked if !incident.is_rest() => {
-            format!("operations?incident={}", incident.id)
-        }
-        state @ (Trouble::InDoubt
-        | Trouble::Stopped
-        | Trouble::Blocked
-        | Trouble::Dead
-        | Trouble::Failing) => list_of(state).to_owned(),
+fn link_of(incident: &Incident) -> Option<String> {
+    let page = if incident.state == Trouble::InDoubt { "doubts" } else { "operations" };
+    if incident.operations.is_empty() {
+        list_of(incident.state).map(ToOwned::to_owned)
+    } else {
+        Some(format!("{page}?incident={}", incident.id))
     }
 }
 

@@ -108,6 +108,13 @@ pub(super) fn when(utc: &str) -> String {
     utc.trim_end_matches('Z').replace('T', " ")
 }
 
+/// Removes the command's flags from a sentence that the pages share with it.
+pub(super) fn without_flags(sentence: &str) -> String {
+    [" (--any-shape)", " (--where)", " (--effect)"]
+        .iter()
+        .fold(sentence.to_owned(), |it, flag| it.replace(flag, ""))
+}
+
 /// The class of a state's badge.
 pub(super) fn tone(words: &str) -> &'static str {
     match words {

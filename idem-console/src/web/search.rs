@@ -19,8 +19,7 @@ use crate::{Case, desk::search_result::Found, jobs::JobLine, lists::operations::
 #[template(path = "found.html")]
 struct FoundPage {
     frame: Frame,
-    /// Each with the name of another record of the same request.
-    found: Vec<(Line, Option<String>)>,
+    found: Vec<Line>,
     jobs: Vec<JobLine>,
     /// The operations of the account with this id.
     account: Found<Line>,
@@ -51,7 +50,12 @@ pub(super) async fn find(Extension(frame): Extension<Frame>, Form(fields): Form<
     let without_case = other_names.filter(|name| cases.iter().all(|case| case.name() != *name)).count();
     let count = cases.len() + without_case;
     let is_content_searched = Found::searches_content(text);
-    let line = |case: &Case| Line { words: jobs.state_of(case), ..Line::of(case) };
-    let found = cases.iter().map(|case| (line(case), case.twin_among(&cases))).collect();
+    let line = |case: &Case| {
+        let mut line = Line::of(case);
+        line.words = jobs.state_of(case);
+        line.twin = case.twin_among(&cases);
+        line
+    };
+    let found = cases.iter().map(line).collect();
     Ok(page(&FoundPage { frame, found, jobs: jobs.items, account, is_content_searched, count, warnings }))
 }

@@ -20,6 +20,7 @@ struct Ordered<'a> {
     id: &'a str,
     is_partial: bool,
     lines: Vec<String>,
+    warnings: Vec<String>,
 }
 
 pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields) -> Page {
@@ -49,7 +50,8 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     let given = orders.give(&frame.desk, &decided, false).await;
     let is_partial = given.is_partial();
     if is_account || is_partial {
-        return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given) }));
+        let warnings = Vec::from_iter(orders.warning_on_account(&frame.desk).await);
+        return Ok(page(&Ordered { frame, id, is_partial, lines: orders.report(&given), warnings }));
     }
     Ok(Redirect::to(&format!("{}/operation/{id}", frame.base)).into_response())
 }

@@ -144,7 +144,7 @@ async fn a_store_without_the_optional_methods_shows_all_that_waits() {
         ("/jobs", "does not implement"),
         ("/letters", "the template is missing"),
         ("/operations?state=blocked", "blocked</span>"),
-        ("/operations?state=abandoned", "unfinished</span>"),
+        ("/operations?state=abandoned", "abandoned</span>"),
     ] {
         let page = see(&app, "a", path).await;
         assert!(page.text.contains(text), "{path}: {page:?}");

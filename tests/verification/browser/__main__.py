@@ -32,6 +32,12 @@ def open_card(it: Browser, text: str) -> None:
     it.press(f'//article[contains(., "{text}")]/p[@class="next"]/a')
 
 
+def unfold(it: Browser, error: str) -> None:
+    assert error not in it.text(), "the error is folded"
+    it.press(f'//article[contains(., "{error}")]//summary')
+    it.see(error)
+
+
 def settle_one(it: Browser, reference: str, result: str, state: str) -> None:
     show_all(it, "in doubt")
     open_row(it, reference)
@@ -55,7 +61,7 @@ def tell_the_demo(it: Browser) -> None:
     it.emulate("setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark"}])
     it.see(picture="dark")
     it.emulate("setEmulatedMedia", features=[])
-    settle_one(it, "invoice 501", "ch_3QK9", "unfinished")
+    settle_one(it, "invoice 501", "ch_3QK9", "abandoned")
 
     # The payout was made, and nothing was recorded by name.
     show_all(it, "in doubt")
@@ -68,7 +74,7 @@ def tell_the_demo(it: Browser) -> None:
     it.click("Check this decision")
     it.click("Decide")
     it.click("Show account, key and contents")
-    it.see("gets the stored response 201", "payout-7", "po_7", picture="revealed")
+    it.see("gets the stored response 201", "may have happened", "payout-7", "po_7", picture="revealed")
 
     # A deploy has blocked an operation, and its reservation is undone by hand.
     open_card(it, "answered 422")
@@ -113,7 +119,7 @@ def tell_the_demo(it: Browser) -> None:
 def retry_dead_jobs(it: Browser) -> None:
     rows = "return document.querySelectorAll('section.bad tbody tr').length"
     it.click("Jobs")
-    it.see("Dead jobs by cause", "<b>shipping label", "<script>x()</script> \\u202eRUE #", picture="jobs")
+    it.see("Dead jobs by cause", "<b>shipping label", "<script>x()</script> \\u202eRUE 52", picture="jobs")
     assert "order-" not in it.text(), "the keys are hidden"
     it.press('//tr[contains(., "<script>")]//a[code]')
     it.click("Show key and input")
@@ -135,6 +141,7 @@ def retry_dead_jobs(it: Browser) -> None:
 
 
 def look_around(it: Browser) -> None:
+    unfold(it, "gateway timeout, trace 77ab")
     it.see("54 in doubt", "1 dead letter", "\\u202eRUE 52", "114 operations began", picture="overview")
     it.click("Operations")
     it.see("invoice 50, 25 EUR", picture="operations")
@@ -151,7 +158,7 @@ def look_around(it: Browser) -> None:
     it.click("Show the dead letter")
     it.see("refused by 10.0.0.7:4222", picture="letter")
     show_all(it, "dead letters")
-    it.see("refused by #.#.#.#:#", picture="letters")
+    it.see("refused by 10.0.0.7:4222", picture="letters")
     it.write("Find", "25 EUR")
     it.click("Find")
     it.see("53 found", picture="found")
@@ -181,7 +188,7 @@ def withdraw_a_meaning(it: Browser, export: Path) -> None:
 
 def settle_the_incident(it: Browser, export: Path) -> None:
     it.emulate("setScriptExecutionDisabled", value=True)
-    settle_one(it, "invoice 52,", "ch_52", "waiting for its client")
+    settle_one(it, "invoice 52,", "ch_52", "abandoned")
 
     show_all(it, "in doubt")
     it.see("53 in doubt", picture="doubts")
@@ -219,10 +226,13 @@ def settle_the_incident(it: Browser, export: Path) -> None:
 
 
 def settle_the_outage(it: Browser, export: Path) -> None:
-    it.see("100 in doubt", "504 Gateway Timeout", "502 Bad Gateway", "<b>connection reset", picture="cards")
+    it.see("100 in doubt", "70 calls of charge may have happened", picture="cards")
     it.resize(*LAPTOP)
     ends = "return [...document.querySelectorAll('article')].map(it => it.getBoundingClientRect().bottom)"
     assert len(it.script(ends)) == 3 and max(it.script(ends)) < LAPTOP[1], it.script(ends)
+    for cause in "504 Gateway Timeout", "502 Bad Gateway", "<b>connection reset":
+        unfold(it, cause)
+    it.see(picture="cards-open")
 
     open_card(it, "504 Gateway")
     it.see("70 in doubt", picture="card-list")
@@ -253,7 +263,7 @@ def settle_the_outage(it: Browser, export: Path) -> None:
         it.click("Write these decisions")
         it.see(f"{count} decisions are written")
     it.click("Needs you")
-    it.see("Nothing needs a person")
+    it.see("No operation is in doubt")
 
 
 def watch_the_refresh(it: Browser, idem: str) -> None:
@@ -261,7 +271,7 @@ def watch_the_refresh(it: Browser, idem: str) -> None:
     it.see("1 dead letter")
     it.write("Find", "half a word")
     subprocess.run([idem, "outbox", "retry", "--yes"], check=True, capture_output=True)
-    it.see("Nothing needs a person", picture="calm")
+    it.see("No operation is in doubt", picture="calm")
     assert it.script("return document.querySelector('header input').value") == "half a word"
 
 

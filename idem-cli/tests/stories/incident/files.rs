@@ -110,7 +110,7 @@ async fn what_a_file_does_not_say_clearly_stays_in_doubt(incident: Incident) {
     for named in [
         r#"rows 5, 9: say what the status "pending" means"#,
         "(rows 6 to 7): the rows differ about charge",
-        "(rows 8 to 9): one of its rows cannot be used",
+        "(rows 8 to 9), ",
         "row 11: it does not have the 3 cells",
         "(rows 10 to 11): one of its rows cannot be used",
         "row 12: a spreadsheet has rounded",

@@ -316,3 +316,41 @@ async fn an_export_of_payments_and_refunds_moves_no_money_twice_with_ids_of_any_
         assert!(is_useful, "only {decided:?} decisions with ids such as {}", ledger[0].1);
     }
 }
+
+#[tokio::test]
+async fn the_row_of_a_payment_is_not_the_row_of_its_missing_refund() {
+    let it = Incident::on_sqlite().await;
+    for order in 1..=4 {
+        it.payment(100 + order, Some(order), json!(format!("PAY{order}000"))).await;
+    }
+    it.lose(1..=4).await;
+    let file = export(&[
+        ("Payment", "Completed", "PAY1000", 1),
+        ("Refund", "Completed", "REF1000", 1),
+        ("Payment", "Completed", "PAY2000", 2),
+        ("Payment", "Settled", "PAY3000", 3),
+        // No call has this id, so the row may be that of the refund.
+        ("Reversal", "Completed", "REF4000", 4),
+    ]);
+    let left = ["1 call with an unusable row, and 2 without a row"];
+    assert_eq!(it.preview(file, &[COMPLETED, REFUNDS, ABOUT_REFUNDS], &left).await, ["REF1000 invoice 1"]);
+}
+
+#[tokio::test]
+async fn refusals_that_differ_only_in_the_operation_are_one_sentence_except_in_json() {
+    let it = Incident::on_sqlite().await;
+    for order in 1..=3 {
+        it.payment(100 + order, Some(order), json!(format!("PAY{order}000"))).await;
+    }
+    it.lose(1..=3).await;
+    let file = export(
+        &[1, 2, 3].map(|order| ("Refund", "Completed", ["REF1", "REF2", "REF3"][order as usize - 1], order)),
+    );
+    let said = it.reconcile(&file, &[COMPLETED, "--dry-run"]).await;
+    assert!(
+        said.text.matches("fits several calls").count() == 1 && said.text.contains("The same holds for row"),
+        "{said:?}"
+    );
+    let said = it.reconcile(&file, &[COMPLETED, "--dry-run", "--json"]).await;
+    assert_eq!(said.text.matches("fits several calls").count(), 3, "{said:?}");
+}

@@ -2,12 +2,18 @@
 
 #![expect(clippy::disallowed_methods, reason = "a delayed job needs a time of day")]
 
+#[path = "queued/answered.rs"]
+mod answered;
 #[path = "queued/cards.rs"]
 mod cards;
+#[path = "queued/causes.rs"]
+mod causes;
 #[path = "queued/customers.rs"]
 mod customers;
 #[path = "queued/model.rs"]
 mod model;
+#[path = "queued/outages.rs"]
+mod outages;
 #[path = "queued/searches.rs"]
 mod searches;
 #[path = "queued/selection.rs"]
@@ -302,7 +308,7 @@ async fn a_stop_counts_the_jobs_that_it_does_not_cover(incident: Incident) {
         shop.queue(job, key, "").await;
     }
     let command = ["stop", "--scope", "payout", "--why", "fraud", "--yes"];
-    incident.tells(&command, 0, &["Stopped (1)", "Not covered (2)"]).await;
+    assert!(!incident.tells(&command, 0, &["Stopped (1)", "Not covered (2)"]).await.contains("this account"));
     assert_eq!(incident.json(&command).await["waiting_jobs"], 2);
     incident.tells(&["list", "--scope", "payout"], 0, &[&shop.name("payout", "begun")]).await;
 }
@@ -391,7 +397,8 @@ async fn an_old_outage_does_not_look_fresh(incident: Incident) {
         assert!(shop.job("payout").run("k", "call".to_owned()).await.is_err());
         shop.elapse(Duration::from_mins(minutes)).await;
     }
-    incident.tells(&[], 0, &["since its last run, the oldest began 3h ago"]).await;
+    incident.tells(&[], 0, &["UTC (3h)"]).await;
+    incident.tells(&["--check"], 5, &["since its last run, the oldest began 3h ago"]).await;
     incident.tells(&["doubts", "--all"], 0, &["LAST RUN", "m ago", " 3h "]).await;
     let listed = &incident.json(&["doubts", "--all"]).await[0];
     assert!(

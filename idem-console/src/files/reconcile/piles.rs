@@ -4,10 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use idem_core::{admin::Notes, store::OperationId};
 
-use super::{
-    Plan, Rows,
-    calls::{Call, Calls},
-};
+use super::{Plan, Rows, calls::Call, left_out::LeftOut, others::Others};
 use crate::{Case, files::sheet::Row, lists::operations::Line, text::escape::label};
 
 /// How many calls of a pile are listed.
@@ -48,13 +45,11 @@ impl Plan {
         &mut self,
         cases: &[Case],
         said: &Rows<'_>,
-        keys: &[&str],
+        left_out: &LeftOut,
+        others: &Others,
         reasons: &Reasons,
     ) {
         let decided: HashSet<_> = self.proposals.iter().map(|it| it.case.record.operation).collect();
-        // A row that was left out, or is about another effect, must not look like a missing one.
-        let calls = Calls::of(cases);
-        let named: HashSet<_> = keys.iter().flat_map(|key| calls.named_by(key)).collect();
         for (at, case) in cases.iter().enumerate().filter(|(_, it)| !decided.contains(&it.record.operation)) {
             for effect in case.open() {
                 let call = Call { case: at, effect: &effect };
@@ -64,7 +59,8 @@ impl Plan {
                             rows.iter().find_map(|it| Some(row_and(it.row, it.says.as_ref().err()?)));
                         of_row.or_else(|| reasons.get(&case.record.operation).cloned()).unwrap_or_default()
                     }
-                    None if named.contains(&call) => LEFT_OUT.to_owned(),
+                    // A row that was left out, or is about another effect, must not look like a missing one.
+                    None if left_out.has_row(at, case, &effect, others) => LEFT_OUT.to_owned(),
                     None => {
                         self.without_row.add(case, &effect, String::new());
                         continue;

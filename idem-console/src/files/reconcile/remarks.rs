@@ -1,8 +1,8 @@
 //! Collects remarks about the rows of a file, so that rows with the same remark share one sentence.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use crate::files::sheet::Row;
+use crate::{files::sheet::Row, text::stored_error::is_operation_name};
 
 /// How many spans of rows a sentence names.
 const SPANS: usize = 200;
@@ -34,4 +34,36 @@ pub(super) fn spans(rows: &[usize]) -> String {
         (_, 0) => format!("rows {named}"),
         (_, more) => format!("rows {named} and {more} later ones"),
     }
+}
+
+/// Merges the sentences, such as `row 2: why`, whose reasons differ only in the operations that they name.
+pub fn merge_equal(sentences: &[String]) -> Vec<String> {
+    let mut groups: Vec<Vec<(&str, &str)>> = Vec::new();
+    let mut places = HashMap::new();
+    for sentence in sentences {
+        let (subject, why) = sentence.split_once(": ").unwrap_or(("", sentence));
+        let words: Vec<_> = why.split([' ', ',', ';']).filter(|word| !is_operation_name(word)).collect();
+        let at = *places.entry((subject.is_empty(), words)).or_insert(groups.len());
+        match groups.get_mut(at) {
+            Some(group) => group.push((subject, why)),
+            None => groups.push(vec![(subject, why)]),
+        }
+    }
+    groups.iter().filter_map(|group| merged(group)).collect()
+}
+
+fn merged(group: &[(&str, &str)]) -> Option<String> {
+    let ((first, why), others) = group.split_first()?;
+    let subjects = |all: &[(&str, &str)]| {
+        let named: Vec<_> = all.iter().take(SPANS).map(|(subject, _)| *subject).collect();
+        let more = all.len() - named.len();
+        if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
+    };
+    Some(if first.is_empty() {
+        (*why).to_owned()
+    } else if others.iter().all(|(_, other)| other == why) {
+        format!("{}: {why}", subjects(group))
+    } else {
+        format!("{first}: {why}. The same holds for {}", subjects(others))
+    })
 }

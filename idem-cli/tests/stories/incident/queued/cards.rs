@@ -13,7 +13,7 @@ on_both! {
 
 impl Incident {
     /// Leaves an operation in doubt about a call that has failed with this error.
-    async fn fail(&self, order: u32, route: &str, effect: &str, error: String) {
+    pub(super) async fn fail(&self, order: u32, route: &str, effect: &str, error: String) {
         let calls = Arc::clone(&self.calls);
         let name = EffectName::from(effect.to_owned()).reference(format!("invoice {order}, 25 EUR"));
         let work = async move |mut op: Operation| {
@@ -44,11 +44,11 @@ impl Incident {
 }
 
 /// The text of each card.
-fn cards(page: &str) -> Vec<&str> {
+pub(super) fn cards(page: &str) -> Vec<&str> {
     page.split("<article").skip(1).filter_map(|rest| rest.split("</article>").next()).collect()
 }
 
-fn link(card: &str) -> &str {
+pub(super) fn link(card: &str) -> &str {
     card.rsplit("href=\"").next().and_then(|rest| rest.split('"').next()).expect("a link")
 }
 
@@ -59,10 +59,14 @@ fn word(number: u32) -> String {
 
 async fn an_outage_is_one_card_for_each_cause(incident: Incident) {
     let shop = Shop::of(&incident).await;
-    shop.shows("/", None, &["Nothing needs a person"]).await;
+    shop.shows("/", None, &["No operation is in doubt"]).await;
     incident.suffer_an_outage().await;
-    let groups =
-        ["70 in doubt  POST /charges", "504 Gateway Timeout, request #", "20 in doubt", "10 in doubt"];
+    let groups = [
+        "70 calls of charge may have happened: POST /charges",
+        "504 Gateway Timeout, request #",
+        "20 calls",
+        "10 calls",
+    ];
     incident.tells(&[], 0, &groups).await;
     assert!(!incident.tells(&["--check"], 5, &["100 in doubt"]).await.contains("504"));
 

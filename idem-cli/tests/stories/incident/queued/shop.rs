@@ -130,7 +130,7 @@ impl Shop {
     /// Asserts that a page of the console has these texts, after its redirect if it has one.
     pub(super) async fn shows(&self, path: &str, form: Option<&str>, texts: &[&str]) -> String {
         let desk = on_either!(self, store => Desk::new(store.clone()));
-        let console = Console::new(desk, |_| Some(Person::new("anna").decides(true))).router();
+        let console = Console::new(desk, |_| Some(Person::new("anna").decides(true).reveals(true))).router();
         let request = if form.is_some() { Request::post(path) } else { Request::get(path) };
         let request = request
             .header("sec-fetch-site", "same-origin")
