@@ -9,6 +9,7 @@ mod provider_reports;
 mod renewals;
 mod restoring;
 mod reviewing;
+mod stopping;
 mod tutorial;
 
 use std::{env, path::Path, process::Stdio};

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::Said;
 
-const PAGE: &str = include_str!("../../../../docs/guides/abandoned.md");
+const PAGE: &str = include_str!("../../../../docs/guides/alerts.md");
 
 /// Runs one line of the procedure. `name` has the version if the line asks for it.
 async fn run(folder: &Path, command: &str, name: &str, flags: &str) -> Said {
@@ -88,7 +88,8 @@ async fn a_charge_that_is_settled_gets_its_row_and_its_event_from_the_handler() 
     assert_eq!(run(folder.path(), "stop", "pay-1", "--yes").await.code, 0);
     service.wait().await;
     let shown = run(folder.path(), "show", "pay-1", "").await;
-    let settle = format!("idem settle {} {} --why listed --yes", version(&shown), inline(PAGE, "--happened"));
+    let settle =
+        format!("idem settle {} {} --why listed --yes", version(&shown), inline(PAGE, "--happened 'charge="));
     let said = paste(folder.path(), &format!("{settle} && idem retry pay-1 --why settled --yes")).await;
     assert_eq!(said.code, 0, "{said:?}");
     let statuses: [_; 2] = tokio::join!(service.pay("pay-1", "o1"), service.pay("pay-1", "o1")).into();
@@ -129,4 +130,14 @@ async fn two_receivers_of_one_event_refund_a_duplicate_payment_once() {
         assert_eq!(service.refund("refund-3").await, 422);
         assert_eq!(service.bank.keys("/refunds").len(), 1);
     }
+}
+
+#[tokio::test]
+async fn a_revealed_request_has_its_address_its_headers_and_its_body_apart() {
+    let folder = tempfile::tempdir().unwrap();
+    let _service = with_a_refused_refund(folder.path()).await;
+    let shown = paste(folder.path(), "idem show refund-1 --reveal").await.text;
+    let (_, request) = shown.split_once("\nrequest  POST /v1/payments/").unwrap_or_else(|| panic!("{shown}"));
+    let lines: Vec<_> = request.lines().map(str::trim).collect();
+    assert!(lines.contains(&"content-type: application/json") && lines.contains(&"body: 500"), "{shown}");
 }

@@ -1,4 +1,4 @@
-//! The runbook's stories about renewals, on the service of `examples/subscriptions`.
+//! The steps for operators in the README of `examples/subscriptions`, on its service.
 
 #![expect(clippy::disallowed_methods, reason = "a renewal needs a time of day")]
 
@@ -27,7 +27,7 @@ use subscriptions::{
 
 use super::{block, paste};
 
-const RUNBOOK: &str = include_str!("../../../../docs/guides/alerts.md");
+const RUNBOOK: &str = include_str!("../../../../examples/subscriptions/README.md");
 const WRONG_PRICE: &str = "Renewals that are due soon have a wrong price";
 const STOP: &str = "A customer stops a subscription";
 
