@@ -76,7 +76,7 @@ pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits
         None
     });
 
-    let mut rows = Rows { idem, has_zeros: check, rows: Vec::new() };
+    let mut rows = Rows { idem, has_zeros: check, cells: Vec::new() };
     if let Some(incidents) = &incidents {
         abandoned.retain(|it| !incidents.operations.contains(&it.waiting.name));
     } else {
@@ -105,9 +105,9 @@ pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits
         rows.add(true, false, &format!("{least}{jobs} scheduled"), "jobs --state scheduled");
     }
     let text = match incidents {
-        None => table([&place, ""], rows.rows) + &advice,
-        Some(incidents) if rows.rows.is_empty() => describe(&place, &incidents, idem)?,
-        Some(incidents) => describe(&place, &incidents, idem)? + "\n" + &table(["Under way", ""], rows.rows),
+        None => table([&place, ""], rows.cells) + &advice,
+        Some(incidents) if rows.cells.is_empty() => describe(&place, &incidents, idem)?,
+        Some(incidents) => describe(&place, &incidents, idem)? + "\n" + &table(["Under way", ""], rows.cells),
     };
     Ok((text, code))
 }
@@ -116,14 +116,14 @@ pub(crate) async fn run(desk: &Desk, idem: &str, json: bool, check: bool, limits
 struct Rows<'a> {
     idem: &'a str,
     has_zeros: bool,
-    rows: Vec<[String; 2]>,
+    cells: Vec<[String; 2]>,
 }
 
 impl Rows<'_> {
     fn add(&mut self, has_any: bool, needs_person: bool, words: &str, command: &str) {
         if has_any || self.has_zeros {
             let command = if command.is_empty() { String::new() } else { format!("{} {command}", self.idem) };
-            self.rows.push([format!("{} {words}", mark(needs_person)), command]);
+            self.cells.push([format!("{} {words}", mark(needs_person)), command]);
         }
     }
 

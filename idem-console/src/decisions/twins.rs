@@ -149,7 +149,7 @@ fn describe(twin: &Case, effect: &str, rulings: &Rulings<'_>) -> String {
     let words = match rulings.iter().find(|(case, _)| case.record.operation == twin.record.operation) {
         Some((_, ruling)) if ruling.not_done.iter().any(|it| it == effect) => "its call is made again too",
         Some((_, ruling)) if ruling.results.iter().any(|(it, _)| *it == label(effect)) => "its call happened",
-        Some(_) | None => twin.words(),
+        Some(_) | None => twin.state_name(),
     };
     format!("{name} ({words})")
 }

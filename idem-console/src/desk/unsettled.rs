@@ -29,12 +29,16 @@ impl std::fmt::Debug for UnsettledCall {
 impl Case {
     /// Returns the calls that were open when a person or a reconciliation gave the response.
     ///
-    /// A first run that ends by itself can leave one too, for a whole handler or a deferred result. That run knew
-    /// the outcome. Each decision raises the fencing token, so the token tells the two apart.
+    /// A run that ends by itself can leave one too, for a whole handler or a deferred result, but it knew the
+    /// outcome. A run ends within its lease, while a decision comes after the lease and raises the fencing token.
     pub(crate) fn unsettled_calls(&self, reveal: bool) -> Vec<UnsettledCall> {
-        if !matches!(self.record.state, State::Completed { .. }) || self.record.token <= 1 {
+        let State::Completed { response, ended_at } = &self.record.state else { return Vec::new() };
+        let was_decided = self.record.token > 1 && *ended_at >= self.record.lease_until;
+        if !was_decided {
             return Vec::new();
         }
+        // For a whole handler, a response of success is the finding that it has done its work.
+        let is_settled = |it: &Recorded| it.result.is_some() || it.name == HANDLER && response.status() < 400;
         let notes = Notes::of(&self.record);
         let call = |Recorded { name, .. }| UnsettledCall {
             label: label(&name),
@@ -44,7 +48,7 @@ impl Case {
         Recorded::of(&self.record)
             .unwrap_or_default()
             .into_iter()
-            .filter(|it| it.result.is_none())
+            .filter(|it| !is_settled(it))
             .map(call)
             .collect()
     }

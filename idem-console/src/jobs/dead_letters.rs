@@ -106,24 +106,24 @@ impl LetterGroup {
 
 /// Groups dead letters by topic, and by their error without its digits.
 pub(crate) fn groups(letters: &[DeadLetter], job_names: &JobNames) -> Vec<LetterGroup> {
-    group_by(letters, job_names, |cause| Pattern::exactly(&cause.grouped()))
+    group_by(letters, job_names, |it| Pattern::exactly(&Cause::read(&it.topic, &it.error).grouped()))
 }
 
 /// Groups dead letters by topic and cause, as incidents are grouped.
 pub(crate) fn causes(letters: &[DeadLetter], job_names: &JobNames) -> Vec<LetterGroup> {
-    group_by(letters, job_names, |cause| cause.pattern())
+    group_by(letters, job_names, |it| Cause::read(&it.topic, &it.error).pattern())
 }
 
 /// The largest group comes first.
 fn group_by(
     letters: &[DeadLetter],
     job_names: &JobNames,
-    pattern_of: fn(&Cause<'_>) -> Pattern,
+    pattern_of: fn(&DeadLetter) -> Pattern,
 ) -> Vec<LetterGroup> {
     let mut groups = BTreeMap::<_, (Pattern, LetterGroup)>::new();
     for letter in letters {
         let cause = Cause::read(&letter.topic, &letter.error);
-        let pattern = pattern_of(&cause);
+        let pattern = pattern_of(letter);
         let (common, group) = groups.entry((&letter.topic, pattern.key())).or_insert_with(|| {
             let letters = Letters {
                 topic: letter.topic.clone(),

@@ -74,7 +74,7 @@ def tell_the_demo(it: Browser) -> None:
     it.click("Check this decision")
     it.click("Decide")
     it.click("Show account, key and contents")
-    it.see("gets the stored response 201", "may have happened", "payout-7", "po_7", picture="revealed")
+    it.see("gets the stored response 201", "payout-7", "po_7", picture="revealed")
 
     # A deploy has blocked an operation, and its reservation is undone by hand.
     open_card(it, "answered 422")
@@ -87,6 +87,16 @@ def tell_the_demo(it: Browser) -> None:
     it.click("Check this response")
     it.click("Decide")
     it.see("gets the stored response 409")
+
+    # A fraudulent account is stopped.
+    show_all(it, "in doubt")
+    open_row(it, "invoice 502")
+    it.press('//summary[contains(., "Stop the worker")]')
+    it.write("Why?", "stolen cards")
+    it.click("For all open operations of this account")
+    it.click("Check a stop")
+    it.click("Stop")
+    it.see("Stopped (", "Not covered: the jobs and events", picture="stopped")
 
     # A customer was charged twice, because the client generated a new key.
     it.write("Find", "order-1001")

@@ -37,18 +37,38 @@ async fn an_answered_operation_keeps_its_call_and_its_json(incident: Incident) {
 
 async fn an_operation_that_has_ended_by_itself_has_no_call_in_doubt(incident: Incident) {
     let engine = Engine::new(Arc::clone(&incident.store));
-    for (order, is_deferred) in [(1, true), (2, false)] {
+    let run = async |order: u32, is_deferred: bool, fails: bool| {
         let work = async move |mut op: Operation| {
             if is_deferred {
                 op.effect("charge", Effect::keyed(DAY).defer_result(), async |_| Ok(1)).await?;
             } else {
                 op.at_most_once().await?;
             }
-            Ok::<_, BoxError>(op.complete(StoredResponse::json(201, &())?).await?)
+            if fails {
+                return Err("the commit fails".into());
+            }
+            Ok::<_, BoxError>(op.complete(StoredResponse::json(402, &())?).await?)
         };
         let request = Fingerprint::of(&order.to_string()).finish();
-        drop(engine.run(Incident::id(order), request, &Policy::default(), work).await.expect("it ends"));
-    }
+        let policy = Policy::default();
+        assert_eq!(engine.run(Incident::id(order), request, &policy, work).await.is_err(), fails);
+    };
+    let decide = async |order: u32, command: &str, words: &[&str]| {
+        let shown = incident.tells(&["show", &format!("order-{order}")], 0, &[]).await;
+        let seen = shown.split(' ').next().expect("a name");
+        incident.tells(&[&[command, seen, "--why=looked up", "--yes"], words].concat(), 0, &[]).await;
+    };
+    run(1, true, false).await;
+    run(2, false, false).await;
+    // A second run ends these.
+    run(3, true, true).await;
+    run(3, true, false).await;
+    run(4, false, true).await;
+    decide(4, "settle", &["--not-done=handler"]).await;
+    run(4, false, false).await;
+    // This response is the finding.
+    run(5, false, true).await;
+    decide(5, "answer", &["201", "--body={}"]).await;
     let listed = incident.tells(&["list"], 0, &["completed"]).await;
     assert!(!listed.contains("may have happened"), "{listed}");
 }
@@ -71,17 +91,19 @@ async fn the_search_of_an_account_notes_twins_and_does_not_count_what_it_has_not
 
 async fn the_stop_of_an_account_warns_of_its_queued_jobs(incident: Incident) {
     let shop = Shop::of(&incident).await;
-    let stop = ["stop", "--scope=acct_1", "--why=fraud", "--yes"];
-    incident.tells(&stop, 0, &["Not covered: the jobs and events", "No unpublished message was found"]).await;
+    let command = ["stop", "--scope=acct_1", "--why=fraud", "--yes"];
+    incident
+        .tells(&command, 0, &["Not covered: the jobs and events", "No unpublished message was found"])
+        .await;
     for order in [1, 2, 3] {
         incident.pay(order, json!("ch")).await.expect("paid");
         incident.emit(order).await;
     }
-    incident.tells(&stop, 0, &["at least 2 unpublished messages"]).await;
+    incident.tells(&command, 0, &["at least 2 unpublished messages"]).await;
     incident.fail(5, "POST /charges", "charge", "504".to_owned()).await;
     let form = "kind=stop&why=fraud&account=on&confirmed=yes";
     shop.shows("/operation/order-5", Some(form), &["Stopped (1)", "at least 2 unpublished messages"]).await;
-    let stopped = incident.json(&stop).await;
+    let stopped = incident.json(&command).await;
     assert!(
         stopped["waiting_jobs"] == 0 && stopped["warnings"].to_string().contains("at least 2"),
         "{stopped}"
