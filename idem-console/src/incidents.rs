@@ -122,13 +122,13 @@ impl Incidents {
                 "No operation is in doubt, stopped or blocked, and there are no dead letters.".to_owned(),
             );
             let others = [
-                (self.unchecked == 0).then_some("abandoned operation"),
-                (self.scheduled.is_some() && !self.has_more_jobs).then_some("job"),
-                self.failing_events.map(|_| "event"),
+                (self.unchecked == 0).then_some("abandoned operations"),
+                (self.scheduled.is_some() && !self.has_more_jobs).then_some("queued jobs"),
+                self.failing_events.map(|_| "waiting events"),
             ];
             let others: Vec<_> = others.into_iter().flatten().collect();
             if !others.is_empty() {
-                notes.push(format!("No {} was found that waits after a failure.", others.join(" or ")));
+                notes.push(format!("No failure was found among the {}.", others.join(", or the ")));
             }
             notes.push(
                 "A request whose only call the provider refuses leaves nothing open, and is not seen here."

@@ -55,9 +55,9 @@ pub struct Line {
     /// The name of another operation with the same request, if the list was searched for one.
     #[serde(skip)]
     pub twin: Option<String>,
-    /// A tombstone has none.
+    /// What was requested, and when. A tombstone has neither.
     #[serde(skip)]
-    pub(crate) fingerprint: Option<Fingerprint>,
+    pub(crate) request: Option<(Fingerprint, SystemTime)>,
     #[serde(skip)]
     pub words: &'static str,
     #[serde(skip)]
@@ -177,7 +177,8 @@ impl Line {
             reference_in_json: reference,
             unsettled: case.unsettled_note(),
             twin: None,
-            fingerprint: (!case.record.is_tombstone()).then_some(case.record.fingerprint),
+            request: (!case.record.is_tombstone())
+                .then_some((case.record.fingerprint, case.record.created_at)),
             // The key of a job is free between two tries, but a relay may still run it.
             words: if case.is_failed_job() && !case.needs_retry() {
                 Condition::Free.words()

@@ -1,6 +1,6 @@
 //! Finds the operations of the account whose id a person has searched for.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use idem_core::{Scope, error::StoreErrorKind};
 use tokio::time::timeout;
@@ -15,6 +15,7 @@ use crate::{
 const NEWEST: usize = 20;
 /// After this time the search begins no further read.
 const READING: Duration = Duration::from_secs(1);
+const DAY: Duration = Duration::from_hours(24);
 
 /// What a person has to know about the operations of an account.
 pub const JOBS_APART: &str = "Jobs, such as renewals, belong to no account. Search for their own keys, such as \
@@ -44,13 +45,15 @@ impl Found<Line> {
     }
 }
 
-/// Takes the operations of one account.
+/// Takes the operations of one account. The same order on another day is no twin.
 fn mark_twins(lines: &mut [Line]) {
-    let requests: Vec<_> = lines.iter().map(|it| (it.summary.name.clone(), it.fingerprint)).collect();
-    for line in lines.iter_mut().filter(|it| it.fingerprint.is_some()) {
-        let twin = requests
-            .iter()
-            .find(|(name, request)| *request == line.fingerprint && *name != line.summary.name);
+    let requests: Vec<_> =
+        lines.iter().filter_map(|it| Some((it.summary.name.clone(), it.request?))).collect();
+    for line in lines {
+        let Some((fingerprint, began)) = line.request else { continue };
+        let is_near = |time: SystemTime| time.duration_since(began).unwrap_or_else(|it| it.duration()) <= DAY;
+        let mut others = requests.iter().filter(|(name, _)| *name != line.summary.name);
+        let twin = others.find(|(_, (other, time))| *other == fingerprint && is_near(*time));
         line.twin = twin.map(|(name, _)| name.clone());
     }
 }

@@ -164,6 +164,8 @@ async fn an_amount_that_cannot_be_read_is_refused_with_its_place_and_the_cause()
         (row, "ch_a_1|5", "a line needs an id, an amount and a currency"),
         (row, "ch_a_1||eur", "line 1: \"ch_a_1\" is no plain amount"),
         (row, "ch_a_1;5,00;eur", "line 1: "),
+        (row, "eur|5|ch_a_1", "line 1: a line needs an id, an amount and a currency, in this order"),
+        (row, "ch_a_1|5|ＥＵＲ", "is no currency"),
         (row, "ch_a_1|acct_1|5|eur", "line 1: a line needs an id, an amount"),
         (row, "ch_a_1|5|eur\nch_2|$5.00|eur\nch_3|5|eur", "line 2: \"$5.00\" is no plain amount"),
         (row, "ch_a_1|5|eur\nnull|9.00|", "line 2: "),

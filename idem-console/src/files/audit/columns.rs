@@ -167,7 +167,9 @@ pub(super) fn folded(cell: &str) -> String {
 /// Reads a currency of the export or of the books. Any short word will do, since it is only compared.
 pub(super) fn currency(cell: &str) -> Result<String, String> {
     let currency = visible(cell).trim().to_uppercase();
-    let is_wrong = |it: char| it.is_whitespace() || it == char::REPLACEMENT_CHARACTER || ".,-".contains(it);
+    // Letters of full width would look like another currency.
+    let is_wide = |it: char| ('！'..='～').contains(&it);
+    let is_wrong = |it: char| it.is_whitespace() || is_wide(it) || ".,-\u{fffd}".contains(it);
     if currency.is_empty() || currency.len() > 12 || currency.contains(is_wrong) {
         return Err(format!("{} is no currency, such as EUR", shown(cell)));
     }

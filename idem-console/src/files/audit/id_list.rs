@@ -147,7 +147,10 @@ impl Line {
         if id.split(' ').any(is_rewritten) {
             return Some(REWRITTEN.to_owned());
         }
-        (id.contains(' ') && id.split(' ').any(is_surely_id)).then(|| fields.wanted().to_owned())
+        let has_more_than_id = id.contains(' ') && id.split(' ').any(is_surely_id);
+        let has_id_as_currency =
+            fields == Fields::IdAmountAndCurrency && is_surely_id(last_word(&self.text).1);
+        (has_more_than_id || has_id_as_currency).then(|| fields.wanted().to_owned())
     }
 }
 

@@ -127,7 +127,10 @@ async fn events_that_the_broker_refuses_are_an_incident(incident: Incident) {
 async fn a_page_without_incidents_says_only_what_was_checked(incident: Incident) {
     let shop = Shop::of(&incident).await;
     incident.order(1, 1, true, Run::IsRefused).await;
-    let facts = ["No abandoned operation or job or event was found", "only call the provider refuses"];
+    let facts = [
+        "among the abandoned operations, or the queued jobs, or the waiting events",
+        "only call the provider refuses",
+    ];
     assert!(!shop.shows("/", None, &facts).await.contains("Nothing needs"));
     assert!(!incident.tells(&[], 0, &facts).await.contains("0 in doubt"));
 
@@ -135,7 +138,7 @@ async fn a_page_without_incidents_says_only_what_was_checked(incident: Incident)
         incident.kill(key).await;
     }
     shop.elapse(DAY / 24).await;
-    let facts = ["No job or event was found", "3 abandoned operations were not read"];
+    let facts = ["No failure was found among the queued jobs", "3 abandoned operations were not read"];
     assert_eq!(cards(&shop.shows("/", None, &facts).await), [""; 0]);
     incident.order(205, 205, true, Run::CannotBook).await;
     shop.shows("/", None, &["at least 1 abandoned after a failure"]).await;
@@ -158,6 +161,6 @@ async fn a_healthy_shop_has_no_incident(incident: Incident) {
     let engine = Engine::new(Arc::clone(&incident.store));
     let finisher = Handler::new(&engine, Policy::default(), Ok, |op, _| charge(op, Run::Books));
     on_either!(shop, store => Worker::new(store).finish(ROUTE, finisher).pass().await.expect("a pass"));
-    assert_eq!(cards(&shop.shows("/", None, &["No abandoned operation or job or event"]).await), [""; 0]);
+    assert_eq!(cards(&shop.shows("/", None, &["No failure was found among the abandoned"]).await), [""; 0]);
     assert!(!incident.tells(&[], 0, &[]).await.contains("abandoned request"));
 }
