@@ -1,6 +1,6 @@
 //! The real engine, HTTP wrapper, worker and relay on a real database, in virtual time and from a seed.
 //!
-//! A seed becomes a [`story`], which the [`world`] plays and the [`judge`] watches. docs/design/verification.md
+//! A seed becomes a [`story`], which the [`world`] plays and the [`judge`] watches. tests/verification/METHODS.md
 //! has the method, and README.md the commands.
 
 #![expect(deprecated, reason = "deprecated methods have to keep working")]

@@ -2,7 +2,7 @@
 //!
 //! `idem-model` explores every interleaving of a few attempts on one key, with the shipped decisions
 //! ([`idem_core::store::state`] and [`verdict`]). Then it breaks every rule once, and a promise must detect each
-//! broken rule. See docs/design/verification.md.
+//! broken rule. See tests/verification/METHODS.md.
 //!
 //! | command (`cargo run --release -p idem-model -F explore -- …`) | does |
 //! |---|---|
