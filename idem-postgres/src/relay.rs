@@ -8,6 +8,7 @@ mod due_times;
 mod operators;
 mod wake;
 mod walk;
+mod windows;
 
 use std::time::Duration;
 

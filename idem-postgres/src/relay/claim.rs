@@ -13,7 +13,8 @@ use super::{
     RELAY,
     backlog::Backlogs,
     due_times::StoreDueTimes,
-    walk::{self, Walk, Window},
+    walk::{Claimed, Next, Walk, Window},
+    windows,
 };
 use crate::{
     Outgoing, PostgresStore,
@@ -96,7 +97,7 @@ impl PassCursor {
         Ok(Some(batch.messages))
     }
 
-    /// Searches with one statement, or takes one step of a [walk].
+    /// Searches with one statement, or takes one step of a [walk](super::walk).
     async fn search(
         &self,
         store: &PostgresStore,
@@ -111,14 +112,15 @@ impl PassCursor {
         };
         match searched {
             Err(error) if took_too_long(&error) => {
-                walk::after_timeout(store, request, watermarks, error)?;
+                windows::after_timeout(store, request, watermarks, error)?;
                 Ok(Batch { is_unfinished: true, ..Batch::default() })
             }
             searched => searched,
         }
     }
 
-    /// Claims from the next window of a walk, or from the first one of a new walk.
+    /// Claims from the next window of a walk, or from the first one of a new walk. One call reads only one
+    /// window, since the lease of its messages counts from the call's start.
     async fn search_window(
         &self,
         store: &PostgresStore,
@@ -128,21 +130,19 @@ impl PassCursor {
     ) -> Result<Batch, StoreError> {
         // In each step, this call also notes the messages that the relay has freed.
         let watermark = watermarks.watermark(request, &StoreDueTimes(store)).await?;
-        let mut walk = walk.unwrap_or_else(|| Walk::new(store, watermark));
+        let mut walk = walk.unwrap_or_else(|| windows::new_walk(store, watermark));
         if !self.blocked_keys.is_empty() {
             walk.note_left_out_keys();
         }
         watermarks.keep_walk(request, walk);
         let began = Instant::now();
-        let window = walk.window(store).await?;
+        let window = windows::next_window(store, &mut walk).await?;
         let batch = self.claim_in(store, request, Range::Window(window)).await?;
-        let is_unfinished = walk.advance(store, window, batch.due_from, began.elapsed());
-        if is_unfinished {
-            watermarks.keep_walk(request, walk);
-        } else {
-            watermarks.end_walk(request, walk.walked());
-        }
-        Ok(Batch { is_unfinished, ..batch })
+        let ended = Instant::now();
+        let was_quick = ended - began < store.connections.call_timeout() / 8;
+        let next = walk.step(Claimed { window, first_due_at: batch.due_from, was_quick, ended });
+        windows::apply(store, request, watermarks, &next);
+        Ok(Batch { is_unfinished: matches!(next, Next::Continue(_)), ..batch })
     }
 
     /// Claims from the cursor on. Without a cursor, the search begins at the *watermark*, if there is one: a

@@ -17,6 +17,15 @@ const KIND: Kind = Kind::OutboxDepth;
 
 pub(super) struct StoreDueTimes<'s>(pub(super) &'s PostgresStore);
 
+impl StoreDueTimes<'_> {
+    /// Reads the store's clock, in microseconds since 1970.
+    pub(super) async fn now(&self) -> Result<i64, StoreError> {
+        // The end of time is capped at the present, and the count is limited to no message.
+        let (now, _) = self.count_before(i64::MAX, Duration::ZERO, 0).await?;
+        Ok(now)
+    }
+}
+
 #[async_trait]
 impl DueTimes for StoreDueTimes<'_> {
     async fn first_of_keys(
