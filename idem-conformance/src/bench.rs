@@ -35,6 +35,7 @@ pub(crate) const MARGIN: Duration = Duration::from_mins(1);
 pub(crate) const LOST: Result<(), StoreErrorKind> = Err(StoreErrorKind::ClaimLost);
 pub(crate) const INVALID: Result<(), StoreErrorKind> = Err(StoreErrorKind::Invalid);
 
+/// The fixture of a case.
 pub(crate) struct Bench {
     /// Makes the calls.
     pub(crate) store: Arc<dyn Admin>,

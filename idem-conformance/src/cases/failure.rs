@@ -1,4 +1,8 @@
 //! Releases: an operation may be retried only if no effect with an unknown outcome is left.
+//!
+//! [`Bench`] is each case's fixture: a fresh store, whose calls are checked as they are made. Its methods
+//! `fresh`, `released` and `charging` prepare a key in that state. `ask` sends a claim and returns the outcome,
+//! and `take` sends one that must succeed. A *mark* is the checkpoint that is committed before an effect.
 
 use std::{sync::Arc, time::Duration};
 

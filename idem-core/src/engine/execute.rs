@@ -69,7 +69,7 @@ impl<E: 'static> RunTask<E> {
             None if facts.caller == Caller::Worker => Box::pin(count_crash_in_advance(&run)).await,
             None => match crash_lock {
                 Some(crash_lock) => {
-                    Box::pin(relay_limits::may_run(&run, crash_lock, was_left_to_person)).await
+                    Box::pin(relay_limits::admit_job_run(&run, crash_lock, was_left_to_person)).await
                 }
                 None => Ok(true),
             },

@@ -60,8 +60,9 @@ impl CrashLock {
     }
 }
 
-/// Returns whether a relay may run the job, and otherwise leaves the job to a person. `was_left_to_person`
-/// says that the record has that note already.
+/// Admits a relay's run of a job, and commits what the run needs before its work starts. Returns `false` if
+/// the job has reached a limit, and is left to a person instead. `was_left_to_person` says that the record
+/// has that note already.
 ///
 /// If the job's last run never returned, this run counts as crashed until it returns, and holds the
 /// `crash_lock`. Jobs that have crashed together then run one at a time, since one of them may have killed
@@ -69,7 +70,7 @@ impl CrashLock {
 ///
 /// # Errors
 /// The errors of a checkpoint. `Unavailable` if the lock stays taken.
-pub(super) async fn may_run(
+pub(super) async fn admit_job_run(
     run: &Run,
     crash_lock: Arc<CrashLock>,
     was_left_to_person: bool,

@@ -9,25 +9,28 @@ use futures_util::future::BoxFuture;
 use crate::error::StoreError;
 
 /// Watches the run of the claim that carries it.
+///
+/// The hooks are called in this order: `starting` once; then `before_poll` and `commit` any number of times,
+/// while `killed` is awaited beside them; and `left` last, when the run ends.
 #[async_trait]
 pub trait Probe: Debug + Send + Sync {
-    /// The work starts when this returns.
+    /// Delays the start of the handler's work until this call returns.
     async fn starting(&self);
 
-    /// The work is polled once after each return of this call.
+    /// Delays the next poll of the work, which is polled once after each return of this call.
     async fn before_poll(&self) {}
 
-    /// The work is dropped when this returns. The future lives as long as the work.
+    /// Returns when the test kills the run, whose work is then dropped. The future lives as long as the work.
     async fn killed(&self);
 
-    /// Wraps the commit of a step, or of the response.
+    /// Wraps the commit of the step named `step`, or of the response if there is no name.
     async fn commit(
         &self,
         step: Option<String>,
         commit: BoxFuture<'static, Result<(), StoreError>>,
     ) -> Result<(), StoreError>;
 
-    /// Reports that the run is over, with its failure if it had one.
+    /// Reports that the run has left the engine, with the text of its failure if it had one.
     fn left(&self, failure: Option<String>);
 }
 
