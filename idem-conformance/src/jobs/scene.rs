@@ -31,6 +31,8 @@ pub(super) const WEEK: Duration = Duration::from_hours(7 * 24);
 pub(super) const SLACK: Duration = PATIENCE;
 /// A store that returns so many empty batches in a row would keep a relay busy for ever.
 const MAX_EMPTY_BATCHES: usize = 100;
+/// A released harness does not know these abilities, so its `may_lack` cannot allow them.
+const LATER_ABILITIES: [&str; 1] = ["failing_events"];
 
 pub(super) struct Scene {
     pub(super) hooks: Arc<dyn Hooks>,
@@ -69,7 +71,8 @@ impl Scene {
 
     /// Says that a check is left out, or fails if the harness does not allow that.
     pub(super) fn skip(&self, ability: &'static str) {
-        assert!(self.hooks.may_lack(ability), "`{ability}` is missing or has no effect, against `may_lack`");
+        let is_allowed = LATER_ABILITIES.contains(&ability) || self.hooks.may_lack(ability);
+        assert!(is_allowed, "`{ability}` is missing or has no effect, against `may_lack`");
         Trail::current().say(&format!("skipped, since the store or its harness lacks `{ability}`"));
         lock(&self.skipped).push(ability);
     }

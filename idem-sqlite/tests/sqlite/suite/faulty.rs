@@ -112,3 +112,10 @@ async fn a_store_without_optional_abilities_passes_and_is_told_what_it_lacks() {
 async fn a_skip_fails_if_the_harness_does_not_allow_it() {
     suites::jobs::__run_on("jobs_delay_is_kept", Faulty::with(Defect::Minimal, false)).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_harness_that_allows_no_skip_may_still_lack_an_ability_of_a_later_release() {
+    let store = Faulty::with(Defect::Minimal, false);
+    let skipped = suites::jobs::__run_on("jobs_failing_events_are_listed", store).await;
+    assert_eq!(skipped, ["failing_events"]);
+}
