@@ -47,7 +47,8 @@ enum LaneWork {
 }
 
 /// A background task for all work that no client waits for. Start one in each process. A
-/// [`Service`](crate::service::Service) does that, and gives it every route and job.
+/// [`Service`](crate::service::Service) does that, and gives it every route and job. Without a service, see
+/// [Wiring by hand](#wiring-by-hand).
 ///
 /// By default it deletes expired records and updates the gauges of stuck operations. Switch on the rest by
 /// what it needs:
@@ -95,6 +96,8 @@ enum LaneWork {
 /// worker.stop(std::time::Duration::from_secs(10)).await;
 /// # }
 /// ```
+///
+#[doc = include_str!("worker/wiring.md")]
 pub struct Worker {
     store: Arc<dyn Admin>,
     every: Duration,

@@ -1,4 +1,5 @@
-//! A service switches from hand wiring to `Service` and back. `docs/guides/wiring.md` quotes these files.
+//! A service switches from hand wiring to `Service` and back. `CHANGELOG-old.md` and the rustdoc of `Worker`
+//! (`idem-core/src/worker/wiring.md`) quote these files.
 
 #![expect(
     clippy::unwrap_used,
