@@ -17,13 +17,69 @@ use crate::{
     values::keyring::{Keyring, SealedValue, Unopened},
 };
 
-/// The outbox of a store. `docs/reference/contract.md` has its whole contract, which `outbox!` and `jobs!` of
-/// `idem-conformance` check.
+/// The transactional outbox of a store. This page is its contract, which `outbox!` and `jobs!` of
+/// `idem-conformance` check. `docs/reference/contract.md` has the rules for the rest of a store.
 ///
 /// Adding messages is not part of the trait, since it needs the transaction of the store's driver.
 ///
-/// Payload and headers have up to [1 MiB](super::MAX_MESSAGE) together, and more once encoded or sealed.
-/// Topic, content type and order key have up to 255 bytes each. All are kept and compared byte for byte.
+/// # Terms
+///
+/// A queued job is a message whose content type begins with `application/vnd.idem.job.`. A message is
+/// *waiting* until it is published or becomes a dead letter. A waiting message is *due* from its `due_at` on,
+/// and is *claimed* while it has the token of a relay, even after its lease. The names of the fields are
+/// those of [`StoredMessage`](crate::admin::copy::StoredMessage).
+///
+/// # Sizes
+///
+/// **Nothing is truncated,** so columns must hold the largest values. Payload and headers have up to [1
+/// MiB](super::MAX_MESSAGE) together, and more once encoded or sealed. Topic, content type and order key have
+/// up to 255 bytes each. An error has up to 1,000 bytes. Consumers and event ids have up to 255 bytes. All
+/// names are kept and compared byte for byte, and none is a pattern.
+///
+/// # Writes
+///
+/// A write changes only the messages that it names, and returns how many of them it applies to. A list of ids
+/// may be empty, have thousands of entries, or name a message that does not exist.
+///
+/// | write | applies to | result |
+/// |---|---|---|
+/// | adding | | `created_at` and `due_at` are now, or `Message::not_before` if that is later. That time is never rounded down. |
+/// | `claim_messages` | due messages | The message is claimed under `token`, has one more try, and is due after `lease`. |
+/// | `mark_published` | those that have this token | The message is published, has no token and no error, and expires after `keep`. Zero deletes it. |
+/// | `mark_failed`, which returns the ids | those that have this token | The message has no token, has the given `error` and `tries`, and is due after `retry_after`, which can be years. With `is_dead`, `dead_at` is now. |
+/// | `release_messages` | those that have this token | The message has no token and one try less, and is due now. |
+/// | `emit_again` | all | The message is waiting and due now, without tries, error or expiry. A claimed message keeps its token, lease and tries. |
+/// | `retry_dead_letters` | dead letters | As for `emit_again`. |
+/// | `discard_dead_letters` | dead letters | The message is deleted. |
+/// | `discard_messages` | all but the published | The message is deleted. |
+///
+/// All other fields stay. **No write changes `created_at`,** since that is what keeps a delayed job from
+/// running early.
+///
+/// # Reads through `Search`
+///
+/// These optional methods of [`Search`](crate::admin::Search) read the outbox too.
+///
+/// | method | returns |
+/// |---|---|
+/// | `list_jobs` | at most `limit` waiting jobs, or dead ones with `is_dead`, of the `topic` if there is one. They have every field but headers and payload. They are ordered by `due_at` or `dead_at`, then by position and id, and begin after the place that `after` names. `next` is set whenever more may follow. |
+/// | `find_messages` | the named messages in any state, with every field. The tries of a claimed message include its claim. |
+/// | `failing_events` | at most `limit` waiting messages that are not jobs and have an error, even without a try, the earliest `created_at` first. They have every field but headers and payload. A store may read only its oldest 30,000 waiting messages. |
+///
+/// # What is optional
+///
+/// | without | what happens |
+/// |---|---|
+/// | `not_before` and `remaining_delay`, which go together | The relay defers a delayed job by its own clock, through `mark_failed` without a try, and the job counts as waiting. **Do not copy delayed jobs out of such a store,** because they can run early in the target. |
+/// | `only_topics` | The relay releases the other messages, and pauses their topics. |
+/// | `first_tries` | New messages of a failing topic wait for the end of its pause. |
+/// | `wait_for_jobs`, `wait_for_messages` | New messages wait for the relay's next poll. |
+/// | `key_status` | A job that is still open after its last try becomes a dead letter. |
+/// | `is_in_progress` | A job that is stopped becomes a dead letter after its last try. |
+/// | `list_jobs`, `find_messages` | The console has no page of jobs, and a crash test cannot read the queued ones. |
+/// | `failing_events` | The console shows only the number and the age of waiting events, and not why they fail. |
+/// | `cancel_key` | No job can be cancelled. |
+/// | `discard_messages` | The console cannot remove a cancelled or unreadable job. |
 ///
 /// # Errors
 /// Each call is atomic and committed before it returns. It fails with `Unavailable` if nothing was done, and
@@ -34,11 +90,23 @@ use crate::{
 #[async_trait]
 pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Claims due messages under the request's token, and counts one try for each. They are due again at the
-    /// end of the lease, by the store's clock. The messages that have been due longest are chosen first.
+    /// end of the lease, by the store's clock. One pass of a relay has one `cursor`.
     ///
-    /// A message with an order key is claimed only after, or together with, all earlier unpublished ones of
-    /// its key, and is listed after them. Returns `None` if nothing is due. An empty list asks for another
-    /// call. One pass of a relay has one `cursor`.
+    /// * A claim takes at most `limit` messages, the longest due first. Those that it must leave out take no
+    ///   place in the batch. Concurrent claims share no message.
+    /// * It leaves out the `paused_topics`, except for messages without an error whose topic is in
+    ///   `first_tries`. If `only_topics` is set, even to an empty list, it also leaves out all other topics.
+    /// * A message with an order key is claimed only after, or together with, all earlier unpublished ones of
+    ///   its key. So an unpublished message that the claim does not take holds up the later ones. With
+    ///   `skip_dead_letters`, a dead letter does not. A batch lists the messages of an order key in the order
+    ///   in which they were added.
+    /// * **A claim neither sees an open transaction nor waits for it.** With a new [`Cursor`] it finds every
+    ///   due message, however late its commit was. With a used one, it still finds the messages that its own
+    ///   pass has freed.
+    /// * `None` means that nothing is due, and ends a pass. An empty list asks for another call, and must not
+    ///   repeat without end.
+    /// * Each message comes with its content, and its tries before this claim. `was_abandoned` says that it
+    ///   still had a token. `remaining_delay` is the time until its `created_at`, or zero.
     async fn claim_messages(
         &self,
         request: &BatchRequest,
@@ -56,30 +124,33 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     /// Makes the messages that `token` still holds due now, takes back their try, and returns their number.
     async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError>;
 
-    /// Returns when a message may have been added; by default never. A [listening](super::Relay::listening)
-    /// relay drops this call at the end of each pause, and keeps one `cursor` for all of them.
+    /// Returns when any process may have committed a message; by default never. A
+    /// [listening](super::Relay::listening) relay drops this call at the end of each pause, and keeps one
+    /// `cursor` for all of them. The method must not return at once again and again.
     async fn wait_for_messages(&self, _cursor: &mut Cursor) {
         pending::<()>().await;
     }
 
     /// Returns when this process may have committed a [job](crate::Job::message); by default never. A relay
     /// that has jobs calls it again and again with one `cursor`, and then looks for them before its next
-    /// poll.
+    /// poll. The method must not return at once again and again.
     async fn wait_for_jobs(&self, _cursor: &mut Cursor) {
         pending::<()>().await;
     }
 
-    /// Returns whether the key has a record in progress; by default `false`. A relay asks this after the last
-    /// try of a job whose status is `NeedsRetry`. If that job is stopped and has not failed, its message is
-    /// no dead letter.
+    /// Returns whether the key has a record that has not ended, whether or not its lease is over; by default
+    /// `false`. A relay asks this after the last try of a job whose status is `NeedsRetry`. If that job is
+    /// stopped and has not failed, its message does not become a dead letter.
     async fn is_in_progress(&self, _id: &KeyId) -> Result<bool, StoreError> {
         Ok(false)
     }
 
-    /// Counts the waiting messages and the dead letters.
+    /// Returns the number of waiting messages whose `created_at` has come, the time since the earliest of
+    /// these, and the number of dead letters.
     async fn outbox_depth(&self) -> Result<Depth, StoreError>;
 
-    /// Lists at most `limit` dead letters, the oldest first.
+    /// Lists the first `limit` dead letters by `dead_at`, each with its topic, operation, tries, last error,
+    /// and the time since `dead_at`.
     async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError>;
 
     /// Makes stored messages due now, unless a relay holds them. They keep their ids, count their tries from
