@@ -27,6 +27,23 @@ pub type Tables =
 ///
 /// Every case starts its own store. Besides its trait methods, a store must only offer a way to let time pass without waiting: a
 /// clock that can be moved, or an `UPDATE` that moves every stored time into the past.
+///
+/// # Hooks
+///
+/// A hook is an optional method of a harness that enables further cases. A case that lacks its hook passes,
+/// and prints "skipped" to standard error. In [`jobs!`](crate::jobs!), so does a case about an optional
+/// ability that your store lacks.
+///
+/// | hook | finds |
+/// |---|---|
+/// | [`has_real_clock`](Self::has_real_clock) | a wrong unit or time zone |
+/// | [`job_store`](Self::job_store) | a job that the console misses or shows wrongly |
+/// | `Transactions::twist` | a response without its rows, a partial commit, a lost message |
+/// | `Transactions::limits_stalls` | a frozen owner that keeps its lock |
+///
+/// `Transactions::twist` makes the next transaction or step take an unusual course, such as a refused commit.
+/// The enum `Twist` lists these cases. [`JobHarness`](crate::jobs::JobHarness) has the hooks for queued jobs.
+/// Crash tests use two more, [`tables`](Self::tables) and [`fail_writes`](Self::fail_writes).
 #[async_trait]
 pub trait Harness: Send + Sync + Sized + 'static {
     /// A fresh, empty store that no other test uses.

@@ -59,7 +59,8 @@
 //! ([`linear::run`]) runs a few callers on one key at the same time and looks for an order of their calls
 //! that explains all outcomes.
 //!
-//! [`cases`] lists the cases. `docs/reference/contract.md` has the rules that they check. [`transactions!`] has more
+//! [`cases`] lists the cases. `docs/reference/contract.md` and
+//! [`OutboxStore`](idem_core::outbox::OutboxStore) have the rules that they check. [`transactions!`] has more
 //! cases, for stores whose transactions can carry an operation, and so have [`outbox!`], [`jobs!`],
 //! [`inbox!`], [`search!`], [`listing!`], [`lifecycle!`] and [`lifecycle_messages!`]. [`Faulty`] loses,
 //! delays and fails the calls of any store. Use it to test code that uses a store.

@@ -26,6 +26,8 @@ pub trait JobHarness: OutboxHarness {
     }
 
     /// Adds the message in a transaction, awaits `meanwhile`, and then commits.
+    ///
+    /// Its cases find a job that commits late and never runs, and a claim that waits for a transaction.
     async fn add_slowly(&self, _message: Message, _meanwhile: BoxFuture<'_, ()>) -> bool {
         false
     }
@@ -36,23 +38,31 @@ pub trait JobHarness: OutboxHarness {
     }
 
     /// Begins the operation's transaction, emits the messages, and commits with `result` as a job's result.
+    ///
+    /// Its cases find a wrong result, a lost delay, and plain content under `Encrypted`.
     async fn finish_job(&self, _operation: Operation, _messages: Vec<Message>, _result: u32) -> bool {
         false
     }
 
     /// Begins the operation's transaction, emits the message, sends a statement that would commit, ignores
     /// its error, and drops the transaction. Leave this hook out if the store cannot refuse such statements.
+    ///
+    /// Its case finds a statement that commits half of a transaction.
     async fn commit_in_work(&self, _operation: Operation, _message: Message) -> bool {
         false
     }
 
     /// Commits an inbox marker of the default retention for this event.
+    ///
+    /// Its case finds a sweep that falls behind.
     async fn add_marker(&self, _event: &str) -> bool {
         false
     }
 
     /// Changes the stored record of this key so that the store cannot read it. A case calls it for several
     /// records, which may be open, completed or expired.
+    ///
+    /// Its cases find a damaged record that stops the worker, or that counts as missing.
     async fn damage_record(&self, _id: &KeyId) -> bool {
         false
     }
