@@ -65,7 +65,7 @@ impl Store {
         lines.iter().map(|line| line.parse().unwrap()).collect()
     }
 
-    /// The operations in progress whose lease is over, by the table and docs/reference/formats.md.
+    /// The operations in progress whose lease is over, by the table and idem-core/src/journal/format.rs.
     pub(crate) async fn open_operations(&self) -> Vec<(KeyId, Open)> {
         type Columns = (String, String, i64, bool, String);
         let select = |now: &str| {

@@ -1,6 +1,10 @@
 //! The stored forms of a job's keys, inputs and messages, which a `Job` and a `JobName` share.
 //!
 //! `scope` is the job's name with the prefix [`JOB`].
+//!
+//! In a job's record, scope and route are `idem:job ` and the job's name. The key is written like a scope, or
+//! as `sha256:` and the digest of that text if the text is not a valid key or itself begins with `sha256:`.
+//! The stored request is the input as JSON, and the response is 200 with the result as JSON.
 
 use std::time::{Duration, SystemTime};
 

@@ -4,6 +4,10 @@
 //! neither runs nor decides anything. A part is its kind, its length as a big-endian `u32`, and a sealed
 //! value that is bound to the tag of the part before it. A long journal only appends to its parts, apart from
 //! the last one.
+//!
+//! The first line ends with a line feed. The kind of a part is 0 if more follow. The last part has the kind 2
+//! if nothing was done, and 1 otherwise. To leave room for this framing, the size limit of a sealed journal
+//! is the store's limit less 1/32 of it and 4 KiB. `values/keyring.rs` lists the context of a part.
 
 use std::{
     fmt,

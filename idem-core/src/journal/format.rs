@@ -5,7 +5,12 @@
 //! Version 4 adds `key` and `void`, for the same reason only where they are used. 3 is the sealed form.
 //!
 //! A run cannot change the frozen start of a long journal, so `void` may also stand in version 2. Older code
-//! refuses that as well, since it does not know the field.
+//! refuses that as well, since it does not know the field. A long journal changes to version 4 only in the
+//! run after its void.
+//!
+//! Version 1 is the usual one. Release 0.1.0 cannot resume version 2, which a journal needs for inputs,
+//! references, lists of effects, more than 32 effects, or results above 16 KiB. `key` stands for a new
+//! provider key.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -47,6 +52,8 @@ struct Stored {
     effects: Vec<Entry>,
 }
 
+/// The notes of a journal, which are stored as JSON in the name of an otherwise empty entry. Readers ignore
+/// the fields that they do not know.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Notes {
@@ -62,10 +69,14 @@ struct Notes {
     given_up: bool,
     #[serde(skip_serializing_if = "is_default")]
     refused: Vec<String>,
+    /// The open calls that were keyed before a stop or a retry marked them as not repeatable.
     #[serde(skip_serializing_if = "is_default")]
     keyed: Vec<String>,
     #[serde(skip_serializing_if = "is_default")]
     called: bool,
+    /// The counts for the worker's limits, and an operator's stop. `worker.misses` is the number of the
+    /// worker's tries that did not reach a wrapped handler. `worker.returned` says whether the last run of a
+    /// job by a relay or a worker has returned, and so has not crashed.
     #[serde(skip_serializing_if = "is_default")]
     worker: Tries,
     #[serde(skip_serializing_if = "is_default")]

@@ -1,4 +1,11 @@
 //! A job as a message: its stored form, and what a relay needs to run it.
+//!
+//! A queued job is a message with the content type `application/vnd.idem.job.v1+json`, whose payload has
+//! `name`, the `key` as in the job's record, and `input`. The topic is `idem.job.` and the name, with `_` for
+//! white space and control characters. A relay lets the messages of versions that it does not know wait.
+//!
+//! A delayed job is the same with `v2` in its content type, and `not_before` in microseconds since 1970. The
+//! message's `created_at` is that time, or the time at which it was added if that is later.
 
 use std::{
     fmt::Debug,

@@ -1,7 +1,23 @@
 //! The keys of encryption, and the form of one sealed value.
 //!
-//! A sealed value is [`MAGIC`], the version 1, the id of its key, and the output of AES-SIV. All that
-//! precedes that output is authenticated, and so is the context, which names the field and its record.
+//! A sealed value is [`MAGIC`] (the bytes `ff 69 64 65 6d`), the version 1, the 4 bytes of its key's id, and
+//! the output of AES-256-SIV (RFC 5297), which is a tag of 16 bytes and the ciphertext. HKDF-SHA-256 without
+//! a salt derives the id and the cipher's 64 bytes from the key, with the infos `idem key id 1` and
+//! `idem aes-256-siv 1`.
+//!
+//! All that precedes the cipher's output is authenticated, and so is the context, which names the field and
+//! its record. There is one item of associated data: the first 10 bytes of the value, followed by each item
+//! of the context, prefixed with its length as a `u32`. There is no nonce. Numbers are big-endian.
+//!
+//! | field | context | content | stored as |
+//! |---|---|---|---|
+//! | response | `answer`, scope, key | the status as a `u16`, the length of the encoded headers as a `u32`, those headers, the body | the status 500, no body, and headers that are the byte 2 and the value |
+//! | message | `message`, the 16 bytes of its id, topic, content type, the order key or nothing | like a response with the status 200 | no payload, and headers as for a response |
+//! | request | `request`, scope, key, the stored route | its data | the route after `idem:sealed `, and the value as its data |
+//! | part of a journal | `journal`, scope, key, the first 26 bytes of the value before it or else the first line, its kind; in the last part also the checkpoint as a `u64` and the point's name, as one item | the next bytes of the journal | its kind, the length of the value as a `u32`, the value |
+//!
+//! `journal/encrypted.rs` describes how the parts make up a sealed journal. The vectors in
+//! `idem-core/src/encryption/vectors.txt` pin these forms.
 
 #[cfg_attr(not(feature = "encryption"), path = "keyring/no_key.rs")]
 mod key;

@@ -1,4 +1,10 @@
-//! The encoding of a request that is stored with its claim.
+//! The encoding of a request that is stored with its claim: binary, with a version byte.
+//!
+//! The stored headers may include these, which the client has not sent:
+//!
+//! * `idem-stored-fingerprint` is added if the fingerprint may depend on data that is not stored.
+//! * `idem-stored-traceparent` and `idem-stored-tracestate` are added if traces are propagated.
+//! * `idem-stored-wrapper`, which only 0.1.3 writes, is ignored.
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use http::{HeaderName, HeaderValue, Method, Request, Uri, header::HeaderMap, request::Parts};

@@ -8,7 +8,7 @@ use idem_core::{
     store::{AttemptId, OperationId, Record, RecoveryPoint, RepeatUntil, State, StoredRequest},
 };
 
-/// The fields up to `expires_at`, written from the layout in `docs/reference/formats.md`.
+/// The fields up to `expires_at`, written from the layout in the rustdoc of `Record::encode`.
 const HEAD: &str = "01 0000000000000002 c3a9 0000000000000001 6b
     11111111111111111111111111111111 22222222222222222222222222222222
     333333333333333333333333333333333333333333333333333333333333333333

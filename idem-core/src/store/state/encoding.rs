@@ -1,4 +1,4 @@
-//! Encodes a whole record as one value. `docs/reference/formats.md` has the layout.
+//! Encodes a whole record as one value. [`Record::encode`] has the layout.
 
 use std::time::{Duration, SystemTime};
 
@@ -19,6 +19,26 @@ impl Record {
     ///
     /// The first byte is the version of the format, and every later release reads it. Equal records have
     /// equal bytes. The key, the request and the response are not encrypted.
+    ///
+    /// # Layout
+    ///
+    /// The fields are written in this order. Numbers are big-endian. *Bytes* are a `u64` length and the
+    /// content, with text in UTF-8. A *time* is an `i64` of seconds since 1970, rounded down, and a `u32` of
+    /// nanoseconds. Tags have one byte.
+    ///
+    /// | field | form |
+    /// |---|---|
+    /// | format | the byte 1 |
+    /// | scope, key | bytes each |
+    /// | `operation`, `attempt`, `fingerprint` | 16, 16 and 33 bytes, without a length |
+    /// | `token`, `version`, `checkpoint` | a `u64` below 2^63 each |
+    /// | `created_at`, `claimed_at`, `lease_until`, `expires_at` | a time each |
+    /// | `repeat_until` | 0 never; 1 and a time; 2 always |
+    /// | `point` | 0 none; 1, its number as a `u64`, then name and data as bytes |
+    /// | `request` | 0 none; 1, then route and data as bytes |
+    /// | `state` | 0 in progress; 1 completed, a time, the status as a `u16`, then encoded headers and body as bytes; 2 failed and a time |
+    ///
+    /// Three vectors in `idem-memory/tests/suite/encoding.rs` pin the format.
     pub fn encode(&self) -> Vec<u8> {
         // Without `..`, a new field does not compile until it is encoded.
         let Self {

@@ -1,4 +1,9 @@
 //! The status of a key, and tombstones: the records without content that cancelling and erasing leave.
+//!
+//! A tombstone is stored as a completed record that was created at the start of 1970, whose fingerprint is
+//! the text `idem tombstone, without a request`, and whose response is the problem `cancelled` or `expired`.
+//! The latter has the header `idem-unfinished` if the operation had failed and its content was dropped for
+//! its age, or if it is a failed job that was erased.
 
 use std::time::{Duration, SystemTime};
 
