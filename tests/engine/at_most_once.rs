@@ -38,6 +38,8 @@ async fn in_doubt() -> Rig {
     rig
 }
 
+/// A handler that runs at most once counts as one at-most-once effect, which may have happened before the
+/// panic.
 #[tokio::test(start_paused = true)]
 async fn after_a_panic_the_operation_is_in_doubt_at_once_and_never_runs_again() {
     let rig = in_doubt().await;
@@ -80,6 +82,7 @@ async fn a_mark_whose_reply_was_lost_is_settled() {
     assert_eq!(rig.record().await.checkpoint, 1);
 }
 
+/// A handler that runs at most once counts as one at-most-once effect, so it needs its start record first.
 #[tokio::test(start_paused = true)]
 async fn without_its_mark_the_work_does_not_start_and_the_key_is_free() {
     let rig = Rig::new();

@@ -30,6 +30,8 @@ const TABLES: &str = "
     CREATE TABLE calls (payout bigint);
     CREATE TABLE received (topic text, payload bytea);";
 
+/// A message that is a queued job is never published, even if its processes are killed many times. The job's
+/// effect happens as often as that of a request.
 #[tokio::test]
 async fn every_accepted_payout_is_paid_and_booked_once_and_no_job_is_published() {
     let kills: i64 = rounds(10, 100);

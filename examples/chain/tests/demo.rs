@@ -15,6 +15,8 @@ use tokio::{
     process::{Child, Command},
 };
 
+/// If every part is killed many times, each message is published at least once, and the consumer's effect
+/// happens once.
 #[test]
 fn every_part_is_killed_and_each_charge_and_each_mail_is_there_once() {
     let demo = std::process::Command::new(env!("CARGO_BIN_EXE_chain"))

@@ -22,6 +22,8 @@ const RETENTION: Duration = Duration::from_hours(30 * 24);
 
 /// The gateway has charged, and then the calling server dies. No process of the API knows the outcome, so an operator looks it up
 /// and decides.
+///
+/// This shows that a handler that runs at most once counts as one at-most-once effect.
 pub(crate) async fn killed_after_the_charge(world: &World) -> Outcome {
     let intent = Intent::to("/charges");
     let server = kill_during_the_call(world, &intent, Mode::SlowToAnswer).await?;

@@ -35,6 +35,8 @@ async fn consume(
     engine.run(id(event), print(1), &Policy::default(), pay).await
 }
 
+/// If a consumer calls the outside world, its effect happens as often as that of a request, with the event's
+/// id as its key.
 #[tokio::test]
 async fn an_effect_elsewhere_happens_once_with_the_events_id_as_the_key() {
     let rig = Rig::new().await;

@@ -6,6 +6,8 @@ use idem_test_support::{Fault, contains};
 use super::{EFFECTS, LEDGER, act, deliver, kind};
 use crate::faults::Wire;
 
+/// If the consumer dies between its commit and its acknowledgement, a message that was published once is
+/// delivered twice, and the consumer's effect happens once.
 #[tokio::test]
 async fn a_cut_between_commit_and_acknowledgement_has_one_effect() {
     let wire = Wire::new().await;

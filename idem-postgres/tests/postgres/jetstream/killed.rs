@@ -14,6 +14,7 @@ const MESSAGES: usize = 120;
 /// The server is killed after each of these numbers of acknowledged messages.
 const KILLED_AFTER: [usize; 2] = [30, 80];
 
+/// If the broker is killed, a message may be published twice, and the consumer's effect happens once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_message_arrives_though_the_server_is_killed_and_each_has_one_effect() {
     let server = Nats::own().await;

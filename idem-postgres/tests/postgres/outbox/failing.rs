@@ -12,6 +12,8 @@ use idem_test_support::{Fault, contains};
 use super::{Broker, HOUR, message, ordered, text};
 use crate::{faults::Wire, rig::Rig};
 
+/// If the relay dies after the broker's acknowledgement and before it marks the message as published, the
+/// message is published twice. Its id is the same, so the consumer's effect happens once.
 #[tokio::test]
 async fn a_crash_between_acknowledgement_and_mark_publishes_again_with_the_same_id() {
     for fault in [Fault::LoseRequest, Fault::LoseReply] {

@@ -53,6 +53,8 @@ async fn messages_are_there_with_the_step_and_the_answer_that_they_tell_of() {
     assert_eq!(shop.proxy.count(contains("_outbox")), 2, "one statement for a batch");
 }
 
+/// If the transaction is repeated, its message is published once, under the first id, and the consumer's
+/// effect happens once.
 #[tokio::test]
 async fn a_repeated_transaction_gives_its_messages_the_same_ids() {
     // The commit of the transaction is lost, once after it has happened and once before.
