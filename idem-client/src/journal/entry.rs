@@ -23,7 +23,8 @@ pub struct Entry {
     pub key: Key,
     /// The header with the key, as the server expected it when the intent was recorded. Another form could be another key for it.
     ///
-    /// The value is empty if idem 7dc7878 recorded the intent, which stored no form. Then the [`Host`] decides.
+    /// The value is empty if the intent was recorded before release 0.1.0, when no form was stored. Then the
+    /// [`Host`] decides.
     pub key_header: (HeaderName, HeaderValue),
     /// The request, as the codec changed it.
     pub draft: Draft,

@@ -31,7 +31,8 @@ const REMOVED: u8 = 3;
 /// So many entries can share a wait for the disk.
 const AT_ONCE: usize = 64;
 
-/// Copies all intents from the file of a `FileJournal` of idem 7dc7878, and returns how many were new.
+/// Copies all intents from the file of a `FileJournal`, which idem had before release 0.1.0, and returns how
+/// many were new.
 ///
 /// Call it before the client records anything. The file is only read. Remove it afterwards, because a later
 /// import would bring back the intents that were swept or forgotten since.

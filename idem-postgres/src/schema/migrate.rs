@@ -70,8 +70,9 @@ impl PostgresStore {
     /// they cannot work with the new tables.
     ///
     /// If this role may not apply a migration that the store [works without](Self::needs_migration), or if
-    /// its tables stay in use for about 5 s, the call logs a warning and succeeds. Tables of idem 7dc7878 are
-    /// converted, and locked meanwhile: stop its processes first, as `docs/upgrading.md` describes.
+    /// its tables stay in use for about 5 s, the call logs a warning and succeeds. Tables from before release
+    /// 0.1.0 are converted, and locked meanwhile: stop the old processes first. `docs/upgrading.md` leads to
+    /// the steps.
     ///
     /// # Errors
     /// `Unavailable` if the tables were in use for the whole minute, or if there is no connection: nothing

@@ -76,7 +76,8 @@ impl PostgresJournal {
         }
     }
 
-    /// Opens the journal in this schema, and creates the table if it is missing. Converts a table of 7dc7878.
+    /// Opens the journal in this schema, and creates the table if it is missing. Converts a table from before
+    /// release 0.1.0.
     ///
     /// # Errors
     /// `Unavailable` if the database does not respond within 10 seconds, or refuses a statement. `Invalid` if

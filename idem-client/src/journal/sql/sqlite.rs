@@ -85,7 +85,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(4);
 type Rows = (usize, Vec<Vec<u8>>);
 
 impl SqliteJournal {
-    /// Opens the journal, or creates it in an existing folder. Converts a database of 7dc7878.
+    /// Opens the journal, or creates it in an existing folder. Converts a database from before release 0.1.0.
     ///
     /// # Errors
     /// `Unavailable` if the file cannot be used. `Corrupt` if it is there and holds no journal, for example because it was cut short:

@@ -10,7 +10,7 @@ use crate::values::canonical::{canonical_json, canonical_pairs};
 
 impl FingerprintBuilder {
     /// Adds a query and a body as [`query_ignoring`](Self::query_ignoring) and [`content`](Self::content) did
-    /// in idem 7dc7878.
+    /// before release 0.1.0.
     ///
     /// Use it only to [accept](crate::fingerprint::Fingerprints::accept) the records of that version while
     /// they exist. Its rules take some different requests for the same, such as two orders of the pairs of
