@@ -47,8 +47,7 @@ enum LaneWork {
 }
 
 /// A background task for all work that no client waits for. Start one in each process. A
-/// [`Service`](crate::service::Service) does that, and gives it every route and job. Without a service, see
-/// [Wiring by hand](#wiring-by-hand).
+/// [`Service`](crate::service::Service) does that, and gives it every route and job.
 ///
 /// By default it deletes expired records and updates the gauges of stuck operations. Switch on the rest by
 /// what it needs:
@@ -61,6 +60,8 @@ enum LaneWork {
 /// | jobs whose process has died | [`job`](Self::job) |
 /// | keys that are remembered for longer than their responses | [`keep_answers`](Self::keep_answers) |
 /// | messages in an outbox | [`with`](Self::with) a relay |
+///
+/// [Wiring by hand](#wiring-by-hand) shows how to set these up without a service.
 ///
 /// Each effect and each route has a lane of its own. So a provider that is down or hangs holds up only its
 /// own operations. After a failure, an operation is tried again after one minute. Its pauses double up to

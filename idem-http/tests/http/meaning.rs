@@ -1,4 +1,4 @@
-//! Tests each row of the table "What an answer means" in the documentation of the crate, for each way to wrap a handler.
+//! Tests each row of the table "What a response means" in the documentation of the crate, for each way to wrap a handler.
 
 mod in_actix;
 
@@ -158,8 +158,8 @@ async fn assert_app(app: impl Fn() -> Router, way: Way, acts: &[Act], code: u16,
     assert_eq!(met, expected, "{way:?} {acts:?}");
 }
 
-/// The table is in `docs/reference/problems.md`. It says what a retry gets after each way in which a handler
-/// can end, including a handler that runs at most once.
+/// The table says what a retry gets after each way in which a handler can end, including a handler that runs
+/// at most once.
 #[tokio::test(start_paused = true)]
 async fn each_answer_means_what_the_table_says() {
     // what the handler does for each request, how it is wrapped, the last status, what happens to the next request
