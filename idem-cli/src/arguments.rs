@@ -1,4 +1,6 @@
-//! The arguments of the command. Their comments are the text of `--help`.
+//! The arguments of the command. Their comments and the files in `help/` are the text of `--help`.
+//!
+//! clap prints each paragraph of a comment as one line, so lists and examples are in those files.
 
 use std::{net::SocketAddr, path::PathBuf};
 
@@ -141,8 +143,12 @@ pub(crate) enum Command {
     /// The rules in `idem stop --help` apply too.
     Retry(Order),
     /// Count and list the queued jobs, or retry, cancel or discard some
+    #[command(after_long_help = include_str!("help/jobs.txt"))]
     Jobs(Jobs),
     /// Group the dead letters of the outbox, send them again, or discard them
+    ///
+    /// A group of dead jobs lists their names. A job whose operation is open is not a dead letter, even after
+    /// its last try, so `retry` leaves it alone. Neither action adds an entry to `idem log`.
     Outbox {
         #[arg(value_enum)]
         action: Option<Action>,
