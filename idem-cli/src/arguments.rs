@@ -222,9 +222,13 @@ pub(crate) enum Command {
         #[arg(long)]
         dashboard: bool,
     },
-    /// Check every promise of the store on this database, in a schema or folder that is removed afterwards
+    /// Run the conformance suite on this database, in a schema or folder that is removed afterwards
+    ///
+    /// It prints a line for each case and for each check that it skips. It prints a case's log only if the
+    /// case fails.
+    #[command(after_long_help = include_str!("help/scratch.txt"))]
     Conformance {
-        /// Check the promises about queued jobs, in place of those about keys
+        /// Run the suite for queued jobs instead of the suite for keys
         #[arg(long)]
         jobs: bool,
         /// Use tables that Citus distributes by this column
@@ -232,6 +236,7 @@ pub(crate) enum Command {
         distribute: Option<Distribution>,
     },
     /// Compare stores, alone and with whole charges, in a schema or folder that is removed afterwards
+    #[command(after_long_help = concat!(include_str!("help/bench.txt"), "\n", include_str!("help/scratch.txt")))]
     Bench(Bench),
     /// Print a script that completes this command in a shell
     Completions {
@@ -480,7 +485,7 @@ pub(crate) struct Bench {
     /// How long to measure a store for each number of requests in flight
     #[arg(long, default_value = "5s", value_name = "TIME")]
     pub(crate) each: humantime::Duration,
-    /// Write a chart to this file
+    /// Write a chart of `new_keys`, `replays` and `contended` to this file
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
     /// In each Postgres, use tables that Citus distributes by this column
