@@ -107,6 +107,7 @@ pub(crate) enum Command {
     ///
     /// If a result has several ids, such as a customer's too, put the call's own first, in a field named
     /// `id`. Otherwise a row counts as another call's only if all its ids do.
+    #[command(after_long_help = include_str!("help/reconcile.txt"))]
     Reconcile(Reconcile),
     /// Compare a provider's export with your books, and say why they differ; it only reads
     ///
@@ -353,8 +354,13 @@ pub(crate) struct Reconcile {
     /// The column with the status; by default, the one that is called so
     #[arg(long, value_name = "NAME")]
     pub(crate) status_column: Option<String>,
-    /// Rows with this status happened; `*` means every row of a file without a status. In the result, `<NAME>` stands
-    /// for the cell of that column, as in `paid={"id":"<Charge ID>"}`; by default it is the column `result` or `id`
+    /// Rows with this status happened, with this result, as in `paid={"id":"<Charge ID>"}`
+    ///
+    /// In the result, `<NAME>` stands for the cell of that column. By default, the result is the column
+    /// `result` or `id`. The status `*` means every row of a file without a status.
+    ///
+    /// A named status that no row has causes a warning. It is an error if no row has any of the named
+    /// statuses, or if the file has no status column.
     #[arg(long, value_name = "STATUS[=RESULT]")]
     pub(crate) happened: Vec<String>,
     /// Rows with this status did not happen, so the worker or the next request calls the provider again
@@ -366,11 +372,15 @@ pub(crate) struct Reconcile {
     /// Read only the rows that have this value in this column, as in `Type=Refund`
     #[arg(long = "where", value_name = "NAME=VALUE")]
     pub(crate) filter: Option<String>,
-    /// Say that the rows which are read are about this effect, and decide no other one. Other effects may then share
-    /// the reference of a row that has an id
+    /// The rows that are read are about this effect, and no other effect is decided
+    ///
+    /// Other effects may then share the reference of a row that has an id. An operation with several open
+    /// effects stays in doubt.
     #[arg(long, value_name = "NAME")]
     pub(crate) effect: Option<String>,
-    /// Read the results as JSON of any type, as `idem settle` does. Also accepts a result that looks like no id, or like a rounded number
+    /// Read the results as JSON of any type, as `idem settle` does
+    ///
+    /// It also accepts a result that does not look like an id, or that looks like a rounded number.
     #[arg(long)]
     pub(crate) any_shape: bool,
     #[command(flatten)]
