@@ -117,7 +117,8 @@ pub(crate) enum Command {
     ///
     /// The export is read as `idem reconcile` reads it, but as a stream. Each file may have 2 GiB, and its
     /// encoding is told from the first 16 MiB. The export may have 10 million rows, and a list 20 million lines.
-    /// Every record of the store is read, in pages.
+    /// Every record of the store is read, in pages. An audit's time grows with the store, and its memory with the
+    /// ids in the files.
     ///
     /// The lists of `--booked` and `--accept` may look as psql or sqlite3 print them, or as a spreadsheet saves
     /// them. The audit skips words above the first id, a count such as `(3 rows)` and empty lines, and names them
@@ -159,6 +160,9 @@ pub(crate) enum Command {
     /// List the last decisions
     Log,
     /// Serve the web console on this machine
+    ///
+    /// The command listens only on a loopback address, and prints a URL that contains an access token.
+    #[command(after_long_help = include_str!("help/console.txt"))]
     Console {
         /// The address to listen on
         #[arg(long, default_value = "127.0.0.1:0", value_name = "ADDRESS")]

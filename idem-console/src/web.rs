@@ -51,6 +51,8 @@ mod stops;
 ///
 /// Where the function returns `None`, every page is 403. A page is one request and works without JavaScript. Accounts, keys and contents are hidden.
 /// Each write is confirmed on a page of its own, and is refused if it comes from another site.
+///
+/// `idem console --help` describes how the first page groups incidents, and how much it reads.
 #[derive(Clone)]
 pub struct Console {
     desk: Desk,
