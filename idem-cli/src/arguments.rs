@@ -14,9 +14,10 @@ use idem_postgres::Distribution;
 
 /// Finds idempotency keys that wait for a decision, and decides about them
 ///
-/// Without a command, it says what waits and which command comes next.
+/// Without a command, it lists the incidents that need attention, and says which command to run next.
 ///
-/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 a person has to act (--check, audit, erase, reconcile, stop, retry, jobs).
+/// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 an operator
+/// has to act (--check, audit, erase, reconcile, stop, retry, jobs).
 #[derive(Parser)]
 #[command(name = "idem", version, args_conflicts_with_subcommands = false)]
 pub(crate) struct Arguments {
@@ -28,22 +29,33 @@ pub(crate) struct Arguments {
     #[arg(long, global = true)]
     pub(crate) json: bool,
     /// Exit with 5 if an operation is in doubt, blocked or stopped, or a message is a dead letter
+    ///
+    /// The command then prints only counts instead of the incidents.
     #[arg(long)]
     pub(crate) check: bool,
-    /// With --check, also exit with 5 if any work has waited so long, such as 1h: an abandoned operation, with or without a stored request, a job that is due, or an event
+    /// With --check, also exit with 5 if any work has waited this long, such as 1h
+    ///
+    /// That covers an abandoned operation, with or without a stored request, a job that is due, and an event.
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) overdue: Option<humantime::Duration>,
-    /// With --check, also exit with 5 if a stored request or a job has waited for the worker so long, or a queued job is not done so long after its time, such as 1h
+    /// Like --overdue, but only for stored requests and jobs
+    ///
+    /// The command exits with 5 if a stored request or a job has waited this long for the worker, or if a
+    /// queued job is not done this long after its time.
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) waiting: Option<humantime::Duration>,
-    /// With --check, also exit with 5 if any message, an event too, has been due for so long, such as 1h
+    /// Like --overdue, but only for queued jobs and events
+    ///
+    /// The command exits with 5 if any message has been due for this long.
     #[arg(long, value_name = "TIME", requires = "check")]
     pub(crate) oldest_message: Option<humantime::Duration>,
 }
 
 #[derive(Clone, Args)]
 pub(crate) struct Database {
-    /// The address of the database, postgres://… or sqlite://…; without it, the variables PGHOST, PGUSER and so on count
+    /// The URL of the database, `postgres://…` or `sqlite://…`
+    ///
+    /// Without a URL, the variables PGHOST, PGUSER and so on are used. Only `migrate` creates a SQLite file.
     #[arg(
         long = "database",
         env = "DATABASE_URL",
@@ -52,19 +64,21 @@ pub(crate) struct Database {
         value_name = "URL"
     )]
     pub(crate) url: Option<String>,
-    /// The schema of the tables, if there are several
+    /// The schema of the tables; by default, they are looked up in the search path
     #[arg(long, global = true)]
     pub(crate) schema: Option<String>,
     /// The table of the keys, if it is not `idempotency_key`
     #[arg(long, global = true)]
     pub(crate) table: Option<String>,
-    /// A file with the keys of encryption; without it, `IDEM_KEYRING` or `IDEM_KEYRING_FILE` counts
+    /// A file with the encryption keys; by default, `IDEM_KEYRING` or `IDEM_KEYRING_FILE` is used
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) keyring: Option<PathBuf>,
-    /// The longest time that a call to a provider can take after its process has lost the lease
+    /// How long a call may still reach its provider after the lease has expired
+    ///
+    /// The command refuses to decide an operation in doubt before then.
     #[arg(long, global = true, default_value = "1m", value_name = "TIME")]
     pub(crate) longest_call: humantime::Duration,
-    /// Use made-up trouble in memory and no database
+    /// Use made-up operations in memory instead of a database
     #[arg(long, global = true)]
     pub(crate) demo: bool,
 }
@@ -80,20 +94,25 @@ pub(crate) enum Command {
     /// List operations, the newest first
     List(List),
     /// Show an operation, and what the next request with its key gets
+    ///
+    /// If there is no such record, it looks for a queued job.
     Show(Show),
-    /// Find operations by name, operation, key, reference, provider key or the id of a charge, or in lines of a log; an ended one needs its whole reference
+    /// Find operations by name, id, key, reference, provider key or the id of a charge
     ///
-    /// For an operation that waits, a few words of its reference are enough. A key is looked for as a
-    /// reference too, for up to 30 seconds.
+    /// For an operation that waits, a few words of its reference are enough. An operation that has ended
+    /// needs its whole reference. A key is looked for as a reference too, for up to 30 seconds.
     ///
-    /// Without --json it also prints the operations of the account with this id, and queued jobs. Neither
-    /// changes the exit code. If the key of a job is a tuple, one whole part finds it, such as the id of a
-    /// subscription. A key that is stored as a digest, because it is too long or not ASCII, has no parts.
+    /// Without --json it also prints the newest 20 operations of the account with this id, and queued jobs.
+    /// Neither changes the exit code. If the key of a job is a tuple, one whole part finds it, such as the id
+    /// of a subscription. A key that is stored as a digest, because it is too long or not ASCII, has no
+    /// parts.
+    ///
+    /// The text can also be lines of a log. Several lines are searched only for names, ids and keys.
     Find {
-        /// The text, or `-` for standard input
+        /// The text, or `-` to read log lines from standard input
         text: String,
     },
-    /// Settle the effects of an operation in doubt, so that the next request goes on
+    /// Settle the effects of an operation in doubt, so that the worker or the next request resumes it
     ///
     /// The command and the console remove colours and surrounding invisible characters from what you paste.
     /// They refuse a result that has invisible characters inside, has quotes other than `"`, or is a single
@@ -129,7 +148,9 @@ pub(crate) enum Command {
         override_usage = "idem audit <EXPORT> --id-column <NAME> --effect <NAME> --booked <FILE> [OPTIONS]"
     )]
     Audit(Audit),
-    /// End an operation with the answer that every retry gets
+    /// End an operation with the response that every retry gets
+    ///
+    /// The rest of its handler never runs.
     Answer(Answer),
     /// Keep the worker and the relay from running an operation, or all open ones of an account; nothing is undone
     ///
@@ -142,7 +163,7 @@ pub(crate) enum Command {
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
     ///
-    /// The rules in `idem stop --help` apply too.
+    /// It lifts a stop, and resets the worker's limits. The rules in `idem stop --help` apply too.
     Retry(Order),
     /// Count and list the queued jobs, or retry, cancel or discard some
     #[command(after_long_help = include_str!("help/jobs.txt"))]
@@ -171,7 +192,9 @@ pub(crate) enum Command {
         #[arg(long, value_name = "NAME")]
         decide: Option<String>,
     },
-    /// Check the server, the tables and the rights
+    /// Check the server, its standbys, the tables and the privileges
+    ///
+    /// On SQLite, it checks every page of the file. It also lists the encryption keys that are in use.
     Check {
         /// Accept this table although Citus does not know it, because no transaction of idem writes it
         #[arg(long, value_name = "SCHEMA.TABLE")]
@@ -180,14 +203,16 @@ pub(crate) enum Command {
         #[arg(long)]
         durable_without_fsync: bool,
     },
-    /// Copy a SQLite database into a new file, also while the service runs
+    /// Copy a SQLite database into a new file, even while the service runs
+    ///
+    /// Only the owner of the new file can read it.
     Backup {
         /// The new file
         file: PathBuf,
     },
     /// Create or update the tables
     Migrate {
-        /// Only print the SQL, for a person who applies it
+        /// Only print the SQL, with its own BEGIN and COMMIT
         #[arg(long)]
         print: bool,
         /// Leave out BEGIN and COMMIT, for a tool that runs the SQL in its own transaction
@@ -258,7 +283,7 @@ pub(crate) struct List {
     /// Only those of this route, such as `POST /charges`; an ended operation that has recorded no effect, step or value has none
     #[arg(long)]
     pub(crate) route: Option<String>,
-    /// Only those of this account, as `idem show --reveal` prints it
+    /// Only those of this account, as `idem show --reveal` prints it, or of the job with this name
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) scope: Option<String>,
     /// Only those that began at or after this time: a span such as 2h, or a date or a time in UTC
@@ -320,7 +345,7 @@ pub(crate) struct Show {
     /// Also print the account, the key, the results and the answer
     #[arg(long)]
     pub(crate) reveal: bool,
-    /// List every effect of a long operation
+    /// List every effect, even if there are more than 20
     #[arg(long)]
     pub(crate) all: bool,
 }
@@ -337,8 +362,10 @@ pub(crate) struct Settle {
     /// The effect did not happen; `handler` for a handler that runs at most once
     #[arg(long, value_name = "EFFECT")]
     pub(crate) not_done: Vec<String>,
-    /// Give the effects that did not happen new provider keys, if the provider replays an error under the old ones.
-    /// If one has happened after all, it is then done twice
+    /// Give the effects that did not happen new provider keys
+    ///
+    /// Use it if the provider replays an error under the old keys. If an effect has happened after all, it is
+    /// then done twice.
     #[arg(long, requires = "not_done")]
     pub(crate) new_key: bool,
     /// Read the results as JSON of any type: `12` is a number, and `"12"` is text. Without it, a result must be like the last ones
@@ -463,7 +490,7 @@ pub(crate) struct Answer {
     /// The HTTP status, such as 201
     #[arg(value_parser = clap::value_parser!(u16).range(200..=599))]
     pub(crate) status: u16,
-    /// The body, or `@` and the name of a file
+    /// The body, or `@` and the name of a file of up to 16 MiB
     #[arg(long, default_value = "")]
     pub(crate) body: String,
     /// The header `Content-Type` of the body
@@ -478,7 +505,7 @@ pub(crate) struct Order {
     /// The name in the logs, the operation or the client's key. With a version, it must not have changed since
     #[arg(value_name = "NAME[@VERSION]", required_unless_present = "scope", conflicts_with = "scope")]
     pub(crate) operation: Option<String>,
-    /// All open operations of this account, as `idem show --reveal` prints it
+    /// All open operations of this account, as `idem show --reveal` prints it, or of the job with this name
     #[arg(long, allow_hyphen_values = true)]
     pub(crate) scope: Option<String>,
     #[command(flatten)]
@@ -533,7 +560,7 @@ pub(crate) struct Which {
 
 #[derive(Debug, Args)]
 pub(crate) struct Ask {
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long)]
     pub(crate) yes: bool,
     /// Make every check, and write nothing
