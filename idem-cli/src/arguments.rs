@@ -173,6 +173,7 @@ pub(crate) enum Command {
     /// A group of dead jobs lists their names. A job whose operation is open is not a dead letter, even after
     /// its last try, so `retry` leaves it alone. Neither action adds an entry to `idem log`.
     Outbox {
+        /// What to do with the dead letters; without an action, they are only listed
         #[arg(value_enum)]
         action: Option<Action>,
         #[command(flatten)]
