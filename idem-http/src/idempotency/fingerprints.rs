@@ -7,15 +7,19 @@ impl Idempotency {
     /// order of a form or query counts if a name repeats, and a byte order mark before JSON does not. Default
     /// off.
     ///
+    /// Most forms with a list have a name that repeats. [`for_account`](Self::for_account) and
+    /// [`recommended`](Self::recommended) include this setting.
+    ///
     /// Set it unless a process of idem 0.1.0 shares the store. Records of both kinds match with and without
-    /// it.
+    /// it, so one rolling deploy turns it on.
     #[must_use]
     pub fn revised_fingerprints(self) -> Self {
         self.set(|settings| settings.fingerprint.is_revised = true)
     }
 
     /// Makes the fingerprint an HMAC with this secret, the *pepper*. Then a reader of the table cannot find a
-    /// short body by hashing guesses. A custom [`fingerprint`](Self::fingerprint) has to use its own secret.
+    /// short body by hashing guesses. Use 32 random bytes. A custom [`fingerprint`](Self::fingerprint) has to
+    /// use its own secret.
     ///
     /// Records without a pepper stay valid. For a rolling deploy, see [`accept_pepper`](Self::accept_pepper).
     #[must_use]
@@ -30,7 +34,19 @@ impl Idempotency {
 
     /// Also recognises retries whose record was written with this [`pepper`](Self::pepper); default none.
     ///
-    /// To add or rotate a pepper while old and new processes run side by side, deploy three times:
+    /// Fingerprints are stored, so every process must accept the rule and the pepper of every existing
+    /// record, or a retry gets 422. Records without a pepper are always accepted. A change takes up to three
+    /// deploys:
+    ///
+    /// | deploy | add a pepper | rotate it | [change the rule](Self::accept_rule) |
+    /// |---|---|---|---|
+    /// | 1. Accept the new one | `accept_pepper(new)` | `pepper(old).accept_pepper(new)` | `old.accept_rule(&new)` |
+    /// | 2. Write it | `pepper(new)` | `pepper(new).accept_pepper(old)` | `new.accept_rule(&old)` |
+    /// | 3. Forget the old one | | `pepper(new)` | `new` |
+    ///
+    /// Finish each deploy before the next. The first is needed only for a rolling deploy or a rollback.
+    /// Before the third, wait until the last operation with the old rule or pepper has ended, and then for
+    /// one retention period.
     ///
     /// ```
     /// # fn set(idem: idem_http::Idempotency, old: &str, new: &str) {
@@ -40,7 +56,8 @@ impl Idempotency {
     /// # }
     /// ```
     ///
-    /// A record keeps its fingerprint, so the provider keys of open operations do not change.
+    /// A record keeps its fingerprint, so the provider keys of open operations do not change. If the database
+    /// loses a record, though, its retry gets the provider keys of the current rule and pepper.
     #[must_use]
     pub fn accept_pepper(self, secret: impl Into<Vec<u8>>) -> Self {
         self.set(|settings| settings.fingerprint.other_peppers.push(secret.into()))

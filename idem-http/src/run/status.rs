@@ -28,7 +28,13 @@ impl Idempotency {
     /// The response is a 200 with a JSON object. Its `state` is the [name](KeyStatus::name) of the status,
     /// and for `done` its `response` has the stored response. [`KeyStatus::NeedsRetry`] adds
     /// `"needs_retry": true`. Put the route behind your authentication. The scope closure has to give it the
-    /// same scope as the request that has used the key.
+    /// same scope as the request that has used the key. If your scope contains the path, make this handler
+    /// and [`cancel`](Self::cancel) from an `Idempotency` that builds the scope of the original path.
+    ///
+    /// A stored body that is not UTF-8 is in `body_base64` instead of `body`.
+    ///
+    /// If your service does not [store its requests](Self::store_requests), a client that keeps getting
+    /// `running` has to retry, even without `needs_retry`.
     ///
     /// ```
     /// # fn routes(idem: idem_http::Idempotency) -> axum::Router {
