@@ -1,4 +1,4 @@
-//! The error type of the guide on handlers that run again, shared by a route and a job.
+//! The error type of the guide on resumable handlers, shared by a route and a job.
 
 #![expect(dead_code, unreachable_pub, reason = "it stands as in the guide")]
 
