@@ -1,4 +1,5 @@
-//! Wrappers for the handlers of actix-web 4. [The rules](crate#what-a-response-means) are those for axum.
+//! Wrappers for the handlers of actix-web 4. [The rules](crate#which-responses-end-an-operation) are those
+//! for axum.
 //!
 //! ```
 //! use actix_web::{App, HttpMessage as _, web};

@@ -11,7 +11,7 @@
 //! | clients that ask what became of a key, or cancel it | `get(idem.status()).delete(idem.cancel())` |
 //! | any other tower service | [`idem.layer()`](Idempotency::layer) |
 //!
-//! # What a response means
+//! # Which responses end an operation
 //!
 //! A response ends the operation, and every retry gets it, unless its status is 408, 425, 429 or 5xx. After
 //! such a response, an error of the service, a panic or a crash, the next run resumes a `resumable` handler.
