@@ -28,7 +28,23 @@
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
-//! For a router, use [`Trial::send`]. The guide `idem::guide::testing` lists the faults and the limits.
+//! For a router, use [`Trial::send`]. The guide `idem::guide::testing` lists the faults and the limits, and
+//! [`Trial`] describes how workers and jobs are tested.
+//!
+//! # Your own harness
+//!
+//! To test a service that comes from `Service::new`, your harness has to implement [`Harness::job_store`],
+//! through which the trial reads the queued jobs.
+//!
+//! Your harness also needs [`Harness::tables`] and [`Harness::fail_writes`]. Without `tables`, no trial kills
+//! the handler after a commit that the handler makes itself. Unless the harness has both methods, none of
+//! your statements fails, so a handler that ignores such an error passes. The test then prints "skipped" once
+//! to standard error.
+//!
+//! # Servers in Docker
+//!
+//! With the feature `testcontainers`, `PostgresContainer` and `RedisContainer` start their own server in
+//! Docker. They are tested only with images built from Debian's packages, and not with their default images.
 
 mod plan;
 mod provider;

@@ -29,7 +29,34 @@ use client::Returned;
 
 /// One run of a test, with an empty store and at most one fault.
 ///
-/// A trial follows one request, or the runs of jobs in one call of a closure. Send requests that only prepare the test to your application directly.
+/// A trial follows one request, or the runs of jobs in one call of a closure. Send requests that only prepare
+/// the test to your application directly.
+///
+/// # Workers
+///
+/// Give your service to [`start`](Self::start). If you wire by hand, pass your worker to
+/// [`worker`](Self::worker) instead. Each kill, refusal and lost reply is then tried twice: with the client's
+/// retry first, and with the worker first.
+///
+/// The test fails if the worker makes no progress with a stored request. It also fails if the worker has a
+/// handler that does not store its requests. Finishing a job does not count as progress with the request. A
+/// reconciliation's finding does count, so a worker that only reconciles passes, even if you have forgotten
+/// its route.
+///
+/// With [`send_and_leave`](Self::send_and_leave) instead of [`send`](Self::send), the client never retries,
+/// so only the worker can finish the request.
+///
+/// # Jobs
+///
+/// After `send`, [`run_queued`](Self::run_queued) runs the queued jobs without faults. The fake provider does
+/// not treat equal calls under different job keys as repeats, so assert its ledger yourself.
+///
+/// A trial with a service fails if a job queues its own key, or if a job is queued or run that the service
+/// lacks. If another program runs that job, say so with [`runs_elsewhere`](Self::runs_elsewhere).
+///
+/// `trial.run(|| running.job(RENEWAL).run(key, input))` takes a job, or a loop over several jobs, through
+/// each fault, and fails if a job stays open. `running` is the value that `start` returned. The trial ignores
+/// what the closure returns, so write a separate test of when your consumer acknowledges a message.
 ///
 /// # Panics
 /// A method that finds a mistake ends the trial, and [`crash_test`](super::crash_test) tells its story.
