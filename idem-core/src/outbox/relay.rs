@@ -79,8 +79,8 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// [skip](Self::skip_dead_letters) it. A message that is published again, also after a crash, can arrive out
 /// of order.
 ///
-/// Beside a large backlog that it cannot take, a running relay can find a message up to a minute late, as
-/// `docs/reference/limits.md` explains. A new [pass](Self::pass) finds it at once.
+/// Beside a [large backlog](Self#large-backlogs) that it cannot take, a running relay can find a message up
+/// to a minute late. A new [pass](Self::pass) finds it at once.
 ///
 /// # Failures
 ///
@@ -94,28 +94,78 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 /// a broker that is down makes no dead letters.
 ///
 /// If all messages of a topic in a batch fail, as with a full stream, the relay pauses this topic and
-/// continues with the others. It tries a few of its messages every five seconds, and all of them after a
-/// success.
+/// continues with the others. It retries none of that topic's messages for five seconds. It then tries a few
+/// of them every five seconds, and all of them after a success. Without order keys, a dead receiver thus
+/// slows all retries in its topic to 16 every five seconds. With order keys, it delays the other receivers by
+/// at most [`within`](Self::within) plus five seconds.
 ///
 /// # Jobs
 ///
 /// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a
 /// publisher. The message counts as published when the job has ended or is cancelled.
 ///
-/// Jobs have [slots](Self::concurrency) of their own, so they hold up no event. `docs/reference/queue.md` says
-/// in which order they start, what counts as a try, and when a job becomes a dead letter.
+/// | if | the relay |
+/// |---|---|
+/// | the job has ended, now or earlier, or its key is cancelled | marks the message as done, as if it had published it. |
+/// | the job fails or is in doubt, or another run has its key | tries again after about 1 s, 2 s, 4 s and so on, up to 15 minutes. Each pause is up to half longer at random, so jobs that fail together are not retried together. |
+/// | the input does not decode | counts a try, since a newer process may be able to read it. |
+/// | the job is stopped, as by `idem stop` | counts a try, and does not run the job. |
+/// | the process is killed during the job | keeps trying, and logs "another run has the key" until the job's lease has expired. These tries count. Then the relay or the worker resumes the job. The relay resumes such jobs one at a time, and stops one that keeps killing its process, by the limits in the guide `idem::guide::abandoned`. |
+/// | the job waits for its turn among such jobs | waits for up to 5 s, and at most half of [`within`](Self::within). If the turn does not come, it reports a failure but counts no try. It tries again after the job's usual pause, and at least 8 s. |
+/// | the job takes longer than `within`, 10 s by default | counts a try. The job continues, and a later try finds that it has ended. |
+/// | the job has had 20 tries, and its operation is open or in doubt | leaves the job to the worker, and reads its status every 12 to 15 minutes until it has ended. The message holds its order key, and the alert `IdemOutboxLate` keeps firing. With [`skip_dead_letters`](Self::skip_dead_letters), the message becomes a dead letter. |
+/// | the job has had 20 tries, and nothing is open | makes the message a dead letter with its cause, which the alert `IdemDeadLetters` reports. |
+/// | the key was used with another input, or the job was erased after a failed call | makes the message a dead letter at once. |
+/// | the job's engine has no permit | counts no try, and starts the job when one of its runs ends, or at the next poll. |
+/// | a delayed job is claimed before its time, as after [`OutboxStore::emit_again`] | defers the job, and counts no try. |
+/// | the relay lacks the job | warns once, counts no try, and leaves the job's topic to other relays for five seconds. No publisher gets the message. It goes to the end of the line, so newer jobs without its order key may run before it. |
+///
+/// [`Worker::keep_answers`](crate::worker::Worker::keep_answers) also drops the record of a job that has
+/// failed after a repeatable call. If you retry that job's dead letter, it then becomes a dead letter again
+/// at once, so queue the job under a new key.
+///
+/// Between two polls, the relay logs only the first failure of each job name as a warning, and the others at
+/// the level DEBUG. Each of the relay's lines about a job has the job's name in the field `job`. A line about
+/// several messages lists their names.
+///
+/// ## Which job starts next
+///
+/// Jobs have [slots](Self::concurrency) of their own, so they hold up no event. When a job ends, the next one
+/// takes its slot. The name with the fewest running jobs comes first, or in a tie the name that was served
+/// longest ago. Among the jobs of that name, the one that has been due longest comes first. So busy names
+/// take turns. A provider that hangs holds up no event, and delays a job of another name by about `within`,
+/// as long as the engine has a permit.
+///
+/// # Large backlogs
+///
+/// A relay passes over the due messages that it cannot take, such as those that wait for a dead letter, or
+/// jobs that it lacks. If there are 2,000 or more, a running relay skips this backlog for a while after it
+/// has read it. That pause grows with the backlog: it is one second for 2,000 messages, ten seconds for
+/// 20,000, and at most a minute. Meanwhile, the relay still finds new messages at once, as well as those
+/// whose predecessor it has published itself. A message can wait until the end of the pause if another
+/// process frees it, or if its transaction commits more than 5 s after adding it.
+///
+/// On Postgres, one statement reads that whole backlog, which can take longer than the store's `call_timeout`
+/// from about 250,000 messages on. The store then logs a warning, and reads the due messages in parts of up
+/// to 20,000, until they fit into one part again. Later messages and jobs still run, but they wait while the
+/// relay reads the backlog; `docs/costs.md` has the measurements. One pass reads at most 1,000 parts for
+/// events. A service that runs [on demand](crate::service::Service::on_demand), as on a serverless host,
+/// reads from the start in each pass, so its time limit has to cover the backlog.
+///
+/// Behind a connection pooler, the server does not cancel that slow statement, so the first
+/// [`pass`](Self::pass) on a store fails, and the next one works. A process that makes only one pass has to
+/// repeat it after an error.
+///
+/// On Postgres behind a pooler, the list of jobs and the gauges can read all waiting messages if the outbox
+/// was almost empty when it was last analysed. After you queue many delayed jobs at once, run `ANALYZE` on
+/// the outbox's table.
 ///
 /// # Metrics
 ///
-/// | metric | kind | counts |
-/// |---|---|---|
-/// | `idem_outbox_published_total` | counter | messages marked as published |
-/// | `idem_outbox_failed_total` | counter | tries that failed |
-/// | `idem_outbox_dead_total` | counter | messages that became dead letters |
-/// | `idem_outbox_lost_total` | counter | messages that another relay had taken over before this one recorded the result |
-/// | `idem_jobs_skipped_total` | counter | queued jobs whose key had ended before their first try, by `name` |
-/// | `idem_outbox_waiting` `idem_outbox_dead` | gauge | waiting messages, dead letters |
-/// | `idem_outbox_oldest_seconds` | gauge | the age of the oldest waiting message |
+/// `docs/reference/metrics.md` lists the relay's counters and gauges.
+///
+/// If the database's clock goes back, the messages that were added just before look like delayed jobs, so the
+/// gauges and their alerts leave them out until the clock has caught up.
 #[derive(Clone, Debug)]
 pub struct Relay {
     store: Arc<dyn OutboxStore>,
