@@ -5,30 +5,7 @@
 //! Metrics use the [`metrics`] facade, and log lines use [`tracing`]. Each label has a fixed set of values.
 //! Log lines name a record by 8 hex digits of a digest, so they contain no key, body or fingerprint.
 //!
-//! | metric | kind | labels | counts |
-//! |---|---|---|---|
-//! | `idem_claims_total` | counter | `outcome`: `new` `expired` `reissued` `retried` `taken_over` `replayed` `in_progress` `in_doubt` `mismatch` `unavailable` `unknown` `corrupt` `invalid` | claims by their outcome |
-//! | `idem_ends_total` | counter | `end`: `completed` `not_kept` `freed` `failed` `lease_released` `left` | runs by their end |
-//! | `idem_claims_lost_total` | counter | `at`: `renew` `checkpoint` `complete` `release` `begin` `commit` `lease` | runs that lost their claim to another owner or at the end of their lease |
-//! | `idem_unknown_total` | counter | `operation` | calls whose outcome was unknown and that were repeated |
-//! | `idem_unsettled_total` | counter | `operation` | calls whose outcome could not be confirmed in time |
-//! | `idem_stalled_total` | counter | | runs that had begun an effect, waited long for the store, and kept running without their caller |
-//! | `idem_corrupt_total` | counter | `operation` | corrupt records |
-//! | `idem_unseen_total` | counter | | requests that the caller declared as retries and that had no record, or no start record of at-most-once work; they are in doubt |
-//! | `idem_renewals_failed_total` | counter | | renewals that failed and were tried again |
-//! | `idem_diverged_total` | counter | | runs whose work returned a different response than the committed one |
-//! | `idem_panics_total` | counter | | runs whose work panicked |
-//! | `idem_worker_total` | counter | `job`: `look_up` `finish`; `outcome`: `settled` `unsettled` `changed` | stuck operations that a worker took up |
-//! | `idem_worker_passes_total` | counter | | passes of a worker, each of which updates the gauges |
-//! | `idem_swept_total` | counter | | expired records, messages and inbox markers that were deleted |
-//! | `idem_answers_dropped_total` | counter | | records whose content a worker dropped after `keep_answers` |
-//! | `idem_cancels_total` | counter | `status`: `cancelled` `running` `in_doubt` `done` `expired` | cancels by the status of their key afterwards |
-//! | `idem_run_seconds` | histogram | | time from a claim to its end |
-//! | `idem_run_lease_ratio` | histogram | | this time divided by the lease |
-//! | `idem_stuck` `idem_in_doubt` | gauge | | records in progress whose lease is over, at most 1000 of each kind; those of them that are in doubt |
-//! | `idem_blocked` | gauge | | those of them whose runs keep failing, or that are stopped |
-//! | `idem_stopped` | gauge | | those of the blocked ones that no worker runs any more |
-//! | `idem_stuck_oldest_seconds` | gauge | | the longest time since the end of such a lease |
+//! `docs/reference/metrics.md` lists every metric, with its labels and its meaning.
 
 mod claim;
 mod duplicates;
