@@ -91,6 +91,9 @@ impl Client {
     /// The file is a [`SqliteJournal`](crate::SqliteJournal), in an existing folder on a local disk. Use [`Client::new`] for another
     /// journal or another HTTP client.
     ///
+    /// In a container, mount the folder and not the file, because the newest intents are in the `-wal` file
+    /// beside it. On Linux, opening a file that is itself a mount point logs a warning.
+    ///
     /// # Errors
     /// `Journal` if the file cannot be used. `Invalid` if the system has no working TLS.
     #[cfg(all(feature = "sqlite", feature = "reqwest"))]

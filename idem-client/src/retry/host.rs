@@ -193,8 +193,15 @@ impl Host {
     /// Recognises responses that the server gives only after it has looked the key up, such as a declined
     /// card. It replaces the rule of the preset; only `stripe` and `adyen` have one.
     ///
-    /// After an attempt that may have been carried out, a refusal is final only by this rule or with the
-    /// [`replayed_header`](Self::replayed_header). Do not accept what a gateway or a validation can return.
+    /// Once an attempt may have arrived, a later 4xx could come from a proxy that never checked the key. So
+    /// the client accepts it only with proof that it comes from the operation, and otherwise reports
+    /// `Unknown`. The proof is this rule or the [`replayed_header`](Self::replayed_header), which is
+    /// `Idempotent-Replayed` by default. If your server gives no proof, use this rule to name the refusals
+    /// that only the operation can give. Do not accept what a gateway or a validation can return.
+    ///
+    /// A refusal that the server does not store, as with `Problem::leave_key_free`, has no proof either.
+    /// After a lost response, the intent stays `Unknown`, with the doubt `Intercepted`. End such an intent
+    /// with [`Client::cancel`](crate::Client::cancel), which needs the server's route for cancellations.
     ///
     /// ```
     /// let host = idem_client::Host::draft().final_if(|answer| answer.status() == 402);
