@@ -35,9 +35,21 @@ const MAX_REPEATS: usize = 3;
 /// which makes them faster than [`PostgresStore::begin`]. Use that one if you need a result of a statement.
 ///
 /// Write sets in one transaction run one after the other, at READ COMMITTED, and see the same `now()`. If a
-/// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone. A
-/// write set always runs alone if it might change its session, such as through a trigger, or might do
-/// something else in a shared transaction. The counter `idem_write_sets_total` tells how often.
+/// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone.
+///
+/// A write set always runs alone if it might change its session, or might do something else in a shared
+/// transaction. The counter `idem_write_sets_total` tells how often. This applies to a write set that has 32
+/// statements, or a statement that:
+///
+/// * does not begin with `INSERT`, `UPDATE`, `DELETE`, `MERGE` or `WITH`;
+/// * uses one of your own functions, or a volatile one such as `set_config`;
+/// * reaches a view, a temporary or foreign table, a trigger, a rule, row-level security or a deferrable
+///   constraint;
+/// * lets the transaction's time decide which rows are written, as in `WHERE ends_at < now()`;
+/// * may depend on [a hook of your pool](PostgresStore::pool_options).
+///
+/// The store notices a schema change within 5 s. It does not inspect your own operators, casts, domains and
+/// index expressions, so use `begin` if one of them changes the session.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};

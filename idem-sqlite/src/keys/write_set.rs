@@ -38,12 +38,15 @@ const MAX_REPEATS: usize = 3;
 /// commit, which makes them faster than [`SqliteStore::begin`]. Use that one if you need a result of a
 /// statement.
 ///
-/// Write sets in one transaction run one after the other. If one fails, all are rolled back, and each runs
-/// again alone. A write set always runs alone if the schema has the word `DEFERRED`, or if one of its texts
-/// has an inner semicolon or does not begin with `INSERT`, `UPDATE`, `DELETE`, `REPLACE` or `WITH`.
+/// Write sets share the store's own commits, and return once their commit is on disk. Those in one
+/// transaction run one after the other. If one fails, all are rolled back, and each runs again alone. A write
+/// set always runs alone if:
 ///
-/// `last_insert_rowid()` holds only after a successful insert of the same write set. Before that, and after
-/// an insert that was ignored or became an update, it may name a row of another operation.
+/// * one of its SQL texts does not begin with `INSERT`, `UPDATE`, `DELETE`, `REPLACE` or `WITH`, or has a
+///   semicolon before its end. Comments and strings count too. The store then closes the connection, since a
+///   pragma would outlast the transaction, so this is slower than `begin`.
+/// * the schema contains `DEFERRED`, even within a name, since one write set could satisfy the deferred
+///   constraint of another.
 ///
 /// ```no_run
 /// use idem_core::{BoxError, Operation, StoredResponse, engine::Completed};
@@ -57,6 +60,24 @@ const MAX_REPEATS: usize = 3;
 ///     Ok(writes.complete(StoredResponse::json(201, &order)?).await?)
 /// }
 /// ```
+///
+/// # Differences from Postgres
+///
+/// * **`last_insert_rowid()` is valid only after a successful insert in the same write set.** Before that,
+///   and after an insert that was ignored or became an update, it may name a row of another operation.
+///   `changes()` likewise needs a statement before it.
+/// * A statement has no time limit. A slow one holds the write lock, and also delays the replays that are in
+///   its transaction. If it fails, those replays wait for the lock once more.
+/// * One SQL text may contain several statements. `BEGIN`, `COMMIT` and `ROLLBACK` fail with `RolledBack`
+///   instead of `Invalid`.
+/// * [`execute_one`](Self::execute_one) counts no rows for a `SELECT` or a view.
+/// * **A parameter that you forget to bind is NULL,** so an `UPDATE` may change nothing and still commit.
+///   `execute_one` catches that. Postgres fails with `RolledBack`. Use `$1` and `$2` instead of `?`, which
+///   Postgres lacks and which SQLite numbers separately from them.
+/// * SQLite commits text in an integer column, and an overflow as a float. Declare your tables `STRICT`,
+///   which refuses both. A division by zero and NaN become NULL, which only `NOT NULL` refuses. A string that
+///   contains NUL commits here, and fails on Postgres.
+/// * A full disk may fail all waiting write sets, but never commits only a part of one.
 #[must_use = "nothing is written before `complete`"]
 pub struct WriteSet {
     store: SqliteStore,
