@@ -15,7 +15,7 @@
 //!
 //! SQLite has one writer at a time. While a transaction is open, other writes wait for about
 //! [`Settings::lock_timeout`]. Retries still get their replays, and other operations keep their leases.
-//! `docs/guides/sqlite.md` describes the files, backups and failures.
+//! `docs/guides/sqlite.md` describes the files and backups, and [`SqliteStore`] describes failures.
 
 mod connection;
 mod copy;

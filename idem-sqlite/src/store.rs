@@ -26,6 +26,27 @@ use crate::{
 ///
 /// A thread of the store copies new commits from SQLite's log into the file once a second. Dropping the last
 /// clone does so too, and blocks until that is done.
+///
+/// # The write-ahead log
+///
+/// An open read makes SQLite's write-ahead log (WAL) grow, and past 32 MB the store pauses all writes for up
+/// to a second. On Linux, the store logs a warning if the database file is itself a mount point, since the
+/// WAL would then be outside the volume.
+///
+/// # Failures
+///
+/// | what happens | what the store does | remedy |
+/// |---|---|---|
+/// | the disk is full | refuses writes; at-most-once work whose response cannot be stored is in doubt | make room; no restart is needed |
+/// | SQLite cannot read a page | fails the calls that need it | restore only if `idem check` finds damage |
+/// | the file is deleted or replaced while in use | refuses every further call | restart all processes on the right file |
+/// | the file is gone but its WAL exists | refuses to start | put the file back, or restore |
+/// | the clock jumps by 10 s or more, or the machine sleeps | logs an error; leases keep their remaining time, no retention shrinks, and no window grows | none |
+/// | at startup, the clock is over a minute behind the last write | `check` fails | set the clock |
+/// | at startup, the last write is over a day old | `check` warns | stop if the clock is ahead, or keys expire early |
+///
+/// While no process runs, the store cannot detect that the clock jumped ahead, or that an old backup replaced
+/// the file.
 #[derive(Clone)]
 pub struct SqliteStore {
     pub(crate) database: Arc<Database>,
@@ -96,6 +117,37 @@ impl SqliteStore {
     /// A task that has the write lock gets a pool of its own from this call, so that its reads never queue
     /// behind writers that wait for it. A clone that was made before is the shared pool. Do not write through
     /// either while you hold a transaction: the write would wait for that transaction, and fail.
+    ///
+    /// # Schema changes
+    ///
+    /// Name the columns in `SELECT` and `RETURNING`, and do not write `*`. sqlx caches the columns of each
+    /// statement, so after `ADD COLUMN` a query with `*` can return no rows although they exist.
+    ///
+    /// The store prevents this by clearing the cached statements when the schema has changed. It checks in
+    /// `begin`, `step` and write sets, and whenever this pool lends a connection. The check does not cover
+    /// these cases:
+    ///
+    /// * The schema changes while you hold a connection of the pool, which includes the time in which your
+    ///   statement waits for the write lock.
+    /// * The schema of an attached database changes.
+    /// * You get the connection from `try_acquire` or `try_begin`.
+    ///
+    /// The pool's checks cost three more round trips to sqlx's thread each time it lends a connection, so
+    /// hold one connection for many small reads.
+    ///
+    /// # Statements that hang or panic
+    ///
+    /// sqlx runs each SQLite connection on a thread of its own.
+    ///
+    /// | what happens | in `begin` or `step` | in a write set | through this pool |
+    /// |---|---|---|---|
+    /// | a statement runs for too long | dropping or rolling back the transaction interrupts it, so guard it with a timeout and return the error; a commit waits for it | it keeps the write lock until it ends | it keeps its locks until it ends |
+    /// | sqlx's thread panics, as it does for the parameter `$0` | the handler's result or refusal is discarded; the request fails with a 5xx, and a retry resumes it | it fails with `RolledBack` | the result looks empty, and the next statement can hang; a drop or [`commit`](Self::commit) frees the lock |
+    /// | the SQL text contains a NUL character | sqlx hangs, and **keeps the write lock until the process ends** | it fails with `Invalid` | sqlx hangs, and keeps its locks |
+    ///
+    /// A bound value may contain NUL, so bind your users' data, and never paste it into the SQL text. In
+    /// tests, do not pause tokio's clock: it would jump to a timeout whenever the store or its pool waits for
+    /// sqlx's thread.
     pub fn pool(&self) -> &SqlitePool {
         self.database.pools.for_current_task()
     }
