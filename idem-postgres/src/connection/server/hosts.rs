@@ -26,6 +26,20 @@ const GRACE: Duration = Duration::from_millis(250);
 /// Parse it from a URL in libpq's form. An option for security that the driver lacks is an error. Several
 /// hosts are reached over TCP, and share all other options.
 ///
+/// [`PostgresStore::connect`](crate::PostgresStore::connect) and the `idem` command read URLs in the same
+/// way, with libpq's environment variables as defaults. The form `host=… user=…` is refused. A pool that you
+/// connect yourself uses sqlx's rules instead, unless you parse the URL into this type.
+///
+/// | options | what idem does |
+/// |---|---|
+/// | `host`, `hostaddr`, `port`, `dbname`, `user`, `password`, `application_name`, `options`, `sslmode`, `sslrootcert`, `sslcert`, `sslkey` | obeys them |
+/// | `connect_timeout`, `keepalives…`, `tcp_user_timeout`, `client_encoding`, `load_balance_hosts` and other tuning options | ignores them; for a database that wakes slowly, give `connect_with` a longer `acquire_timeout` |
+/// | `channel_binding=require`, `require_auth`, `gssencmode=require`, `requirepeer`, `sslcrl`, `sslcrldir`, `sslcertmode`, `sslnegotiation=direct`, a minimum of TLS 1.3, and their variables; `sslpassword`, `passfile`, `service` | fails, because sqlx does not support them |
+/// | an unknown option | logs its name and ignores it, but fails if the name begins with `ssl` |
+///
+/// **Only `verify-full` authenticates the server.** sqlx trusts the public roots as well as your file, so
+/// `verify-ca` accepts any publicly signed certificate.
+///
 /// These rules hold for TLS, passwords and the environment:
 ///
 /// * `sslmode=require` checks the certificate if there is a file in `sslrootcert` or
