@@ -93,6 +93,17 @@ impl Settings {
     /// sent, and the client may try again. A call that records something done keeps its position in the
     /// queue.
     ///
+    /// With the default, these time limits apply:
+    ///
+    /// | statement | when the store gives up |
+    /// |---|---|
+    /// | the store's own calls and commits, including the relay's, the operators' and `check` | after 5 s |
+    /// | `emit`, `Outbox::add`, `Inbox::once`, the store's write before a commit | after 5 s, unless the server is still executing it; the session is then ended, so the transaction cannot commit |
+    /// | your statements in `begin`, `begin_in` or `step` | when the server was restarted or replaced, or the session has been gone for a minute; the handler or step is dropped, and a retry resumes it |
+    /// | your statements through [another driver](crate::driver) | in the same cases, but the transaction is rolled back and its session is not ended; the wait for a transaction to begin may take 20 s, and longer after an effect |
+    /// | a migration | as in `begin`, or when the server has not responded for a minute |
+    /// | your other statements on the pool | never, so use `tokio::time::timeout` |
+    ///
     /// # Errors
     /// [`Invalid`] unless it is 1 ms to 1 hour.
     pub fn call_timeout(mut self, call_timeout: Duration) -> Result<Self, Invalid> {
