@@ -28,6 +28,43 @@ use window_size::WindowSize;
 
 /// Stores idempotency keys in a Postgres table. Clones share their connections.
 ///
+/// The times below assume the default [`Settings::call_timeout`] of 5 s.
+///
+/// # Broken connections and overload
+///
+/// `begin` and `step` close a connection that is read-only, is in a failed transaction, or has uncommitted
+/// writes of other code, and try the next one. A transaction waits up to 20 s for a connection, and [longer
+/// after an effect](Self::begin). After a transaction fails to begin, new operations get 503 until a trial
+/// transaction succeeds.
+///
+/// # Synchronous standbys
+///
+/// A commit can become visible in Postgres before any standby has it: when its wait is cancelled, its backend
+/// is terminated, or the primary restarts. So while `synchronous_standby_names` is set, the store confirms
+/// that the standbys have what it wrote or read, and the request gets 503 if it cannot. Operators' reads,
+/// renewals, sweeps and migrations are not confirmed.
+///
+/// A confirmation first only reads the WAL positions of the primary and the standbys, up to four times, which
+/// is enough if a standby is near. If the standbys have not caught up by then, the confirmation costs a
+/// further round trip and usually one commit. When these reads repeatedly find the standbys behind, as with a
+/// distant standby, most confirmations skip them. They are also skipped behind a pooler, with
+/// `synchronous_commit = remote_write`, and for a role that cannot see the positions.
+///
+/// Without `pg_read_all_stats`, the store cannot compare WAL positions. It then assumes that a confirmation
+/// which returns within 500 ms was not cancelled, and refuses a slower one. That assumption is wrong if one
+/// of your scripts cancels waiting commits sooner. If your standby takes longer than 500 ms, grant the role
+/// or raise `call_timeout`.
+///
+/// # Roles and search paths
+///
+/// The search path does not affect the store's statements. But if a hook of your pool sets it when the store
+/// starts, name the store's schema with [`Settings::schema`].
+///
+/// If a tenant's role lacks a privilege on idem's tables, or is subject to their row-level security, the
+/// store runs its own statements as the login role. If the login role cannot see the record either, the
+/// operation is listed as blocked. After you first grant a role to a running service, one transaction may
+/// fail, and its retry succeeds.
+///
 /// # Cancel safety
 ///
 /// A dropped call may still take effect. Its connection is closed and not reused, so that it cannot delay

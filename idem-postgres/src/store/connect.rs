@@ -105,6 +105,20 @@ impl PostgresStore {
     ///
     /// Behind a pooler, a pool that you build yourself needs `PgConnectOptions::extra_float_digits(None)`,
     /// unless the pooler ignores that parameter.
+    ///
+    /// # Hooks that set a tenant
+    ///
+    /// Prefer a statement in the transaction to a hook, because a hook that fails for one tenant can delay
+    /// all tenants for some seconds.
+    ///
+    /// A handler runs in its own task, and does not see the task-locals of your layers. So set the hook's
+    /// task-local in the handler, as in `ROLE.scope(role, store.begin(op))`. Install both `after_connect` and
+    /// `before_acquire`, because sqlx calls only one of them each time. The store's own connections pass
+    /// through these hooks without a task-local, and must get the service's role.
+    ///
+    /// A [`WriteSet`](crate::WriteSet) runs alone if a hook sets a role, or if a statement reads a setting or
+    /// names a table that exists in several schemas. The store cannot detect a hook's other settings, such as
+    /// a tenant's time zone, so use `begin` if a statement depends on them.
     pub fn pool_options() -> PgPoolOptions {
         let options = PgPoolOptions::new().test_before_acquire(false).before_acquire(|connection, age| {
             Box::pin(async move {
