@@ -14,6 +14,18 @@ use crate::connection::Failure;
 
 /// The column by which Citus spreads the keys over its shards. See
 /// [`PostgresStore::distribute`](crate::PostgresStore::distribute).
+///
+/// # Differences from a single server
+///
+/// * Run NTP: single new claims and the sweep use the coordinator's clock, and everything else uses the
+///   clocks of the worker nodes.
+/// * The store keeps up to half of its pool, and each connection opens another to every worker node. Citus
+///   cannot plan queries if your pool sets `plan_cache_mode = force_generic_plan`.
+/// * A single claim waits up to `call_timeout` for an uncommitted claim of the same key, and a sweep waits
+///   for locked rows.
+/// * Write sets never share a transaction.
+/// * A transaction that other code left open on your pool is noticed only if it has written on the
+///   coordinator or on the key's node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Distribution {
