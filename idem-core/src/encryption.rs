@@ -13,6 +13,14 @@
 //! # }
 //! # Ok::<_, idem_core::error::Invalid>(())
 //! ```
+//!
+//! # Queued jobs
+//!
+//! The topic of a queued job is not encrypted, and contains the job's name. The job's dead letter lacks the
+//! error of the work, which you find with `idem show` or in the log.
+//!
+//! A delayed job needs its encryption key until it is due, even after `Job::cancel`, so a yearly job keeps an
+//! old key in use for a year.
 
 mod admin;
 mod keys;
