@@ -38,8 +38,8 @@ const MAX_REPEATS: usize = 3;
 /// statement fails, waits 50 ms for a lock or takes 250 ms, all are rolled back, and each runs again alone.
 ///
 /// A write set always runs alone if it might change its session, or might do something else in a shared
-/// transaction. The counter `idem_write_sets_total` tells how often. This applies to a write set that has 32
-/// statements, or a statement that:
+/// transaction. The counter `idem_write_sets_total` tells how often. A write set runs alone if it has 32 or
+/// more statements, where all its messages together count as one, or if it has a statement that:
 ///
 /// * does not begin with `INSERT`, `UPDATE`, `DELETE`, `MERGE` or `WITH`;
 /// * uses one of your own functions, or a volatile one such as `set_config`;
