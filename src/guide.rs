@@ -80,6 +80,6 @@ pub mod tutorial {}
 #[doc(hidden)]
 #[deprecated(since = "0.1.6", note = "this page has moved")]
 pub mod webhooks {}
-#[doc = include_str!("links.md")]
-#[doc = include_str!("../docs/guides/wiring.md")]
+/// Wiring by hand is in the documentation of [`Worker`](crate::worker::Worker#wiring-by-hand).
+/// `CHANGELOG-old.md` has the steps for switching to a service, and for going back.
 pub mod wiring {}

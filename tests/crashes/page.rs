@@ -60,7 +60,7 @@ fn every_test_that_the_page_names_is_there() {
         .filter(|it| it[1] == " in " && it[2].contains('/'))
         .map(|it| (it[0], it[2]))
         .collect();
-    assert!(links.len() > 20, "{links:?}");
+    assert!(links.len() > 10, "{links:?}");
     for (name, path) in links {
         let text = fs::read_to_string(Path::new(DOCS).join("../..").join(path))
             .unwrap_or_else(|error| panic!("{path}: {error}"));

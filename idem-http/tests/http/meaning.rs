@@ -1,4 +1,4 @@
-//! Tests each row of the table "What a response means" in the documentation of the crate, for each way to wrap a handler.
+//! Tests each row of the table "Which responses end an operation" in the documentation of the crate, for each way to wrap a handler.
 
 mod in_actix;
 

@@ -1,4 +1,4 @@
-//! The movable date of the guide on jobs. `.ci/docs` checks that the page quotes this file.
+//! The movable date of examples/README.md. `.ci/docs` checks that the page quotes this file.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! Rule 5 for queued jobs: each dead letter has a cause in its story. docs/reference/queue.md lists them.
+//! Rule 5 for queued jobs: each dead letter has a cause in its story. The rustdoc of `Relay` lists them.
 
 use super::{Judge, Symptom, progress::may_take_another_path};
 use crate::{
