@@ -79,6 +79,24 @@ enum LaneWork {
 ///
 /// The counts are in the record. [`admin::retry`](crate::admin::retry) resets them.
 ///
+/// # How crashes are counted
+///
+/// A process that has crashed cannot record its crash. So the worker increments the operation's crash count
+/// before each run, and decrements it again when the handler returns or a clean shutdown ends the run. If
+/// that run has reached an effect or a step, the count goes back to zero. A run can therefore count as a
+/// crash although the process did not crash. That happens if the store is down when the run ends, and the
+/// process exits before the store is back.
+///
+/// # A very large backlog
+///
+/// To find the operations of each kind that have waited longest, the worker and the operators' list read and
+/// sort all operations whose lease has expired. On Postgres, that can take longer than the default
+/// `call_timeout` when there are close to a million such operations. The worker then logs the timeout, and
+/// finishes no operations. Until the backlog has shrunk, give the worker, or `Service::new`, a second store
+/// that differs only in a longer `Settings::call_timeout`.
+///
+/// # Example
+///
 /// ```
 /// use idem_core::{engine::EffectName, worker::{Finding, Worker}};
 /// # #[derive(Clone)] struct Gateway;
