@@ -61,6 +61,13 @@ struct HasAccount;
 /// Create it outside the closure of `HttpServer::new`, so that all workers share its limits. Cloning is
 /// cheap. A handler runs in a task of its own on its worker's thread: it need not be `Send`, and it continues
 /// if the client hangs up.
+///
+/// # Task-locals and flash messages
+///
+/// A wrapped handler does not see the task-locals of your middleware. For example, `FlashMessage::send` from
+/// actix-web-flash-messages uses a task-local, and panics as if its middleware were missing. Instead, send
+/// the message from a middleware whenever the response has the `Idempotent-Replayed` header. A replay then
+/// shows the message too.
 #[derive(Clone)]
 pub struct Idempotency {
     /// The wrapper that all frameworks share. It holds the settings, and handles the converted requests.

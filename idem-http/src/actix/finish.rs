@@ -51,6 +51,9 @@ impl Idempotency {
     /// Gives the worker the `app_data` that your handlers read beside the state of their
     /// [`Service`](idem_core::service::Service), such as another `web::Data` or a `JsonConfig`; default none.
     /// Pass the same closure to `App::configure`. It is called for each try, so create pools outside it.
+    ///
+    /// The worker runs the handler on tokio's blocking pool, where `System::current` and `Arbiter::current`
+    /// are not available.
     #[must_use]
     pub fn worker_data(self, data: impl Fn(&mut ServiceConfig) + Send + Sync + 'static) -> Self {
         Self { worker_data: Arc::new(data), ..self }
