@@ -65,6 +65,12 @@ use window_size::WindowSize;
 /// operation is listed as blocked. After you first grant a role to a running service, one transaction may
 /// fail, and its retry succeeds.
 ///
+/// # Erased content
+///
+/// After an erase, old row versions remain in the WAL, and in the server's files until their space is reused.
+/// An erase runs `ANALYZE` to replace the sample values in `pg_stats`, and warns if a table is locked or
+/// owned by another role. A table that is now empty keeps its samples until it is analysed with new rows.
+///
 /// # Cancel safety
 ///
 /// A dropped call may still take effect. Its connection is closed and not reused, so that it cannot delay

@@ -33,6 +33,12 @@ use crate::{
 /// to a second. On Linux, the store logs a warning if the database file is itself a mount point, since the
 /// WAL would then be outside the volume.
 ///
+/// # Erased content
+///
+/// An erase removes old copies too, by rewriting idem's tables and emptying the WAL. Other writes wait during
+/// the rewrite, and fail after `lock_timeout`. If a long read prevents the WAL from being emptied, the erase
+/// fails and has to be repeated. Stop Litestream first, since its read never ends.
+///
 /// # Failures
 ///
 /// | what happens | what the store does | remedy |
