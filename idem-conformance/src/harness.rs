@@ -44,6 +44,12 @@ pub type Tables =
 /// `Transactions::twist` makes the next transaction or step take an unusual course, such as a refused commit.
 /// The enum `Twist` lists these cases. [`JobHarness`](crate::jobs::JobHarness) has the hooks for queued jobs.
 /// Crash tests use two more, [`tables`](Self::tables) and [`fail_writes`](Self::fail_writes).
+///
+/// # Time limit
+///
+/// Each case may run for two minutes, after which the suite assumes that it has hung. `jobs!` has a case that
+/// adds 30,000 messages, and passes up to 1,000 to each call of `OutboxHarness::add`. If your database has
+/// high latency, make that method insert all its messages with one statement.
 #[async_trait]
 pub trait Harness: Send + Sync + Sized + 'static {
     /// A fresh, empty store that no other test uses.
