@@ -40,6 +40,18 @@ impl Effect {
 
     /// An effect that is never repeated. Use this kind when a loss is better than a duplicate. If its outcome
     /// is unknown, the operation is in doubt.
+    ///
+    /// # After a freeze
+    ///
+    /// idem holds back a call that has been suspended for half a lease, until the store has renewed its
+    /// lease. `docs/reference/twice.md` describes this rule, and the calls that cannot be held back.
+    ///
+    /// This rule can leave an operation in doubt that would otherwise have had a result. In the following
+    /// cases idem drops the call, even if the provider's reply is already waiting:
+    ///
+    /// * For a whole lease after the process resumes, the store is down or takes half a lease for each reply.
+    /// * The process freezes for a lease during that renewal.
+    /// * The process freezes a second time after the call has reached `max_execution`.
     pub const fn at_most_once() -> Self {
         Self { repeat: Repeat::Never, is_deferred: false }
     }

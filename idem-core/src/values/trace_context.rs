@@ -32,6 +32,12 @@ pub fn set_propagator(propagator: impl Propagator) -> Result<(), Invalid> {
 }
 
 /// A position in a trace: the values of the headers `traceparent` and `tracestate`.
+///
+/// The context is left out if it would make a message or stored request exceed its size limit. A `tracestate`
+/// above 512 bytes is shortened, and baggage is not carried.
+///
+/// If you call `Prepared::store_request` yourself, put the `headers()` of `TraceContext::current()` into your
+/// data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TraceContext {
     parent: String,
