@@ -17,7 +17,7 @@ impl Worker {
     /// Use it with a long [`Policy::retention`](crate::Policy::retention), to remember keys for longer than
     /// their responses. A later retry gets [`StoredResponse::expired`](crate::StoredResponse::expired), and
     /// runs nothing. A key under which nothing was done becomes free. The time applies to all records of the
-    /// store.
+    /// store. A dead job whose record was dropped [cannot be retried](crate::outbox::Relay) under its key.
     #[must_use]
     #[doc(alias = "keep_responses")]
     pub fn keep_answers(mut self, span: Duration) -> Self {

@@ -12,7 +12,7 @@ impl FingerprintBuilder {
     /// Adds a query and a body as [`query_ignoring`](Self::query_ignoring) and [`content`](Self::content) did
     /// before release 0.1.0.
     ///
-    /// Use it only to [accept](crate::fingerprint::Fingerprints::accept) the records of that version while
+    /// Use it only to [accept](crate::fingerprint::Fingerprints::accept) the records from that time while
     /// they exist. Its rules take some different requests for the same, such as two orders of the pairs of
     /// `item[][sku]` and `item[][gift]`.
     pub fn legacy_request(
