@@ -141,7 +141,7 @@ impl PassCursor {
         let ended = Instant::now();
         let was_quick = ended - began < store.connections.call_timeout() / 8;
         let next = walk.step(Claimed { window, first_due_at: batch.due_from, was_quick, ended });
-        windows::apply(store, request, watermarks, &next);
+        windows::apply(store, request, watermarks, next);
         Ok(Batch { is_unfinished: matches!(next, Next::Continue(_)), ..batch })
     }
 

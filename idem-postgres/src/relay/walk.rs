@@ -85,7 +85,7 @@ pub(super) struct Claimed {
 }
 
 /// What follows a claim.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Next {
     /// The next call continues this walk.
     Continue(Walk),

@@ -42,8 +42,8 @@ pub(super) async fn next_window(store: &PostgresStore, walk: &mut Walk) -> Resul
 }
 
 /// Keeps the walk for the next call with these topics, or ends it.
-pub(super) fn apply(store: &PostgresStore, request: &BatchRequest, watermarks: &Watermarks, next: &Next) {
-    match *next {
+pub(super) fn apply(store: &PostgresStore, request: &BatchRequest, watermarks: &Watermarks, next: Next) {
+    match next {
         Next::Continue(walk) => watermarks.keep_walk(request, walk),
         Next::End(walked) => watermarks.end_walk(request, walked),
         Next::EndWithoutBacklog(walked) => {
