@@ -3,12 +3,7 @@
 const RULES: &str = include_str!("../src/alerts.yml");
 const DASHBOARD: &str = include_str!("../src/dashboard.json");
 const RUNBOOKS: &str = include_str!("../../docs/guides/alerts.md");
-/// The tables of metrics.
-const METRICS: [&str; 3] = [
-    include_str!("../../idem-core/src/engine.rs"),
-    include_str!("../../idem-core/src/outbox/relay.rs"),
-    include_str!("../../idem-http/src/lib.rs"),
-];
+const METRICS: &str = include_str!("../../docs/reference/metrics.md");
 
 #[test]
 fn every_metric_of_a_rule_or_a_panel_is_documented() {
@@ -17,7 +12,7 @@ fn every_metric_of_a_rule_or_a_panel_is_documented() {
     let used: Vec<_> = words.filter(|word| word.starts_with("idem_")).collect();
     assert!(used.len() > 15, "{used:?}");
     for metric in used {
-        assert!(METRICS.iter().any(|table| table.contains(&format!("`{metric}`"))), "{metric} is unknown");
+        assert!(METRICS.contains(&format!("`{metric}`")), "{metric} is unknown");
     }
 }
 
