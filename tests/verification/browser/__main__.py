@@ -93,7 +93,7 @@ def tell_the_demo(it: Browser) -> None:
     open_row(it, "invoice 502")
     it.press('//summary[contains(., "Stop the worker")]')
     it.write("Why?", "stolen cards")
-    it.click("For all open operations of this account")
+    it.press('//input[@name="account"]')
     it.click("Check a stop")
     it.click("Stop")
     it.see("Stopped (", "Not covered: the jobs and events", picture="stopped")
