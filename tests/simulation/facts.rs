@@ -154,6 +154,8 @@ pub(crate) struct Facts {
     pub(crate) rows: Option<Vec<Row>>,
     /// The messages of delayed jobs by their id, each with its key and its time.
     pub(crate) delayed: BTreeMap<String, (Key, Duration)>,
+    /// For each of them, the tries that are only claims of relays that were killed or are frozen.
+    pub(crate) abandoned_claims: BTreeMap<String, i64>,
     pub(crate) keys: BTreeMap<Key, History>,
     pub(crate) lines: Vec<String>,
 }

@@ -84,6 +84,11 @@ fn a_whole_handler_that_was_only_declined_may_be_found_not_done() {
     survey(Backend::Sqlite, [3_047_140], 1);
 }
 
+#[test]
+fn a_relay_that_is_killed_with_its_claim_on_a_delayed_job_has_not_tried_it_early() {
+    survey(Backend::Sqlite, [27_810], 1);
+}
+
 /// For plants/run, which has switched a fault on.
 #[test]
 #[ignore = "tests/verification/run plants"]

@@ -24,8 +24,8 @@ use crate::{
 /// Unless it is delayed, each message has an order key of its own, which names its key and holds nothing up.
 const OPEN: &str = "SELECT CAST(id AS text), order_key, dead_at IS NOT NULL, CAST(tries AS bigint)
     FROM idempotency_key_outbox WHERE topic LIKE 'idem.job.%' AND published_at IS NULL ORDER BY order_key";
-/// Those that a relay holds have a try that it may take back.
-const TRIED: &str = "SELECT CAST(id AS text) FROM idempotency_key_outbox WHERE tries > 0 AND token IS NULL";
+const TRIES: &str =
+    "SELECT CAST(id AS text), CAST(tries AS bigint), token IS NOT NULL FROM idempotency_key_outbox";
 const IN_PROGRESS: &str = "SELECT scope, key FROM idempotency_key WHERE ended_at IS NULL";
 const DISCARD: &str = "DELETE FROM idempotency_key_outbox WHERE CAST(id AS text) = $1";
 
@@ -166,22 +166,27 @@ impl World<'_> {
         }
     }
 
+    /// A claim counts as a try until its relay takes that back, which a killed relay never does.
     fn note_early_tries(&self) {
         if self.outside.facts().delayed.is_empty() {
             return;
         }
-        let tried: Vec<String> = self.lab.runtime.block_on(async {
-            on_either!(self.store(), store => sqlx::query_scalar(TRIED).fetch_all(store.pool()).await.unwrap())
+        let rows: Vec<(String, i64, bool)> = self.lab.runtime.block_on(async {
+            on_either!(self.store(), store => sqlx::query_as(TRIES).fetch_all(store.pool()).await.unwrap())
         });
         let mut facts = self.outside.facts();
-        let early =
-            tried.iter().filter_map(|id| facts.delayed.get(id)).filter(|(_, time)| *time > facts.now + SLACK);
-        for key in early.map(|(key, _)| *key).collect::<Vec<_>>() {
-            facts.wrong(
-                key,
-                Symptom::TriedBeforeItsTime,
-                "is a delayed job, and has had a try before its time",
-            );
+        for (id, tries, is_claimed) in rows {
+            let Some(&(key, time)) = facts.delayed.get(&id) else { continue };
+            let abandoned = facts.abandoned_claims.entry(id).or_default();
+            if is_claimed || tries <= *abandoned {
+                *abandoned = tries;
+            } else if time > facts.now + SLACK {
+                facts.wrong(
+                    key,
+                    Symptom::TriedBeforeItsTime,
+                    "is a delayed job, and has had a try before its time",
+                );
+            }
         }
     }
 
