@@ -48,11 +48,21 @@ const PLANNER_SETTINGS: [(&str, &str); 6] = [
     ("jit", "off"),
 ];
 
+/// What has become of a login with the store's settings. A pooler ignores or refuses them.
+enum Login {
+    Direct(PoolConnection<Postgres>),
+    Ignored,
+    Refused,
+}
+
 pub(super) struct Opener {
     pub(super) server: Arc<Server>,
     pub(super) citus: Citus,
-    /// A second pool, which connects with the options and hooks of the application's pool.
+    /// A second pool, which connects with the options and hooks of the application's pool, and the settings.
     connector: PgPool,
+    /// The same without the settings. In one pool, a connection could get the options that were set for
+    /// another, and its missing settings would look like a pooler.
+    plain_connector: PgPool,
     settings: Vec<(&'static str, String)>,
     pub(super) has_named_statements: AtomicBool,
 }
@@ -61,11 +71,8 @@ impl Opener {
     pub(super) fn new(application: &PgPool, settings: &Settings) -> Self {
         // One connection is for a store that has no slot in the application's pool, and one for a migration.
         let options = application.options().clone().min_connections(0).max_connections(MAX_OPENING);
-        let connector = options
-            .acquire_timeout(settings.call_timeout)
-            .idle_timeout(None)
-            .max_lifetime(None)
-            .connect_lazy_with((*application.connect_options()).clone());
+        let options = options.acquire_timeout(settings.call_timeout).idle_timeout(None).max_lifetime(None);
+        let connector = || options.clone().connect_lazy_with((*application.connect_options()).clone());
         let mut all: Vec<_> =
             PLANNER_SETTINGS.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         all.push(("default_transaction_isolation", "read committed".to_owned()));
@@ -75,7 +82,8 @@ impl Opener {
         Self {
             server: Arc::new(Server::new(application, settings.call_timeout)),
             citus: Citus::new(sql::distributed(&settings.table)),
-            connector,
+            connector: connector(),
+            plain_connector: connector(),
             settings: all,
             has_named_statements: false.into(),
         }
@@ -139,27 +147,23 @@ impl Opener {
 
     pub(super) async fn connect(&self) -> Result<PoolConnection<Postgres>, Failure> {
         if self.server.is_direct() {
-            let options = self.server.options();
-            self.connector.set_connect_options(
-                options.options(self.settings.iter().map(|(name, value)| (name, value))),
-            );
-            match self.within_timeout(self.connect_and_inspect()).await {
-                Ok((connection, true)) => {
-                    self.has_named_statements.store(true, Ordering::Relaxed);
-                    return Ok(connection);
-                }
-                // A pooler refuses or ignores the settings.
-                Ok((_, false)) => {}
-                Err(sqlx::Error::Database(refusal))
-                    if refusal.code().is_some_and(|code| !is_refusal_by_server(&code)) => {}
-                Err(error) => return Err(Failure::unsent(error)),
-            }
+            let is_refused = match self.with_settings().await? {
+                Login::Direct(connection) => return Ok(connection),
+                Login::Ignored => false,
+                Login::Refused => true,
+            };
             let mut connection = self.without_settings().await?;
             let are_tracked = match self.within_timeout(are_names_tracked(&mut connection)).await {
                 // Another client has left a statement with the same name.
                 Err(sqlx::Error::Database(_)) => false,
                 are_tracked => are_tracked.map_err(Failure::unsent)?,
             };
+            // A pooler may have only one session left.
+            drop(connection);
+            // The refusal may have had a cause that has passed. A pooler refuses the settings every time.
+            if is_refused && let Login::Direct(connection) = self.with_settings().await? {
+                return Ok(connection);
+            }
             if !self.server.is_pooled.swap(true, Ordering::Relaxed) {
                 tracing::warn!(
                     size = self.server.pool.options().get_max_connections(),
@@ -182,17 +186,39 @@ impl Opener {
         timeout(limit, reply).await.unwrap_or(Err(sqlx::Error::PoolTimedOut))
     }
 
+    async fn with_settings(&self) -> Result<Login, Failure> {
+        let settings = self.settings.iter().map(|(name, value)| (name, value));
+        self.connector.set_connect_options(self.server.options().options(settings));
+        match self.within_timeout(self.connect_and_inspect(&self.connector)).await {
+            Ok((connection, true)) => {
+                self.has_named_statements.store(true, Ordering::Relaxed);
+                Ok(Login::Direct(connection))
+            }
+            Ok((_, false)) => Ok(Login::Ignored),
+            Err(sqlx::Error::Database(refusal))
+                if refusal.code().is_some_and(|code| !is_refusal_by_server(&code)) =>
+            {
+                Ok(Login::Refused)
+            }
+            Err(error) => Err(Failure::unsent(error)),
+        }
+    }
+
     async fn without_settings(&self) -> Result<PoolConnection<Postgres>, Failure> {
-        self.connector.set_connect_options(self.server.options());
-        Ok(self.within_timeout(self.connect_and_inspect()).await.map_err(Failure::unsent)?.0)
+        self.plain_connector.set_connect_options(self.server.options());
+        let connected = self.within_timeout(self.connect_and_inspect(&self.plain_connector)).await;
+        Ok(connected.map_err(Failure::unsent)?.0)
     }
 
     /// Connects, and learns about the server. Also returns whether the planner settings have reached the
     /// server.
     ///
     /// The inspection is a simple query, which no pooler can divide.
-    async fn connect_and_inspect(&self) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
-        let mut connection = self.server.home.open(Box::pin(self.connector.acquire())).await?;
+    async fn connect_and_inspect(
+        &self,
+        connector: &PgPool,
+    ) -> Result<(PoolConnection<Postgres>, bool), sqlx::Error> {
+        let mut connection = self.server.home.open(Box::pin(connector.acquire())).await?;
         connection.close_on_drop();
         let inspection = |may_switch: &str| {
             AssertSqlSafe(format!(

@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use futures_util::future::join_all;
 use idem_core::{KeyStore as _, error::StoreErrorKind};
 use idem_postgres::PostgresStore;
 use idem_test_support::postgres;
@@ -114,6 +115,20 @@ async fn a_server_that_demands_tls_is_answered_with_the_feature_if_sqlx_lacks_it
     assert!(text.contains("SSL connection is required"), "{text}");
     assert_eq!(text.contains("tls-rustls"), !sqlx_core::net::tls::available(), "{text}");
     assert_eq!(error.kind(), StoreErrorKind::Unavailable);
+}
+
+#[tokio::test]
+async fn a_login_that_is_refused_once_means_no_pooler() {
+    let rig = Rig::new().await;
+    let gate = Gate::before(&rig).await;
+    let mut once = Some("the compute is starting");
+    gate.refuse(move |has_settings| once.take_if(|_| has_settings));
+    let store = gate.store().await;
+    // Several connections are opened at once, and none may take the probe of another for a pooler.
+    for migrated in join_all((0..6).map(|_| store.migrate())).await {
+        migrated.unwrap();
+    }
+    assert!(!store.check().await.unwrap().has_pooler);
 }
 
 #[tokio::test]
