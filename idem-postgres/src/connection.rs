@@ -24,8 +24,9 @@ pub use server::{citus::Distribution, hosts::Hosts};
 pub(crate) use statement::{
     bind::{Bind, Bound, Texts, column},
     columns::{Columns, bigint, counted, micros, stamp},
-    error::{Failure, after_sending, by_deadline, classify_sqlstate, code_of, connecting, took_too_long},
+    error::{Failure, after_sending, by_deadline, classify_sqlstate, connecting, took_too_long},
     kind::{Kind, Priority},
+    message::code_of,
 };
 pub use transaction::adapter::{DriverError, Transaction};
 pub(crate) use transaction::{other_driver::OtherDriverTx, sqlx::Tx};

@@ -4,3 +4,4 @@ pub(super) mod bind;
 pub(super) mod columns;
 pub(super) mod error;
 pub(super) mod kind;
+pub(super) mod message;

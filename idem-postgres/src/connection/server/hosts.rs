@@ -14,7 +14,7 @@ use super::{
     Server,
     probe::{PROBE_TIMEOUT, ServerState},
 };
-use crate::connection::{connecting, statement::error::is_handshake, url::Url};
+use crate::connection::{connecting, statement::message::is_handshake, url::Url};
 
 /// The interval at which the primary is checked.
 const POLL_EVERY: Duration = Duration::from_millis(500);
