@@ -3,6 +3,8 @@
 //! `home` chooses the Tokio runtime on which sockets and shared tasks live.
 
 use std::{
+    convert::Infallible,
+    future::pending,
     mem,
     sync::{
         Arc,
@@ -93,14 +95,13 @@ impl Opener {
         self.server.pool.options().get_max_lifetime().unwrap_or(Duration::MAX)
     }
 
-    /// Opens a connection in a new slot of the application's pool, or in a slot that the store has already.
-    pub(super) async fn open(
-        &self,
-        slot: Option<PoolConnection<Postgres>>,
-    ) -> Result<OwnConnection, Failure> {
+    /// Opens a connection in a new slot of the application's pool, or in the slot of an `old` connection.
+    pub(super) async fn open(&self, old: Option<OwnConnection>) -> Result<OwnConnection, Failure> {
+        let may_hold_server = !self.server.is_direct() && old.as_ref().is_some_and(|own| !own.is_ready);
+        let slot = old.map(|own| own.slot);
         let has_room = self.server.pool.options().get_max_connections() > 1;
         // A pool of one keeps its only slot for the application.
-        let slot = match slot.filter(|_| has_room) {
+        let mut slot = match slot.filter(|_| has_room) {
             None if has_room => Some(self.take_slot().await.map_err(Failure::unsent)?),
             slot => slot,
         };
@@ -113,6 +114,7 @@ impl Opener {
                 self.server.close_idle(1);
                 connect.await?
             }
+            never = flush_rollback(slot.as_deref_mut()), if may_hold_server => match never {},
         };
         let started = self.server.started();
         let slot = if let Some(mut slot) = slot {
@@ -248,6 +250,15 @@ impl Opener {
         }
         Ok((connection, is_planned))
     }
+}
+
+/// Sends the rollback that a dropped call has only queued, and then waits for ever. Until that rollback, a
+/// pooler keeps a server connection for the call, and may have none for the new connection.
+async fn flush_rollback(old: Option<&mut PgConnection>) -> Infallible {
+    if let Some(old) = old {
+        drop(old.ping().await);
+    }
+    pending().await
 }
 
 /// Whether a connection was refused for its login, its database, or the state of the server. Proxies refuse

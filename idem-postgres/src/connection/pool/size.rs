@@ -29,7 +29,7 @@ impl Connections {
         let opened = Err(Failure::unsent(sqlx::Error::PoolClosed));
         let mut opening = Opening { connections: self.clone(), arrivals: self.0.state().arrivals, opened };
         self.runtime().spawn(async move {
-            opening.opened = opening.connections.0.opener.open(old.map(|own| own.slot)).await;
+            opening.opened = opening.connections.0.opener.open(old).await;
             drop(opening);
         });
     }

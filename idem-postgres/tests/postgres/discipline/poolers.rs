@@ -1,8 +1,12 @@
-//! A pooler that leads its clients to another server between a commit and its confirmation.
+//! A pooler that leads its clients to another server between a commit and its confirmation, or that has no
+//! server connection to spare.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicUsize, Ordering::SeqCst},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
 };
 
 use futures_util::future::join_all;
@@ -11,6 +15,7 @@ use idem_core::{
 };
 use idem_postgres::{PostgresStore, Warning};
 use idem_test_support::{Fault, Pooler, Postgres, Proxy, contains};
+use sqlx::Executor as _;
 use tokio::sync::Barrier;
 
 use super::{
@@ -19,7 +24,7 @@ use super::{
     settings, shop,
     standbys::{CONFIRMATION, Standby},
 };
-use crate::rig::{RETENTION, Rig, answer, asks, id, kind, pool, pool_to, print};
+use crate::rig::{RETENTION, Rig, answer, asks, claimed, id, kind, pool, pool_to, print};
 
 /// The old primary and the new one, which has nothing of what a test writes.
 struct Servers {
@@ -212,4 +217,26 @@ async fn a_restart_behind_a_pooler_costs_no_charge_its_order() {
         path.go(&idle.store, "later").await.unwrap();
     }
     name_standby(&rig, "").await;
+}
+
+#[tokio::test]
+async fn a_dropped_call_gives_the_poolers_last_server_connection_back() {
+    let rig = Rig::new().await;
+    let pooler = Pooler::to(&rig.database).await;
+    pooler.command("SET default_pool_size = 1").await;
+    // No timeout comes to the rescue.
+    let settings = settings(600_000).lock_timeout(Duration::from_mins(5)).unwrap();
+    let store = PostgresStore::with(pool_to(pooler.options(), 2), settings).await.unwrap();
+    drop(claimed(store.claim(&asks(&id("first"))).await));
+
+    let mut lock = rig.begin().await;
+    lock.execute("LOCK TABLE idempotency_key").await.unwrap();
+    let request = asks(&id("dropped"));
+    tokio::select! {
+        outcome = store.claim(&request) => panic!("the table is locked: {outcome:?}"),
+        () = rig.blocked(1) => {}
+    }
+    lock.rollback().await.unwrap();
+    let next = claimed(in_the_end(store.claim(&asks(&id("next")))).await);
+    assert_eq!(next.id(), &id("next"));
 }
