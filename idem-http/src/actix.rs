@@ -2,23 +2,24 @@
 //! for axum.
 //!
 //! ```
-//! use actix_web::{App, HttpMessage as _, web};
-//! use idem_core::{Engine, Operation, Scope, StoredResponse};
+//! use actix_web::App;
+//! use idem_core::{Engine, Operation, StoredResponse, service::Service};
 //! use idem_http::{Problem, Reply, actix::Idempotency};
 //!
-//! struct Account(u64); // authentication puts it into the extensions
+//! /// Your authentication adds it to each request. It holds only the account's stable id.
+//! #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+//! struct Account(u64);
 //!
 //! async fn note(op: Operation, text: String) -> Result<Reply, Problem> {
 //!     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
 //! }
 //!
-//! # fn routes(engine: Engine) {
-//! let idem = Idempotency::recommended(engine, |request| {
-//!     Scope::new(request.extensions().get::<Account>()?.0).ok()
-//! });
-//! let app = App::new()
-//!     .route("/notes", web::post().to(idem.resumable(note)))
-//!     .route("/refunds", web::post().to(idem.at_most_once(|| async { "refunded" })));
+//! # fn serve(engine: Engine, mut service: Service<()>) {
+//! let idem = Idempotency::for_account::<Account>(engine);
+//! let notes = service.route("POST /notes", idem.resumable(note));
+//! let refunds = service.route("POST /refunds", idem.at_most_once(|| async { "refunded" }));
+//! service.start(); // its worker finishes the requests whose process has died
+//! let app = move || App::new().service(notes.clone()).service(refunds.clone());
 //! # }
 //! ```
 
@@ -64,10 +65,10 @@ struct HasAccount;
 ///
 /// # Task-locals and flash messages
 ///
-/// A wrapped handler does not see the task-locals of your middleware. For example, `FlashMessage::send` from
-/// actix-web-flash-messages uses a task-local, and panics as if its middleware were missing. Instead, send
-/// the message from a middleware whenever the response has the `Idempotent-Replayed` header. A replay then
-/// shows the message too.
+/// For a request with a key, a wrapped handler does not see the task-locals of your middleware. For example,
+/// `FlashMessage::send` from actix-web-flash-messages uses a task-local, and panics as if its middleware were
+/// missing. Instead, send the message from a middleware whenever the response has the `Idempotent-Replayed`
+/// header. A replay then shows the message too.
 #[derive(Clone)]
 pub struct Idempotency {
     /// The wrapper that all frameworks share. It holds the settings, and handles the converted requests.
@@ -85,7 +86,7 @@ impl Idempotency {
     /// Creates a wrapper with default settings. `scope` returns the account of a request, by the rules of
     /// [`crate::Idempotency::new`]. It is called for requests without a key too, and may return `None` there.
     ///
-    /// A new service should use [`recommended`](Self::recommended).
+    /// A new service should use [`for_account`](Self::for_account).
     pub fn new(
         engine: Engine,
         scope: impl Fn(&HttpRequest) -> Option<Scope> + Send + Sync + 'static,

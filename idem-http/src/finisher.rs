@@ -59,24 +59,6 @@ impl Idempotency {
     ///
     /// A stored request has no credentials. So pass the router before you add the layer that authenticates,
     /// and add what that layer would with [`restore`](Self::restore).
-    ///
-    /// ```
-    /// # #![allow(deprecated)]
-    /// use axum::{Router, routing::post};
-    /// use idem_core::{Engine, Operation, Scope, StoredResponse, admin::Admin, worker::Worker};
-    /// use idem_http::{Idempotency, Problem, Reply};
-    ///
-    /// async fn note(op: Operation, text: String) -> Result<Reply, Problem> {
-    ///     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
-    /// }
-    ///
-    /// fn start(store: impl Admin + Clone) -> Router {
-    ///     let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()).store_requests();
-    ///     let app = Router::new().route("/notes", post(idem.resumable(note)));
-    ///     Worker::new(&store).finish_all(idem.finisher_of(&app)).spawn();
-    ///     app
-    /// }
-    /// ```
     #[cfg(feature = "axum")]
     #[deprecated(
         since = "0.1.5",
@@ -102,8 +84,10 @@ impl Idempotency {
     /// stored as for a client, so a later retry gets it. Only a 401 or 403 does not end the operation,
     /// because the request has no credentials any more.
     ///
-    /// An axum router is treated as by [`finisher_of`](Self::finisher_of). Any other service is trusted to
-    /// have the layer, or to call [`take_operation`](crate::take_operation), so pass it only to
+    /// **Do not pass an axum `Router`.** A layer, a fallback or a later deploy can lead the worker's request to
+    /// a handler that is not wrapped, which charges again. A router is treated as by the deprecated
+    /// [`finisher_of`](Self::finisher_of), and this method then logs a warning. Any other service is trusted
+    /// to have the layer, or to call [`take_operation`](crate::take_operation), so pass it only to
     /// [`Worker::finish`](idem_core::worker::Worker::finish).
     ///
     /// Take the operation first in the handler, and pass the service without your other layers:
@@ -128,6 +112,10 @@ impl Idempotency {
     {
         #[cfg(feature = "axum")]
         if let Some(app) = <dyn std::any::Any>::downcast_ref(&service) {
+            tracing::warn!(
+                "`finisher` was given a whole router, which can lead the worker to a handler that is not wrapped, \
+                 and so charge again; use `Service::route`, or pass only the one handler with its layer"
+            );
             return self.guarded_finisher(app);
         }
         self.direct_finisher(service)

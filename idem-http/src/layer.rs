@@ -80,6 +80,9 @@ impl IdempotencyLayer {
     /// The service has to take its operation, with [`take_operation`](crate::take_operation) or axum's
     /// extractor `OperationSlot`, and make its calls and writes through it. Otherwise the next run repeats
     /// them. The layer logs one warning if a service responds with 2xx and has not taken its operation.
+    ///
+    /// If keys are [`optional`](Idempotency::optional), a request without a key reaches the service without
+    /// an operation.
     #[must_use]
     pub fn resumable(self) -> Self {
         Self { is_resumable: true, ..self }

@@ -3,11 +3,37 @@
 //! [`Idempotency`] reads the key of a request, runs the handler once for this key, and stores the response.
 //! Every retry gets the same status, the same kept headers and the same bytes.
 //!
+//! ```
+//! # #[cfg(feature = "axum")] {
+//! use axum::Router;
+//! use idem_core::{Engine, Operation, StoredResponse, service::Service};
+//! use idem_http::{Idempotency, Problem, Reply};
+//!
+//! /// Your authentication adds it to each request. It holds only the account's stable id.
+//! #[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+//! struct Account(u64);
+//!
+//! async fn note(op: Operation, text: String) -> Result<Reply, Problem> {
+//!     Ok(op.complete(StoredResponse::json(201, &text)?).await?.into())
+//! }
+//!
+//! /// Call `service.start()` before you serve the router.
+//! fn routes(engine: Engine, service: &mut Service<()>) -> Router {
+//!     let idem = Idempotency::for_account::<Account>(engine);
+//!     service.route("POST /notes", idem.resumable(note))
+//! }
+//! # }
+//! ```
+//!
+//! **Give every wrapped handler to a [`Service`](idem_core::service::Service).** Its worker finishes a request
+//! whose process has died. Without it, a charge whose client never retries is never booked.
+//!
 //! | you have | write |
 //! |---|---|
-//! | an axum handler | `post(idem.at_most_once(refund))` |
-//! | an axum handler that records what it does, and resumes after a crash | `post(idem.resumable(charge))` |
+//! | an axum handler that records what it does, and resumes after a crash | `service.route("POST /charges", idem.resumable(charge))` |
+//! | an unchanged axum handler | `service.route("POST /refunds", idem.at_most_once(refund))` |
 //! | a handler of actix-web | the same, with [`actix::Idempotency`] |
+//! | old clients that send no key | [`optional`](Idempotency::optional), or [`without_key`](Resumable::without_key) |
 //! | clients that ask what became of a key, or cancel it | `get(idem.status()).delete(idem.cancel())` |
 //! | any other tower service | [`idem.layer()`](Idempotency::layer) |
 //!
@@ -38,8 +64,8 @@
 //!    400 if it has a malformed key, a placeholder such as `undefined`, two header lines with a key, or a key
 //!    in another header such as `X-Idempotency-Key`. Such a request does not count as a request without a
 //!    key, because the handler would then run without protection.
-//! 4. A request without a key gets 400 if a key is required. Otherwise it passes through. A policy with
-//!    settings that contradict each other is a configuration error: 500.
+//! 4. A request without a key gets 400 if a key is required. Otherwise it passes through, and leaves no
+//!    record. A policy with settings that contradict each other is a configuration error: 500.
 //! 5. A request without a scope is a configuration error: 500. So is a gRPC request with a key, because its
 //!    status is in trailers, and trailers are not stored. Remove the layer from that method, and call
 //!    `Engine::run` in the method.
@@ -70,7 +96,7 @@
 //!
 //! # Where other layers belong
 //!
-//! Put other layers around the wrapped handler, with `post(idem.at_most_once(refund)).layer(…)` or on the
+//! Put other layers around the wrapped handler, with `service.route(…).route_layer(…)` or on the whole
 //! router. The exception is a layer that does a part of the work, in the last row.
 //!
 //! | layer | what happens |
@@ -91,9 +117,9 @@
 //!
 //! # Requests that clients abandon
 //!
-//! With [`Idempotency::recommended`], which stores requests, and
-//! [`Worker::route`](idem_core::worker::Worker::route), a worker finishes the requests that their clients
-//! abandon. The counter `idem_miswired_total` counts its tries that have not reached a wrapped handler.
+//! [`Idempotency::for_account`] and [`Idempotency::recommended`] store each request, so that the worker of a
+//! `Service` can finish it without its client. The counter `idem_miswired_total` counts the worker's tries
+//! that have not reached a wrapped handler.
 //!
 //! Handlers run in a task of the engine. They see the current tracing span, but not the task-locals of the
 //! application.

@@ -19,7 +19,8 @@ impl Idempotency {
     /// (`OptionalIdempotencyKey` unless the header is [`required`](Self::required)), the schema
     /// `IdempotencyProblem`, the headers `IdempotentReplayed` and `IdempotencyRetryAfter`, and responses such
     /// as `Idempotency409`. What the document says already stays. For a resumable handler, call it on
-    /// `idem.required()`.
+    /// `idem.required()`, or on `idem.optional()` if the route also serves requests
+    /// [without a key](crate::Resumable::without_key).
     ///
     /// # Errors
     /// [`Invalid`] if the document has no such operation. It is then unchanged.

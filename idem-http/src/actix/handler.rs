@@ -5,7 +5,7 @@
 
 use std::{fmt, marker::PhantomData, sync::Arc};
 
-use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, web::Payload};
+use actix_web::{FromRequest, Handler, HttpRequest, HttpResponse, Responder, dev, web::Payload};
 use futures_util::future::LocalBoxFuture;
 use http::Response;
 use idem_core::{Effect, Operation, engine::Ending};
@@ -15,6 +15,8 @@ use crate::{
     Rejection, ending_override::EndingOverride, idempotency::start_record::FirstStartRecord,
     problem::rejection::Style, response::refusal::refused, run::Failed,
 };
+
+type Keyless = Arc<dyn Fn(HttpRequest, dev::Payload) -> LocalBoxFuture<'static, HttpResponse> + Send + Sync>;
 
 /// An `async` function whose first argument is the [`Operation`], followed by up to twelve extractors.
 #[diagnostic::on_unimplemented(
@@ -58,8 +60,8 @@ impl Idempotency {
     /// The work has to end before the handler returns. Work inside the body of a streamed response stops when
     /// the client leaves, although the request counts as carried out.
     ///
-    /// A request without a key runs without protection, unless a key is
-    /// [`required`](crate::Idempotency::required).
+    /// A request without a key gets 400 if a key is [`required`](crate::Idempotency::required). If keys are
+    /// [`optional`](crate::Idempotency::optional), it runs without protection.
     #[track_caller]
     pub fn at_most_once<H: Handler<Args, Output: Responder>, Args: FromRequest>(
         &self,
@@ -72,12 +74,17 @@ impl Idempotency {
     /// Wraps a handler that takes the [`Operation`] as its first argument and records what it does.
     ///
     /// After a crash, a panic or a 408, 425, 429 or 5xx response, the next request with the key runs the
-    /// handler again. Recorded effects and steps are not repeated. A request without a key gets 400.
+    /// handler again. Recorded effects and steps are not repeated. A request without a key gets 400, unless
+    /// the route has a handler for it: see [`Resumable::without_key`].
+    ///
+    /// Give the result to [`Service::route`](idem_core::service::Service::route). Otherwise nothing finishes a
+    /// request whose client does not come back.
     #[track_caller]
     pub fn resumable<H: OperationHandler<Args>, Args: FromRequest>(&self, handler: H) -> Resumable<H, Args> {
         Resumable {
             idem: self.for_wrapper::<H>().settings(crate::Idempotency::required),
             handler,
+            keyless: None,
             of: PhantomData,
         }
     }
@@ -116,10 +123,34 @@ impl<H, Args> AtMostOnce<H, Args> {
 pub struct Resumable<H, Args> {
     pub(super) idem: Idempotency,
     handler: H,
+    keyless: Option<Keyless>,
     of: PhantomData<fn(Args)>,
 }
 
 impl<H, Args> Resumable<H, Args> {
+    /// Sends each request without a key to `handler`, instead of refusing it with 400. Use it to keep the
+    /// route's old handler for as long as old clients exist.
+    ///
+    /// Such a request runs **without protection**, and no request with a key reaches `handler`. The rules of
+    /// [the method for axum](crate::Resumable::without_key) apply. The handler's future need not be `Send`.
+    #[must_use]
+    pub fn without_key<Others: FromRequest + 'static>(
+        self,
+        handler: impl Handler<Others, Output: Responder> + Send + Sync,
+    ) -> Self {
+        let call = move |request: HttpRequest, mut payload| -> LocalBoxFuture<'static, HttpResponse> {
+            let handler = handler.clone();
+            Box::pin(async move {
+                match Others::from_request(&request, &mut payload).await {
+                    Ok(arguments) => handler.call(arguments).await.respond_to(&request).map_into_boxed_body(),
+                    Err(error) => HttpResponse::from_error(error),
+                }
+            })
+        };
+        let idem = self.idem.settings(crate::Idempotency::with_keyless_handler);
+        Self { idem, keyless: Some(Arc::new(call)), ..self }
+    }
+
     /// Names the effect with which the handler always begins, which saves a commit on Postgres. See
     /// [`Prepared::first_effect`](idem_core::engine::Prepared::first_effect).
     #[must_use]
@@ -185,18 +216,21 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Handler<(HttpReques
     type Future = LocalBoxFuture<'static, HttpResponse>;
 
     fn call(&self, (request, payload): (HttpRequest, Payload)) -> Self::Future {
-        let Self { idem, handler, .. } = self.clone();
-        idem.respond(request, payload.into_inner(), Self::call_of(handler))
+        let Self { idem, handler, keyless, .. } = self.clone();
+        idem.respond(request, payload.into_inner(), Self::call_of(handler, keyless))
     }
 }
 
 impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Resumable<H, Args> {
-    fn call_of(handler: H) -> Call {
+    fn call_of(handler: H, keyless: Option<Keyless>) -> Call {
         Box::new(move |operation, request, mut payload, head| {
             Box::pin(async move {
-                // Only a request that is not covered gets here without an operation.
                 let Some(operation) = operation else {
-                    let response = convert::whole(Rejection::MissingKey.response(&Style::default()));
+                    let response = match keyless {
+                        Some(keyless) => keyless(request, payload).await,
+                        // The request is not covered.
+                        None => convert::whole(Rejection::MissingKey.response(&Style::default())),
+                    };
                     return Ok(head.convert(response));
                 };
                 let responder = match Args::from_request(&request, &mut payload).await {
@@ -215,8 +249,8 @@ impl<H: OperationHandler<Args>, Args: FromRequest + 'static> Resumable<H, Args> 
     where
         H: Send + Sync,
     {
-        let Self { idem, handler, .. } = self;
-        AnyHandler::new(idem, Arc::new(move |_| Self::call_of(handler.clone())))
+        let Self { idem, handler, keyless, .. } = self;
+        AnyHandler::new(idem, Arc::new(move |_| Self::call_of(handler.clone(), keyless.clone())))
     }
 }
 
@@ -238,7 +272,12 @@ impl<H: Clone, Args> Clone for AtMostOnce<H, Args> {
 impl<H: Clone, Args> Clone for Resumable<H, Args> {
     fn clone(&self) -> Self {
         self.idem.rules.settings.wiring.report_clone();
-        Self { idem: self.idem.clone(), handler: self.handler.clone(), ..*self }
+        Self {
+            idem: self.idem.clone(),
+            handler: self.handler.clone(),
+            keyless: self.keyless.clone(),
+            ..*self
+        }
     }
 }
 

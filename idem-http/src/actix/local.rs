@@ -4,6 +4,7 @@
 use std::{
     cell::Cell,
     convert::Infallible,
+    future::pending,
     panic::{AssertUnwindSafe, catch_unwind, resume_unwind},
     rc::Rc,
     thread,
@@ -88,7 +89,8 @@ impl Idempotency {
         let (head, (start, start_receiver)) = (Head::default(), oneshot::channel());
         // The local task is spawned before the claim, because only the request's task can spawn it, and the
         // request's task may be gone by the time that the key is claimed.
-        actix_web::rt::spawn(serve(start_receiver, theirs, call, head.clone()));
+        let (hand_back, handed_back) = oneshot::channel();
+        actix_web::rt::spawn(dispatch(start_receiver, theirs, call, head.clone(), hand_back));
         let remote = async move |operation, request: Request<Pipe>| {
             let (result_sender, result_receiver) = oneshot::channel();
             let (run, span) = (CurrentRun::get(), Span::current());
@@ -99,15 +101,43 @@ impl Idempotency {
                 .unwrap_or_else(|stopped| Err(Box::new(stopped)))
                 .unwrap_or_else(|it| resume_unwind(it))
         };
-        let Ok(response) = self.rules.respond(request, boxed(remote)).await;
+        let keyless = async {
+            if let Ok(serving) = handed_back.await {
+                serving.await;
+            }
+            pending::<Infallible>().await
+        };
+        let Ok(response) = tokio::select! {
+            biased;
+            never = keyless => match never {},
+            response = self.rules.respond(request, boxed(remote)) => response,
+        };
         convert::to_actix(response, head.0.take())
     }
 }
 
-/// Runs the handler in the local task. The task ends at once if the handler is not called, as for a replay,
-/// and it drops the handler if the engine drops its work.
-async fn serve(start_receiver: oneshot::Receiver<Start>, request: HttpRequest, call: Call, head: Head) {
-    let Ok(Start { operation, body, run, span, mut result_sender }) = start_receiver.await else { return };
+/// The local task. It ends at once if the handler is not called, as for a replay.
+///
+/// A handler without an operation goes back to the request's task, so that it sees the task-locals of
+/// middleware, as it would without a wrapper.
+async fn dispatch(
+    start_receiver: oneshot::Receiver<Start>,
+    request: HttpRequest,
+    call: Call,
+    head: Head,
+    hand_back: oneshot::Sender<LocalBoxFuture<'static, ()>>,
+) {
+    let Ok(start) = start_receiver.await else { return };
+    if start.operation.is_some() {
+        serve(start, request, call, head).await;
+    } else {
+        drop(hand_back.send(Box::pin(serve(start, request, call, head))));
+    }
+}
+
+/// Runs the handler, and drops it if the engine drops its work.
+async fn serve(start: Start, request: HttpRequest, call: Call, head: Head) {
+    let Start { operation, body, run, span, mut result_sender } = start;
     let work = async { call(operation, request, convert::payload(body), head).await };
     let ended = tokio::select! {
         biased;

@@ -15,6 +15,8 @@ use crate::{
 /// [resumable layer](crate::IdempotencyLayer::resumable).
 ///
 /// A handler with it is an ordinary one, so `#[axum::debug_handler]` and `utoipa_axum::routes!` accept it.
+/// `Service::route` takes no layer, so give the handler to the worker with
+/// [`finisher`](crate::Idempotency::finisher). Otherwise nothing finishes a request whose client has left.
 ///
 /// ```
 /// use axum::{Router, routing::post};

@@ -122,11 +122,15 @@ pub fn parse_key(header: &str) -> Result<Key, Invalid> {
 
 /// Refuses a write whose only key is in its query.
 pub(crate) fn check_query(parts: &Parts) -> Result<(), Invalid> {
-    let mut pairs = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
-    if !parts.method.is_idempotent() && pairs.any(|(name, _)| folded(&name) == "idempotencykey") {
+    if !parts.method.is_idempotent() && has_key_in_query(parts) {
         return Err(Invalid::new("key", format!("sent in the header {IDEMPOTENCY_KEY}, not in the query")));
     }
     Ok(())
+}
+
+pub(crate) fn has_key_in_query(parts: &Parts) -> bool {
+    let mut pairs = form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    pairs.any(|(name, _)| folded(&name) == "idempotencykey")
 }
 
 pub(crate) fn is_compressed(headers: &HeaderMap) -> bool {

@@ -5,12 +5,17 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use http::request;
 use http_body::Body;
-use idem_core::{BoxError, KeyId, Operation, Scope, error::Invalid};
+use idem_core::{BoxError, KeyId, Operation, Scope, error::Invalid, store::Key};
+use metrics::counter;
 
 use crate::{
     Rejection,
     idempotency::Settings,
-    request::{budget::Reservation, header::media_type, upload},
+    request::{
+        budget::Reservation,
+        header::{check_query, has_key_in_query, media_type},
+        route, upload,
+    },
     run::{
         slot::Slot,
         worker_request::{LAYERED_TWICE, WorkerRequest},
@@ -69,10 +74,20 @@ impl Settings {
         if let Some(declared) = &self.declared {
             declared.check(parts)?;
         }
-        if !self.covers(parts) {
+        let slot = parts.extensions.get::<Slot>();
+        let is_covered = self.covers(parts);
+        if self.has_keyless_handler && (!is_covered || slot.is_some_and(Slot::has_no_key)) {
+            // Nothing can be claimed here, so a request with a key must not run at all.
+            let key = self.read_key(parts, body, reservation).await?;
+            if key.is_some() || !slot.is_none_or(Slot::has_no_key) {
+                return Err(Rejection::MissingKey);
+            }
+            return self.admit_without_key(parts);
+        }
+        if !is_covered {
             return Ok(Admitted::Unkeyed(None));
         }
-        if let Some(slot) = parts.extensions.get::<Slot>() {
+        if let Some(slot) = slot {
             if let Some(worker_request) = &slot.from_worker {
                 return Ok(Admitted::FromWorker(Arc::clone(worker_request)));
             }
@@ -84,23 +99,8 @@ impl Settings {
         if !parts.method.is_safe() && parts.headers.contains_key("early-data") {
             return Err(Rejection::EarlyData);
         }
-        let mut key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
-        if key.is_none() && self.key.member.is_some() {
-            // If keys are optional, the scope closure is not called yet, because it need not handle callers
-            // who send no key.
-            let scope = self.required.then(|| (self.scope)(parts)).flatten();
-            let reservation = reservation.insert(self.budget.reservation(scope));
-            let sent = mem::replace(body, Bytes::new().into());
-            let whole = upload::read(parts, sent, self.max_request, reservation).await?;
-            key = self.key.read_body(&parts.headers, &whole).map_err(Rejection::MalformedKey)?;
-            *body = whole.into();
-        }
-        let Some(key) = key else {
-            if self.required {
-                return Err(Rejection::MissingKey);
-            }
-            crate::request::header::check_query(parts).map_err(Rejection::MalformedKey)?;
-            return Ok(Admitted::Unkeyed(None));
+        let Some(key) = self.read_key(parts, body, reservation).await? else {
+            return self.admit_without_key(parts);
         };
         self.policy.check().map_err(|invalid| Rejection::of(&invalid.into()))?;
         let scope = self.scope_of(parts)?;
@@ -109,5 +109,46 @@ impl Settings {
             return Err(Rejection::of(&Invalid::new("a keyed request", remedy).into()));
         }
         Ok(Admitted::Keyed(KeyId::new(scope, key)))
+    }
+
+    async fn read_key<B>(
+        &self,
+        parts: &request::Parts,
+        body: &mut B,
+        reservation: &mut Option<Reservation>,
+    ) -> Result<Option<Key>, Rejection>
+    where
+        B: Body<Data: Send> + From<Bytes> + Send + 'static,
+        B::Error: Into<BoxError>,
+    {
+        let key = self.key.read(&parts.headers).map_err(Rejection::MalformedKey)?;
+        if key.is_some() || self.key.member.is_none() {
+            return Ok(key);
+        }
+        // If keys are optional, the scope closure is not called yet, because it need not handle callers who
+        // send no key.
+        let scope = self.required.then(|| (self.scope)(parts)).flatten();
+        let reservation = reservation.insert(self.budget.reservation(scope));
+        let sent = mem::replace(body, Bytes::new().into());
+        let whole = upload::read(parts, sent, self.max_request, reservation).await?;
+        let key = self.key.read_body(&parts.headers, &whole).map_err(Rejection::MalformedKey)?;
+        *body = whole.into();
+        Ok(key)
+    }
+
+    fn admit_without_key(&self, parts: &request::Parts) -> Result<Admitted, Rejection> {
+        if self.required {
+            return Err(Rejection::MissingKey);
+        }
+        check_query(parts).map_err(Rejection::MalformedKey)?;
+        // A resumable handler does its work whatever the method, so its query is no search for a key.
+        if self.has_keyless_handler && has_key_in_query(parts) {
+            return Err(Rejection::MissingKey);
+        }
+        // A layer further out has counted the request already.
+        if parts.extensions.get::<Slot>().is_none() {
+            counter!("idem_without_key_total", "route" => route::label(parts)).increment(1);
+        }
+        Ok(Admitted::Unkeyed(None))
     }
 }

@@ -76,6 +76,11 @@ impl Slot {
         self.take_leaving(TAKEN_TWICE)
     }
 
+    /// Returns whether the layer that has made this slot has found no key.
+    pub(crate) fn has_no_key(&self) -> bool {
+        matches!(*self.content.lock().unwrap_or_else(PoisonError::into_inner), Ok(None))
+    }
+
     /// Takes back an operation that the service has left, so that no copy of the extensions keeps it alive.
     pub(crate) fn close(&self) -> Option<Operation> {
         self.take_leaving(TAKEN_LATE).ok().flatten()

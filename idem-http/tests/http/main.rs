@@ -23,6 +23,7 @@ mod direct;
 mod effects;
 mod frameworks;
 mod hangup;
+mod keyless;
 mod keys;
 mod layered;
 mod meaning;
