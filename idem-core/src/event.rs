@@ -142,7 +142,7 @@ pub(crate) fn lease_over(claim: &Claim, at_max_execution: bool) {
 }
 
 pub(crate) fn call_held_back(claim: &Claim, stood_still: Duration) {
-    warn!(key = ?claim.id(), ?stood_still, "the process stood still during an at-most-once call, which is held back until the store has renewed its lease");
+    warn!(key = ?claim.id(), ?stood_still, "the process stood still during an at-most-once call, which is held back until the store has renewed its lease; or the call has blocked its thread, and needs `spawn_blocking`");
 }
 
 pub(crate) fn renewal_failed(claim: &Claim, failed: &StoreError) {

@@ -52,6 +52,10 @@ impl Effect {
     /// * For a whole lease after the process resumes, the store is down or takes half a lease for each reply.
     /// * The process freezes for a lease during that renewal.
     /// * The process freezes a second time after the call has reached `max_execution`.
+    ///
+    /// A call that blocks its thread for half a lease counts as frozen, so use `spawn_blocking` for such work.
+    /// A held-back call keeps its locks. On SQLite, write in a step and not inside the call, since the renewal
+    /// would wait for the call's own lock, and hold up all other keys for a lease.
     pub const fn at_most_once() -> Self {
         Self { repeat: Repeat::Never, is_deferred: false }
     }

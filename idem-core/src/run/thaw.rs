@@ -91,7 +91,8 @@ impl Guard<'_> {
                 return Poll::Ready(Ok(()));
             }
             if mem::replace(&mut self.is_overdue, self.began.elapsed() >= self.run.policy.max_execution) {
-                let message = "the call has exceeded `max_execution`, and its process has frozen again";
+                let message = "the call has exceeded `max_execution`, and its process has frozen again, or the \
+                    call has blocked its thread";
                 return Poll::Ready(Err(Error::new(ErrorKind::ClaimLost, message)));
             }
             event::call_held_back(&self.run.claim, stood_still);

@@ -114,6 +114,7 @@ impl Running {
     ///
     /// Runs may finish by themselves for the time `within`. Ending the leases of the others can take 10
     /// seconds more. A [pass](Self::pass) in progress begins nothing more, and may end within the same time.
+    /// Drop or await the future of a pass first: if nothing polls it, `stop` waits for all of that time.
     ///
     /// **The engines stay drained for good,** so a second service on one of them would run no job, and
     /// respond with 503. Give it a new engine.
