@@ -290,7 +290,7 @@ impl Applied {
         if let Some(legacy) = legacy.filter(|legacy| *legacy != LEGACY_VERSION) {
             return Some(format!(
                 "the tables have the unknown version {legacy} without oldest_code; this code has version {code}, \
-                 and converts only version {LEGACY_VERSION} of such tables, which idem 7dc7878 creates"
+                 and converts only version {LEGACY_VERSION} of such tables, which idem created before 0.1.0"
             ));
         }
         (oldest_code > code).then(|| {
@@ -313,7 +313,7 @@ impl Applied {
     /// Why this code cannot use the tables before they are migrated.
     pub(crate) fn too_old(self) -> Option<&'static str> {
         if self.legacy.is_some() {
-            return Some("the tables are those of idem 7dc7878: stop its processes, then call migrate");
+            return Some("the tables are those of idem before 0.1.0: stop its processes, then call migrate");
         }
         (self.tables < OLDEST_TABLES).then_some("the tables are missing or of an older version: call migrate")
     }

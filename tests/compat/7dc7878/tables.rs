@@ -42,7 +42,7 @@ async fn converted_tables_equal_new_ones_and_keep_every_value() {
         let mut expected = rows(pool).await;
         expected.iter_mut().find(|row| row["key"] == "payout").unwrap()["recovery_point"] = "payout".into();
         let refused = store.check().await.unwrap_err().to_string();
-        assert!(refused.contains("7dc7878") && refused.contains("call migrate"), "{refused}");
+        assert!(refused.contains("before 0.1.0") && refused.contains("call migrate"), "{refused}");
         if by_hand {
             run(pool, &store.migration().await.unwrap()).await;
         } else {
