@@ -17,7 +17,7 @@ use super::{
     App, Bank, Keys, SqliteStore, keys,
     mishaps::{Mishap, WAITS_FOR_KILL},
     repository_at,
-    rig::{Rig, Tables, checkout, failing_app, refund, restock, router, send},
+    rig::{Rig, Tables, checkout, failing_app, payment, refund, restock, router, send},
     store_of, wire,
 };
 
@@ -131,21 +131,52 @@ async fn an_old_key_gets_its_old_response_after_each_fault() {
 }
 
 #[tokio::test]
+async fn an_invoice_is_paid_and_booked_once_and_its_old_handler_never_runs() {
+    crash_test(keys().await, async |trial| {
+        let bank = trial.provider("bank");
+        let (router, tables) = shop(trial, &bank).await;
+        tables.add_invoice().await;
+        assert_eq!(trial.send(&router, &payment(Some("payment-1"))).await.status(), 201);
+        assert_eq!(bank.ledger(), ["900"]);
+        assert_eq!(tables.invoice().await, "idem, 1 booked");
+        Ok(())
+    })
+    .await;
+}
+
+/// The request that a child process sends.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub(super) enum Victim {
+    Checkout,
+    Payment { key: Option<String>, is_declined: bool },
+}
+
+#[tokio::test]
 #[ignore = "the child process of the next test"]
 async fn killed_checkout() {
     let Ok(orders) = env::var("IDEM_KILLED_CHECKOUT") else { return };
-    let [keys_url, tables_url, folder, point]: [String; 4] = serde_json::from_str(&orders).unwrap();
+    let (keys_url, tables_url, folder, point, victim): (String, String, String, String, Victim) =
+        serde_json::from_str(&orders).unwrap();
     let store = SqliteStore::connect(&keys_url).await.unwrap();
     let (app, bank) = failing_app(store.clone(), &tables_url, Path::new(&folder)).await;
     bank.plan.add(&point, Mishap::WaitForKill);
-    let response = send(router(Engine::new(store), &app), checkout()).await;
-    panic!("the checkout has not reached its point: {response:?}");
+    let request = match victim {
+        Victim::Checkout => checkout(),
+        Victim::Payment { key, is_declined } => {
+            if is_declined {
+                bank.plan.add("before charge", Mishap::Refusal);
+            }
+            payment(key.as_deref())
+        }
+    };
+    let response = send(router(Engine::new(store), &app), request).await;
+    panic!("the request has not reached its point: {response:?}");
 }
 
-async fn kill_checkout_at(rig: &Rig, point: &str) {
+pub(super) async fn kill_at(rig: &Rig, point: &str, victim: Victim) {
     let tables = &rig.tables;
     let orders =
-        serde_json::to_string(&(&tables.keys_url, &tables.url, tables.folder.path(), point)).unwrap();
+        serde_json::to_string(&(&tables.keys_url, &tables.url, tables.folder.path(), point, victim)).unwrap();
     let test = format!("{}::killed_checkout", module_path!().split_once("::").unwrap().1);
     let mut command = Command::new(env::current_exe().unwrap());
     command.args(["--ignored", "--exact", "--nocapture", &test]).env("IDEM_KILLED_CHECKOUT", orders);
@@ -161,7 +192,7 @@ async fn a_killed_checkout_is_finished_by_its_retry_or_by_the_worker() {
         for side in ["before", "after"] {
             for has_left in [false, true] {
                 let rig = Rig::new().await;
-                kill_checkout_at(&rig, &format!("{side} {call}")).await;
+                kill_at(&rig, &format!("{side} {call}"), Victim::Checkout).await;
                 if has_left {
                     rig.work().await;
                 } else {

@@ -22,6 +22,8 @@ macro_rules! shop_and_tests {
         mod crashes;
         #[path = "mishaps.rs"]
         mod mishaps;
+        #[path = "old_clients.rs"]
+        mod old_clients;
         #[path = "rig.rs"]
         mod rig;
         #[path = "rules.rs"]

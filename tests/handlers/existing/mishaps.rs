@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use idem::BoxError;
 use tokio::sync::Barrier;
 
-use super::{Bank, DataError, Refund, Refusal, Repository, Reservation};
+use super::{Bank, DataError, InvoiceHold, Refund, Refusal, Repository, Reservation};
 
 pub(super) const WAITS_FOR_KILL: &str = "waiting to be killed";
 
@@ -107,6 +107,10 @@ failing! {
     reserve_refund(id: String, refund: &Refund) -> String;
     release_refund(id: String, refund: &Refund) -> ();
     book_refund(id: String, refund: &Refund, refund_id: &str) -> ();
+    reserve_invoice(id: String, account: i64, invoice: &str, holder: &str, now: i64) -> InvoiceHold;
+    release_invoice(id: String, invoice: &str, attempt: i64) -> ();
+    book_invoice(id: String, invoice: &str, charge: &str) -> ();
+    old_holds(before: i64) -> Vec<(String, i64)>;
     remember_refusal(id: &str, refusal: &Refusal) -> ();
     recall(id: &str) -> Option<String>;
     old_response(account: &str, keys: [&str; 2]) -> Option<(i32, String)>;
@@ -133,6 +137,12 @@ impl FileBank {
     /// Returns the cents of each charge. Those of a refund are negative.
     pub(super) fn payments(&self) -> Vec<i64> {
         self.lines().into_iter().filter_map(|(_, outcome)| outcome.parse().ok()).collect()
+    }
+
+    /// Returns the id of the charge with this key, unless it was declined.
+    pub(super) fn find(&self, key: &str) -> Option<String> {
+        let number = self.lines().iter().position(|line| line.0 == key && line.1 != "declined")?;
+        Some(format!("py_{number}"))
     }
 
     pub(super) fn forget_keys(&self) {

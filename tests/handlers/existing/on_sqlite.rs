@@ -4,6 +4,8 @@ use idem::testing::SqliteHarness as Keys;
 
 shop_and_tests!();
 
+mod results;
+
 type Pool = SqlitePool;
 
 async fn keys() -> Keys {

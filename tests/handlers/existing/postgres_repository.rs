@@ -6,7 +6,10 @@ use async_trait::async_trait;
 use serde::Serialize;
 use tokio_postgres::{Client, NoTls};
 
-use super::{DataError, Refund, Refusal, Repository, Reservation};
+use super::{
+    DataError, InvoiceHold, OLD_HOLDS, OLD_WINDOW, RELEASE_INVOICE, RESERVE_INVOICE, Refund, Refusal,
+    Repository, Reservation,
+};
 
 pub(super) struct PostgresRepository(pub(super) String);
 
@@ -100,6 +103,39 @@ impl Repository for PostgresRepository {
         let add = "INSERT INTO refunds VALUES ($1, $2, $3)";
         tx.execute(add, &[&refund_id, &refund.order, &i64::from(refund.cents)]).await?;
         commit(tx, &id, ()).await
+    }
+
+    async fn reserve_invoice(
+        &self,
+        id: String,
+        account: i64,
+        invoice: &str,
+        holder: &str,
+        now: i64,
+    ) -> Result<InvoiceHold, DataError> {
+        let tx = self.begin().await?;
+        let row =
+            tx.query_opt(RESERVE_INVOICE, &[&invoice, &account, &holder, &now, &(now - OLD_WINDOW)]).await?;
+        let row = row.ok_or(DataError::Refused(Refusal::NotPayable))?;
+        commit(tx, &id, InvoiceHold { cents: row.get(0), attempt: row.get(1) }).await
+    }
+
+    async fn release_invoice(&self, id: String, invoice: &str, attempt: i64) -> Result<(), DataError> {
+        let tx = self.begin().await?;
+        tx.execute(RELEASE_INVOICE, &[&invoice, &attempt]).await?;
+        commit(tx, &id, ()).await
+    }
+
+    async fn book_invoice(&self, id: String, invoice: &str, charge: &str) -> Result<(), DataError> {
+        let tx = self.begin().await?;
+        tx.execute("INSERT INTO payments VALUES ($1, $2)", &[&charge, &invoice]).await?;
+        tx.execute("UPDATE invoices SET is_paid = true WHERE id = $1", &[&invoice]).await?;
+        commit(tx, &id, ()).await
+    }
+
+    async fn old_holds(&self, before: i64) -> Result<Vec<(String, i64)>, DataError> {
+        let rows = self.begin().await?.query(OLD_HOLDS, &[&before]).await?;
+        Ok(rows.iter().map(|row| (row.get(0), row.get(1))).collect())
     }
 
     async fn remember_refusal(&self, id: &str, refusal: &Refusal) -> Result<(), DataError> {

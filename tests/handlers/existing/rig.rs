@@ -65,6 +65,17 @@ impl Tables {
         self.run("INSERT INTO orders VALUES ('o1', 42, 'a book', 'ch_1', 500)").await;
     }
 
+    pub(super) async fn add_invoice(&self) {
+        self.run("INSERT INTO invoices (id, account, cents) VALUES ('i1', 42, 900)").await;
+    }
+
+    /// Returns the holder of the only invoice, and the number of its payments.
+    pub(super) async fn invoice(&self) -> String {
+        let holder = sqlx::query_scalar("SELECT coalesce(holder, 'free') FROM invoices");
+        let holder: String = holder.fetch_one(&self.pool).await.unwrap();
+        format!("{holder}, {} booked", self.number("SELECT count(*) FROM payments").await)
+    }
+
     /// Returns the id of the only order, as a response has it.
     pub(super) async fn order_json(&self) -> String {
         let id: String = sqlx::query_scalar("SELECT id FROM orders").fetch_one(&self.pool).await.unwrap();
@@ -175,6 +186,17 @@ pub(super) fn checkout() -> Request<String> {
 
 pub(super) fn restock() -> Request<String> {
     post("/stock", "staff 7", "delivery-1", r#"{"item": "a book", "units": 10}"#)
+}
+
+/// Pays the invoice. Without a key, the request is that of an old client.
+pub(super) fn payment(key: Option<&str>) -> Request<String> {
+    let request = post("/invoices/i1/payment", "customer 42", key.unwrap_or_default(), "");
+    if key.is_some() { request } else { without_key(request) }
+}
+
+pub(super) fn without_key(mut request: Request<String>) -> Request<String> {
+    request.headers_mut().remove("idempotency-key");
+    request
 }
 
 pub(super) fn refund(key: &str, cents: u32) -> Request<String> {
