@@ -176,7 +176,7 @@ impl Case {
             let look = move |_| async move {
                 Ok::<_, BoxError>(if charged == 1 { Finding::Happened(1_u64) } else { Finding::DidNotHappen })
             };
-            let settled = Worker::new(&self.store).look_up(EffectName::new("charge"), look).pass().await;
+            let settled = Worker::new(&self.store).reconcile(EffectName::new("charge"), look).pass().await;
             assert_eq!(settled.expect("it passes").settled, 1, "{point}");
         }
         let body = answer(point, if in_doubt { self.run().await } else { first });

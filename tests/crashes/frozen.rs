@@ -69,7 +69,7 @@ async fn pay<S: Admin + Clone>(
 async fn reconcile_and_pay<S: Admin + Clone>(store: &S, bank: &Path) {
     let worker = Worker::new(store)
         .grace(Duration::ZERO)
-        .look_up(EffectName::<()>::new("payout"), async |_| Ok(Finding::DidNotHappen));
+        .reconcile(EffectName::<()>::new("payout"), async |_| Ok(Finding::DidNotHappen));
     while worker.pass().await.unwrap().settled == 0 {
         sleep(LEASE / 10).await;
     }

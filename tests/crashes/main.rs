@@ -3,7 +3,6 @@
 //! The points are the statements of the process, each before the server sees it and after the server has run it, and several
 //! moments of its call to the provider. An hour later another process continues.
 
-#![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(
     clippy::unwrap_used,
     clippy::expect_used,

@@ -30,7 +30,7 @@ async fn kill_twenty_times(has_keys: bool) {
     let bank = store.pool().clone();
     sqlx::query("CREATE TABLE ledger (payee int, key text UNIQUE)").execute(&bank).await.unwrap();
     let ledger = bank.clone();
-    let worker = Worker::new(&store).look_up_matching("pay *".into(), move |open| {
+    let worker = Worker::new(&store).reconcile("pay *".into(), move |open| {
         let ledger = ledger.clone();
         async move {
             let paid =

@@ -2,10 +2,10 @@
 
 use std::{net::SocketAddr, time::Duration};
 
-use axum::{Json, extract::State};
+use axum::{Extension, Json, extract::State};
 use idem::{
-    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, Scope,
-    StoredResponse, postgres::Message, service::Service,
+    BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, StoredResponse,
+    postgres::Message, service::Service,
 };
 use tokio::net::TcpListener;
 
@@ -16,6 +16,9 @@ use super::{
 
 /// A short lease, so that the operations of a killed process are taken over soon.
 const LEASE: Duration = Duration::from_millis(1500);
+
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Account(String);
 
 #[derive(Clone)]
 struct Shop {
@@ -38,10 +41,11 @@ pub(crate) async fn serve(
     let engine = Engine::new(store.clone());
     let shop = Shop { store: store.clone(), gateway: Gateway { address: gateway } };
     let mut service = Service::new(&engine, &store, shop.clone());
-    let idem = Idempotency::new(engine, |_| Scope::new("the only shop").ok())
-        .policy(Policy::default().lease(LEASE))
-        .store_requests();
-    let routes = service.route("POST /charges", idem.resumable(charge)).with_state(shop);
+    let idem = Idempotency::for_account::<Account>(engine).policy(Policy::default().lease(LEASE));
+    let routes = service
+        .route("POST /charges", idem.resumable(charge))
+        .layer(Extension(Account("the only shop".to_owned()))) // stands for authentication
+        .with_state(shop);
     // The relay is a process of its own.
     service.without_relay().start();
     let listener = TcpListener::bind(listen).await?;

@@ -11,43 +11,23 @@ use axum::{
     },
     middleware::{self, Next},
     response::{IntoResponse as _, Response},
-    routing::post,
 };
-use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse, worker::Worker};
+use idem::{Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse, service::Service};
 
 use super::gateway::{Charge, Gateway, GatewayError, Order};
 
-/// The authenticated caller. Keys belong to its account, so two callers never share a key.
-#[derive(Clone, Copy, Debug)]
-struct Caller {
-    account: u64,
-}
+/// The account of the authenticated caller. It is the scope of the keys, so two callers never share a key.
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Account(u64);
 
-/// All routes, for the worker and for the router. Authentication runs before the wrapped handlers, so it also
-/// applies to a replay.
-pub(crate) fn routes(worker: Worker, engine: Engine, gateway: Gateway, lease: Duration) -> (Worker, Router) {
-    let idem =
-        Idempotency::recommended(engine, |parts| Scope::new(parts.extensions.get::<Caller>()?.account).ok())
-            .policy(Policy::default().lease(lease))
-            // The worker's request has no credentials, and passes no layer.
-            .restore(|scope, extensions| {
-                if let Ok(account) = scope.as_str().parse() {
-                    extensions.insert(Caller { account });
-                }
-            });
-    let charge = idem.at_most_once(charge);
-    let keyed_charge = idem.resumable(keyed_charge);
-    let worker = worker.route("POST /charges", &charge, gateway.clone()).route(
-        "POST /keyed-charges",
-        &keyed_charge,
-        gateway.clone(),
-    );
-    let router = Router::new()
-        .route("/charges", post(charge))
-        .route("/keyed-charges", post(keyed_charge))
+/// Gives both handlers to the service, and returns their routes. Authentication runs before the wrapped handlers, so
+/// it also applies to a replay.
+pub(crate) fn routes(service: &mut Service<Gateway>, engine: Engine, lease: Duration) -> Router<Gateway> {
+    let idem = Idempotency::for_account::<Account>(engine).policy(Policy::default().lease(lease));
+    Router::new()
+        .merge(service.route("POST /charges", idem.at_most_once(charge)))
+        .merge(service.route("POST /keyed-charges", idem.resumable(keyed_charge)))
         .layer(middleware::from_fn(authenticate))
-        .with_state(gateway);
-    (worker, router)
 }
 
 /// Charges through a gateway that takes no keys. This is an ordinary handler without any code for idempotency.
@@ -65,6 +45,10 @@ async fn charge(State(gateway): State<Gateway>, Json(order): Json<Order>) -> Res
 /// prevents a second charge: it charges once for each of its keys, for as long as it remembers the key. So the gateway's key is
 /// derived from the caller's account and the client's key, and is the same in every run. If no request comes after a crash, the
 /// worker runs the handler.
+///
+/// This handler bypasses `op.effect`, so that the gateway's ledger shows the client's own key. That is safe only because this
+/// gateway never forgets a key. A real provider does, so call it through `op.effect`, as the README does: idem then stops
+/// repeating after the provider's window, and the worker knows that a charge may have happened.
 async fn keyed_charge(
     op: Operation,
     State(gateway): State<Gateway>,
@@ -101,6 +85,6 @@ async fn authenticate(mut request: Request, next: Next) -> Response {
         Some(b"Bearer eight") => 8,
         _ => return Problem::new(StatusCode::UNAUTHORIZED, "Log in first").into_response(),
     };
-    request.extensions_mut().insert(Caller { account });
+    request.extensions_mut().insert(Account(account));
     next.run(request).await
 }

@@ -1,8 +1,11 @@
-//! One server process: a store, an engine, the routes, and a worker.
+//! One server process: a store, an engine, the routes, and a service.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use idem::{BoxError, Engine, KeyStore, MemoryStore, SqliteStore, admin::Admin, worker::Worker};
+use idem::{
+    BoxError, Engine, MemoryStore, SqliteStore,
+    service::{Backend, Service},
+};
 use tokio::net::TcpListener;
 
 use super::{api, gateway::Gateway};
@@ -22,21 +25,20 @@ pub(crate) struct Setup {
     pub(crate) lease: Duration,
 }
 
-/// Opens the store of the URL. The store is chosen at run time, because engines and workers hold a trait object.
+/// Opens the store of the URL. The store is chosen at run time, because engines and services hold a trait object.
 ///
 /// # Errors
 /// The database is not available, or its settings could lose committed data.
-pub(crate) async fn open(url: Option<&str>) -> Result<Arc<dyn Admin>, BoxError> {
+pub(crate) async fn open(url: &str) -> Result<Arc<dyn Backend>, BoxError> {
     match url {
-        None => Ok(Arc::new(MemoryStore::new())),
-        Some(url) if url.starts_with("sqlite:") => {
+        url if url.starts_with("sqlite:") => {
             let store = SqliteStore::connect(url).await?;
             store.migrate().await?;
             store.check().await?;
             Ok(Arc::new(store))
         }
         #[cfg(feature = "postgres")]
-        Some(url) => {
+        url => {
             let options = url.parse::<sqlx::postgres::PgConnectOptions>()?.application_name(APPLICATION);
             let store = idem::PostgresStore::new(sqlx::PgPool::connect_with(options).await?).await?;
             store.migrate().await?;
@@ -44,8 +46,21 @@ pub(crate) async fn open(url: Option<&str>) -> Result<Arc<dyn Admin>, BoxError> 
             Ok(Arc::new(store))
         }
         #[cfg(not(feature = "postgres"))]
-        Some(_) => Err("Postgres needs `cargo run -p charges --features postgres`".into()),
+        _ => Err("Postgres needs `cargo run -p charges --features postgres`".into()),
     }
+}
+
+async fn service_on(url: Option<&str>, gateway: Gateway) -> Result<(Engine, Service<Gateway>), BoxError> {
+    let Some(url) = url else {
+        let store = MemoryStore::new();
+        let engine = Engine::new(store.clone());
+        let service = Service::without_outbox(&engine, &store, gateway);
+        return Ok((engine, service));
+    };
+    let store = open(url).await?;
+    let engine = Engine::new(Arc::clone(&store));
+    let service = Service::new(&engine, &store, gateway);
+    Ok((engine, service))
 }
 
 /// Serves until `stop`, then waits for the work in progress. `ready` gets the address.
@@ -57,16 +72,14 @@ pub(crate) async fn serve(
     ready: impl FnOnce(SocketAddr),
     stop: impl Future<Output = ()> + Send + 'static,
 ) -> Result<(), BoxError> {
-    let store = open(setup.store.as_deref()).await?;
-    let engine = Engine::new(Arc::clone(&store) as Arc<dyn KeyStore>);
     let gateway = Gateway { address: setup.gateway };
-    let (worker, routes) = api::routes(Worker::new(&store), engine.clone(), gateway, setup.lease);
+    let (engine, mut service) = service_on(setup.store.as_deref(), gateway.clone()).await?;
+    let routes = api::routes(&mut service, engine, setup.lease).with_state(gateway);
     let listener = TcpListener::bind(setup.listen).await?;
+    let running = service.start();
     ready(listener.local_addr()?);
-    let worker = worker.spawn();
     axum::serve(listener, routes).with_graceful_shutdown(stop).await?;
-    worker.stop(Duration::ZERO).await;
-    let left = engine.drain(Duration::from_secs(10)).await;
+    let left = running.stop(Duration::from_secs(10)).await;
     if left > 0 {
         return Err(format!("{left} operations did not finish").into());
     }

@@ -9,6 +9,7 @@ use std::{
 };
 
 use axum::{
+    Extension,
     body::Body,
     extract::{Path, Request, State},
     http::StatusCode,
@@ -17,7 +18,7 @@ use axum::{
 };
 use futures_util::stream;
 use idem::{
-    Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, Scope, StoredResponse, admin::Admin,
+    Effect, Engine, Idempotency, Operation, Policy, Problem, Reply, StoredResponse, admin::Admin,
     engine::EffectName, service::Service, worker::Finding,
 };
 use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
@@ -55,6 +56,9 @@ pub(crate) struct Shop {
     _server: JoinSet<io::Result<()>>,
 }
 
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Account(String);
+
 type SharedBooks = Arc<watch::Sender<Books>>;
 
 #[derive(Default)]
@@ -78,12 +82,12 @@ impl Shop {
             let is_charged = open.reference.is_some_and(|order| desk.borrow().charges.contains(&order));
             Ok(if is_charged { Finding::Happened(()) } else { Finding::DidNotHappen })
         });
-        let idem = Idempotency::new(engine, |_| Scope::new("the only buyer").ok())
-            .policy(Policy::default().lease(LEASE))
-            .wait(Duration::ZERO)
-            .store_requests();
+        let idem = Idempotency::for_account::<Account>(engine)
+            .policy(Policy::default().lease(LEASE).retention(Duration::from_hours(24)))
+            .wait(Duration::ZERO);
         let app = service
             .route("POST /charges/{reference}", idem.resumable(charge))
+            .layer(Extension(Account("the only buyer".to_owned()))) // stands for authentication
             .layer(middleware::from_fn_with_state(Arc::clone(&desk), front))
             .with_state(Arc::clone(&desk));
         service.start();

@@ -8,8 +8,12 @@ use tokio::{
     net::TcpStream,
 };
 
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+pub struct Account(pub u64);
+
 /// Stands for the account that your authentication finds.
-pub const ACCOUNT: u64 = 42;
+pub const ACCOUNT: Account = Account(42);
 
 pub const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 

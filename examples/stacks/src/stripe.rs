@@ -10,7 +10,7 @@ use idem::{
     engine::{EffectName, ProviderKey},
     worker::{Finding, OpenEffect, Worker},
 };
-use reqwest::{Client, Response, Url, header::HeaderMap, header::HeaderValue, redirect};
+use reqwest::{Client, Response, Url, header::HeaderMap, header::HeaderValue, redirect, retry};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 /// Pinned, so that an upgrade of the account changes no repeated call. From 2026-09-30 on, Stripe refuses
@@ -120,8 +120,8 @@ impl Stripe {
         let mut headers = HeaderMap::new();
         headers.insert("authorization", bearer);
         headers.insert("stripe-version", HeaderValue::from_static(VERSION));
-        // A redirect would send a call again, without idem knowing of it.
-        let http = Client::builder().redirect(redirect::Policy::none());
+        // A redirect or a retry would send a call again, without idem knowing of it.
+        let http = Client::builder().redirect(redirect::Policy::none()).retry(retry::never());
         Ok(Self { http: http.default_headers(headers).timeout(TIMEOUT).build()?, url })
     }
 
@@ -288,6 +288,7 @@ impl Stripe {
                 // Stripe checks most parameters before it looks up the key, so a fresh error says nothing
                 // about an earlier call. An `idempotency_error` shows that there was one.
                 let is_first = key.is_none_or(|key| !key.is_repeat());
+                tracing::warn!(code = error.code, "{failure}");
                 let is_certain = (is_replay || is_first) && error.r#type != "idempotency_error";
                 Ok(if is_certain { Answer::Refused(error.code) } else { Answer::Unclear(failure) })
             }

@@ -94,7 +94,7 @@ async fn decide(
     intent: &Intent,
     decision: impl FnOnce(&Record) -> Result<Decision, BoxError>,
 ) -> Result<(), BoxError> {
-    let store = server::open(world.store.as_deref()).await?;
+    let store = server::open(world.store.as_deref().ok_or("the keys are in memory")?).await?;
     let stuck = store.stuck(1000).await?;
     let of_intent = |id: &KeyId| Some(id.key().as_str()) == intent.key.as_deref();
     let stuck = stuck.iter().find(|stuck| stuck.in_doubt && of_intent(&stuck.id)).ok_or("not in doubt")?;

@@ -1,7 +1,8 @@
 //! actix-web and diesel-async.
 
 use actix_web::{
-    App, HttpServer,
+    App, HttpMessage as _, HttpServer,
+    dev::Service as _,
     web::{Data, Json},
 };
 use diesel::ExpressionMethods as _;
@@ -10,13 +11,13 @@ use diesel_async::{
     pooled_connection::{AsyncDieselConnectionManager, deadpool},
 };
 use idem::{
-    BoxError, Operation, Problem, Reply, Scope, StoredResponse, actix::Idempotency, outbox::Message,
+    BoxError, Operation, Problem, Reply, StoredResponse, actix::Idempotency, outbox::Message,
     service::Service,
 };
 use stacks::{drivers::diesel::Diesel, stop};
 use tokio::net::TcpListener;
 
-use crate::shop::{ACCOUNT, KEYED, Shop};
+use crate::shop::{ACCOUNT, Account, KEYED, Shop};
 
 type Pool = deadpool::Pool<AsyncPgConnection>;
 
@@ -43,12 +44,16 @@ pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), B
     // Refuses a pool of another database before a request has charged.
     drop(shop.store.transaction_with(Diesel::begin(&pool)).await?);
     let mut service = Service::new(&shop.engine, &shop.store, (shop.clone(), pool));
-    let idem = Idempotency::new(shop.engine, |_request| Scope::new(ACCOUNT).ok());
-    let idem = idem.settings(|settings| settings.store_requests());
+    let idem = Idempotency::for_account::<Account>(shop.engine);
     let charges = service.route("POST /charges", idem.resumable(charge).first_effect("charge", KEYED));
     // Another program publishes the events.
     let running = service.without_relay().start();
-    let server = HttpServer::new(move || App::new().service(charges.clone()));
+    let server = HttpServer::new(move || {
+        App::new().service(charges.clone()).wrap_fn(|request, next| {
+            request.extensions_mut().insert(ACCOUNT);
+            next.call(request)
+        })
+    });
     let server = server.shutdown_signal(stop::terminated()?).listen(listener.into_std()?)?.run();
     Ok(stop::run(server, running).await?)
 }

@@ -1,9 +1,9 @@
 //! axum and SeaORM, with an OpenAPI document from utoipa-axum.
 
-use axum::{Json, body::Body, extract::State, handler::Handler as _, routing::get};
+use axum::{Extension, Json, body::Body, extract::State, handler::Handler as _, routing::get};
 use idem::{
-    BoxError, Idempotency, Problem, Reply, Scope, StoredResponse, http::OperationSlot, outbox::Message,
-    worker::Worker,
+    BoxError, Idempotency, Problem, Reply, StoredResponse, http::OperationSlot, outbox::Message,
+    service::Service,
 };
 use sea_orm::{ActiveModelTrait as _, Database, DatabaseConnection, NotSet, Set};
 use stacks::drivers::sea_orm::SeaOrm;
@@ -13,7 +13,7 @@ use utoipa_axum::{
     routes,
 };
 
-use crate::shop::{ACCOUNT, Shop};
+use crate::shop::{ACCOUNT, Account, Shop};
 
 mod order {
     use sea_orm::entity::prelude::*;
@@ -54,17 +54,19 @@ async fn charge(
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
-    let idem = Idempotency::new(shop.engine.clone(), |_request| Scope::new(ACCOUNT).ok()).required();
-    let idem = idem.completable("POST /charges");
+    let idem = Idempotency::for_account::<Account>(shop.engine.clone()).completable("POST /charges");
     let state = (shop.clone(), Database::connect(url).await?);
     // `Service::route` cannot take a layer. The worker gets this one handler, since a router could lead its
     // request to a handler that is not wrapped.
     let wrapped = charge.layer(idem.layer().resumable()).with_state(state.clone());
-    Worker::new(&shop.store).finish("POST /charges", idem.finisher::<Body, _>(wrapped)).spawn();
+    let mut service = Service::new(&shop.engine, &shop.store, ());
+    service.worker(|worker| worker.finish("POST /charges", idem.finisher::<Body, _>(wrapped)));
+    // Another program publishes the events.
+    service.without_relay().start();
     let charges = routes!(charge).layer(idem.layer().resumable());
     let (app, api) = OpenApiRouter::new().routes(charges).split_for_parts();
     let mut api = serde_json::to_value(api)?;
     idem.describe(&mut api, "post", "/charges")?;
-    let app = app.route("/openapi.json", get(Json(api))).with_state(state);
+    let app = app.route("/openapi.json", get(Json(api))).layer(Extension(ACCOUNT)).with_state(state);
     Ok(axum::serve(listener, app).await?)
 }

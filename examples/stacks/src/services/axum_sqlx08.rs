@@ -1,22 +1,21 @@
 //! axum and sqlx 0.8, with traces that reach the messages and the worker.
 
 use axum::{
-    Json, Router,
+    Extension, Json,
     extract::{Request, State},
     middleware::{self, Next},
     response::Response,
-    routing::post,
 };
 use idem::{
-    BoxError, Idempotency, Operation, Problem, Reply, Scope, StoredResponse, outbox::Message,
-    trace::TraceContext, worker::Worker,
+    BoxError, Idempotency, Operation, Problem, Reply, StoredResponse, outbox::Message,
+    service::Service, trace::TraceContext,
 };
 use sqlx::PgPool;
 use stacks::drivers::sqlx08::Sqlx08;
 use tokio::net::TcpListener;
 use tracing::Instrument as _;
 
-use crate::shop::{ACCOUNT, Shop};
+use crate::shop::{ACCOUNT, Account, Shop};
 
 #[tracing::instrument(skip_all)]
 async fn charge(
@@ -44,10 +43,12 @@ async fn traced(request: Request, next: Next) -> Response {
 }
 
 pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), BoxError> {
-    let idem = Idempotency::new(shop.engine.clone(), |_request| Scope::new(ACCOUNT).ok());
-    let charge = idem.completable("charges").resumable(charge);
     let state = (shop.clone(), PgPool::connect(url).await?);
-    Worker::new(&shop.store).finish("charges", charge.finisher("/charges", state.clone())).spawn();
-    let app = Router::new().route("/charges", post(charge)).layer(middleware::from_fn(traced));
+    let mut service = Service::new(&shop.engine, &shop.store, state.clone());
+    let idem = Idempotency::for_account::<Account>(shop.engine);
+    let app = service.route("POST /charges", idem.resumable(charge));
+    let app = app.layer(Extension(ACCOUNT)).layer(middleware::from_fn(traced));
+    // Another program publishes the events.
+    service.without_relay().start();
     Ok(axum::serve(listener, app.with_state(state)).await?)
 }

@@ -6,7 +6,7 @@
 use std::{env, time::SystemTime};
 
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::Bytes,
     extract::{Path, State},
     http::{HeaderMap, StatusCode},
@@ -14,8 +14,8 @@ use axum::{
     routing::{get, post},
 };
 use idem::{
-    BoxError, Idempotency, Operation, PostgresStore, Problem, Reply, Scope, StoredResponse, outbox::Message,
-    worker::Worker,
+    BoxError, Idempotency, Operation, PostgresStore, Problem, Reply, StoredResponse, outbox::Message,
+    service::Service,
 };
 use serde::Deserialize;
 use serde_json::json;
@@ -26,7 +26,7 @@ use stacks::{
 };
 use tokio::net::TcpListener;
 
-use crate::shop::{ACCOUNT, Shop};
+use crate::shop::{ACCOUNT, Account, Shop};
 
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS statuses (id text PRIMARY KEY, status text, version bigint, is_booked boolean);
@@ -67,7 +67,7 @@ async fn pay(mut op: Operation, State(app): State<App>, Json(order): Json<Order>
     };
     let mut tx = app.store.begin(op).await?;
     let insert = sqlx::query("INSERT INTO payments VALUES ($1, $2, $3, $4)").bind(&intent.id);
-    insert.bind(ACCOUNT.to_string()).bind(&order.order).bind(order.cents).execute(&mut *tx).await?;
+    insert.bind(ACCOUNT.0.to_string()).bind(&order.order).bind(order.cents).execute(&mut *tx).await?;
     let status = book(&mut tx, &intent).await?;
     tx.emit(message("payment", &intent.id, &status)?).await?;
     Ok(tx.complete(response(&intent.id, &status)?).await?.into())
@@ -154,7 +154,7 @@ async fn status_of_own(app: &App, payment: &str) -> Result<String, Problem> {
     if payment.contains('\0') {
         return Err(missing());
     }
-    let read = sqlx::query_scalar(READ).bind(payment).bind(ACCOUNT.to_string());
+    let read = sqlx::query_scalar(READ).bind(payment).bind(ACCOUNT.0.to_string());
     read.fetch_optional(app.store.pool()).await?.ok_or_else(missing)
 }
 
@@ -192,19 +192,16 @@ pub async fn serve(shop: Shop, listener: TcpListener) -> Result<(), BoxError> {
     };
     sqlx::raw_sql(TABLES).execute(app.store.pool()).await?;
 
-    let idem = Idempotency::recommended(shop.engine, |_request| Scope::new(ACCOUNT).ok());
-    let (pay, refund) = (idem.resumable(pay), idem.resumable(refund));
-    let worker = Worker::new(&app.store).route("POST /payments", &pay, app.clone()).route(
-        "POST /payments/{id}/refunds",
-        &refund,
-        app.clone(),
-    );
-    app.stripe.reconcile(worker).spawn();
+    let mut service = Service::new(&shop.engine, &shop.store, app.clone());
+    service.worker(|worker| app.stripe.reconcile(worker));
+    let idem = Idempotency::for_account::<Account>(shop.engine);
     let api = Router::new()
-        .route("/payments", post(pay))
+        .merge(service.route("POST /payments", idem.resumable(pay)))
+        .merge(service.route("POST /payments/{id}/refunds", idem.resumable(refund)))
         .route("/payments/{id}", get(show))
-        .route("/payments/{id}/refunds", post(refund))
+        .layer(Extension(ACCOUNT)) // stands for your authentication; the webhook has its signature instead
         .with_state(app.clone());
-    // Add your authentication to `api` here. The webhook has its signature instead.
+    // Another program publishes the events.
+    service.without_relay().start();
     Ok(axum::serve(listener, api.route("/webhook", post(webhook).with_state(app))).await?)
 }

@@ -3,7 +3,6 @@
 use deadpool_postgres::{Manager, Pool};
 use idem::{
     BoxError, Operation, Policy, Scope, engine::Completed, outbox::Message, postgres::driver::TokioPostgres,
-    worker::Worker,
 };
 use stacks::grpc;
 use tokio::net::TcpListener;
@@ -66,7 +65,10 @@ pub async fn serve(shop: Shop, url: &str, listener: TcpListener) -> Result<(), B
     let own = service.clone();
     let finisher =
         grpc::finisher(&shop.engine, Policy::default(), move |op, order| own.clone().sell(op, order));
-    Worker::new(&shop.store).finish(CHARGE, finisher).spawn();
+    let mut background = idem::service::Service::new(&shop.engine, &shop.store, ());
+    background.worker(|worker| worker.finish(CHARGE, finisher));
+    // Another program publishes the events.
+    background.without_relay().start();
     let service = shop_server::ShopServer::new(service);
     Ok(Server::builder().serve_with_incoming(service, TcpIncoming::from(listener)).await?)
 }
