@@ -1,6 +1,5 @@
-mod auth;
+pub mod auth;
 pub mod deadline;
-mod error;
 pub mod events;
 mod payments;
 pub mod provider;
@@ -8,10 +7,10 @@ pub mod receipt;
 mod refunds;
 pub mod webhook;
 
-use axum::{Router, middleware, routing::get, routing::post};
+use axum::Router;
+use axum::middleware::{from_fn, from_fn_with_state};
+use axum::routing::{get, post};
 use idem::{Engine, Idempotency, service::Service};
-
-use crate::{auth::Account, provider::Provider, receipt::Mailer};
 
 pub type Store = idem::SqliteStore;
 
@@ -19,16 +18,20 @@ const PREFIX: &str = "/v1";
 
 pub const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS users (email text PRIMARY KEY, role text, account text, token text UNIQUE);
+CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents bigint);
 CREATE TABLE IF NOT EXISTS orders (account text, id text, payment text UNIQUE, PRIMARY KEY (account, id));
 CREATE TABLE IF NOT EXISTS payments
-    (id text PRIMARY KEY, account text, cents bigint, refunded bigint, state text, order_id text);
-CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents bigint)";
+    (id text PRIMARY KEY, account text, cents bigint, refunded bigint, state text, order_id text)";
+
+/// It holds only the account's stable id, since its whole value is the scope.
+#[derive(Clone, PartialEq, serde::Serialize, serde::Deserialize)]
+struct Account(String);
 
 #[derive(Clone)]
 pub struct App {
     pub store: Store,
-    pub provider: Provider,
-    pub mailer: Mailer,
+    pub provider: provider::Provider,
+    pub mailer: receipt::Mailer,
 }
 
 pub fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
@@ -41,15 +44,14 @@ pub fn wire(engine: Engine, app: App) -> (Router, Service<App>) {
     service.reconcile_early(refunds::REFUND, async |open, app| {
         app.provider.find("refunds", &open.case.provider_key).await
     });
-
     let idem = Idempotency::for_account::<Account>(engine);
     let pay = service.route_under(PREFIX, "POST /payments", idem.resumable(payments::create));
     let refund = service.route_under(PREFIX, "POST /payments/{id}/refunds", idem.resumable(refunds::create));
     let api = Router::new()
         .merge(pay)
-        .merge(refund.route_layer(middleware::from_fn(auth::require_admin)))
+        .merge(refund.route_layer(from_fn(auth::require_admin)))
         .route("/keys", get(idem.status()).delete(idem.cancel()))
-        .layer(middleware::from_fn_with_state(app.clone(), auth::authenticate));
+        .layer(from_fn_with_state(app.clone(), auth::authenticate));
     let router = Router::new().nest(PREFIX, api).route("/webhook", post(webhook::receive));
     (router.with_state(app), service)
 }

@@ -1,8 +1,10 @@
 use std::{env, time::Duration};
 
 use idem::{BoxError, Engine};
-use payments::{App, Store, TABLES, events::HttpPublisher, provider::Provider, receipt::Mailer, wire};
-use tokio::{net::TcpListener, sync::oneshot, time::Instant, time::timeout_at};
+use payments::{App, Store, TABLES, provider::Provider, wire};
+use payments::{events::HttpPublisher, receipt::Mailer};
+use tokio::net::TcpListener;
+use tokio::{sync::oneshot, time::Instant, time::timeout_at};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -19,15 +21,15 @@ async fn main() -> Result<(), BoxError> {
         ON CONFLICT (email) DO UPDATE SET token = $1";
     sqlx::query(first_user).bind(token).execute(store.pool()).await?;
 
-    // A redirect would send a call again, without idem knowing of it.
+    // A redirect or a retry would send a call again, without idem knowing of it.
     let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
-    let http = http.timeout(Duration::from_secs(10)).build()?;
+    let http = http.retry(reqwest::retry::never()).timeout(Duration::from_secs(10)).build()?;
     let url = setting("PROVIDER_URL", "http://127.0.0.1:3001");
     let publisher = HttpPublisher { http: http.clone(), url: format!("{url}/events") };
     let mailer = Mailer { http: http.clone(), url: url.clone() };
+    let provider = Provider { http, url, webhook_secret };
     let engine = Engine::new(store.clone());
-    let app = App { store, provider: Provider { http, url, webhook_secret }, mailer };
-    let (router, mut service) = wire(engine, app);
+    let (router, mut service) = wire(engine, App { store, provider, mailer });
     service.publisher(publisher);
     let running = service.start();
 
@@ -35,9 +37,9 @@ async fn main() -> Result<(), BoxError> {
     let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())?;
     #[cfg(windows)]
     let mut terminate = tokio::signal::windows::ctrl_close()?;
-    let (stop, stopped) = oneshot::channel::<()>();
     let listener = TcpListener::bind(setting("LISTEN", "127.0.0.1:3000")).await?;
     println!("listening on {}", listener.local_addr()?);
+    let (stop, stopped) = oneshot::channel::<()>();
     let server = axum::serve(listener, router).with_graceful_shutdown(async { _ = stopped.await });
     let server = tokio::spawn(server.into_future());
 

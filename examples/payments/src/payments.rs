@@ -1,11 +1,13 @@
 use std::time::{Duration, SystemTime};
 
-use axum::{Extension, Json, extract::State};
-use idem::{Effect, Operation, Reply, StoredResponse, engine::EffectName, outbox::Message};
+use axum::{Extension, Json, extract::State, http::StatusCode};
+use idem::outbox::Message;
+use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 use serde_json::json;
 
 use crate::deadline::{CANCEL, DEADLINE};
-use crate::{App, auth::Account, error::AppError, provider::Outcome, receipt::RECEIPT};
+use crate::receipt::RECEIPT;
+use crate::{Account, App, provider::Outcome};
 
 pub const CHARGE: EffectName<Outcome> = EffectName::new("charge");
 
@@ -26,15 +28,15 @@ pub async fn create(
     State(app): State<App>,
     Extension(Account(account)): Extension<Account>,
     Json(Payment { order, card, cents }): Json<Payment>,
-) -> Result<Reply, AppError> {
+) -> Result<Reply, Problem> {
     if cents <= 0 {
-        return Err(AppError::BadAmount);
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
     let of_order = |sql| sqlx::query(sql).bind(&account).bind(&order);
     app.store
         .step(&mut op, "take order", async |tx| {
             if of_order(TAKE_ORDER).execute(&mut **tx).await?.rows_affected() == 0 {
-                return Err(AppError::OrderTaken.into());
+                return Err(Problem::new(StatusCode::CONFLICT, "The order has another payment").into());
             }
             Ok(())
         })

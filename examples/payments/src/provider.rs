@@ -1,4 +1,5 @@
-use idem::{BoxError, Fault, engine::ProviderKey, worker::Finding};
+use idem::{BoxError, worker::Finding};
+use idem::{Fault, engine::ProviderKey};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -57,10 +58,24 @@ impl Provider {
             },
             // The provider validates a request before it looks up the key. So these statuses are a decline
             // only on the first call. On a repeat, the earlier call may have succeeded.
-            400 | 404 | 422 if !key.is_repeat() => Ok(Outcome::Declined),
+            status @ (400 | 404 | 422) if !key.is_repeat() => {
+                // A bad deploy looks like this too. The provider's message may quote personal data.
+                let error: Value = response.json().await.unwrap_or_default();
+                tracing::warn!(status, code = error["code"].as_str(), "the provider has refused a request");
+                Ok(Outcome::Declined)
+            }
             status @ (401 | 403 | 429) => Err(Fault::not_done(format!("the provider returned {status}"))),
             status => Err(Fault::unknown(format!("the provider returned {status}"))),
         }
+    }
+
+    pub async fn find(&self, what: &str, key: &ProviderKey) -> Result<Finding<Outcome>, BoxError> {
+        let response = self.http.get(format!("{}/{what}/{key}", self.url)).send().await?;
+        // Only a successful, empty list proves that nothing was done. A 404 may come from a proxy.
+        Ok(match response.error_for_status()?.json::<Vec<Created>>().await?.pop() {
+            Some(created) => created.outcome(what).map_or(Finding::StillUnknown, Finding::Happened),
+            None => Finding::DidNotHappen,
+        })
     }
 
     /// Returns `false` if the charge has succeeded first.
@@ -75,14 +90,5 @@ impl Provider {
             Some(Outcome::Done { .. }) => Ok(false),
             _ => Err(Fault::unknown("the charge is still open")),
         }
-    }
-
-    pub async fn find(&self, what: &str, key: &ProviderKey) -> Result<Finding<Outcome>, BoxError> {
-        let response = self.http.get(format!("{}/{what}/{key}", self.url)).send().await?;
-        // Only a successful, empty list proves that nothing was done. A 404 may come from a proxy.
-        Ok(match response.error_for_status()?.json::<Vec<Created>>().await?.pop() {
-            Some(created) => created.outcome(what).map_or(Finding::StillUnknown, Finding::Happened),
-            None => Finding::DidNotHappen,
-        })
     }
 }

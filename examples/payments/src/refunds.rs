@@ -1,8 +1,8 @@
-use axum::{Extension, Json, extract::Path, extract::State};
-use idem::{Effect, Operation, Reply, StoredResponse, engine::EffectName};
+use axum::{Extension, Json, extract::Path, extract::State, http::StatusCode};
+use idem::{Effect, Operation, Problem, Reply, StoredResponse, engine::EffectName};
 use serde_json::json;
 
-use crate::{App, auth::Account, error::AppError, provider::Outcome};
+use crate::{Account, App, provider::Outcome};
 
 pub const REFUND: EffectName<Outcome> = EffectName::new("refund");
 
@@ -15,15 +15,15 @@ pub async fn create(
     Extension(Account(account)): Extension<Account>,
     Path(payment): Path<String>,
     Json(cents): Json<i64>,
-) -> Result<Reply, AppError> {
+) -> Result<Reply, Problem> {
     if cents <= 0 {
-        return Err(AppError::BadAmount);
+        return Err(Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free());
     }
     let reserve = |cents| sqlx::query(RESERVE).bind(cents).bind(&payment).bind(&account);
     app.store
         .step(&mut op, "reserve", async |tx| {
             if reserve(cents).execute(&mut **tx).await?.rows_affected() == 0 {
-                return Err(AppError::NotRefundable.into());
+                return Err(Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Not that much is left").into());
             }
             Ok(())
         })

@@ -1,10 +1,10 @@
 use axum::{Json, body::Bytes, extract::State, http::HeaderMap, http::StatusCode};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use idem::outbox::Message;
+use idem::{Problem, outbox::Message};
 use serde_json::{Value, json};
 
-use crate::{App, error::AppError, receipt::RECEIPT};
+use crate::{App, receipt::RECEIPT};
 
 /// A customer can still pay after a failure, so only `paid` is final.
 pub const SETTLE: &str = "UPDATE payments SET state = $1 WHERE id = $2 AND state NOT IN ('paid', $1)";
@@ -18,7 +18,7 @@ fn verify(secret: &str, headers: &HeaderMap, body: &[u8]) -> Option<()> {
     mac.verify_slice(&BASE64_STANDARD.decode(headers.get("signature")?).ok()?).ok()
 }
 
-pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result<StatusCode, AppError> {
+pub async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) -> Result<StatusCode, Problem> {
     if verify(&app.provider.webhook_secret, &headers, &body).is_none() {
         return Ok(StatusCode::UNAUTHORIZED);
     }

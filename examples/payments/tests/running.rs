@@ -123,3 +123,25 @@ async fn the_export_of_the_mock_has_the_current_status_of_each_charge() {
     );
     assert_eq!(export("refunds").await, "id,status,cents,key\nre_back,succeeded,2,back\n");
 }
+
+#[tokio::test]
+async fn a_refused_request_is_logged_with_its_status_and_code() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_mock, mut ledger, provider) = start(&mut Command::new(env!("CARGO_BIN_EXE_mock-provider"))).await;
+    let mut command = Command::new(env!("CARGO_BIN_EXE_payments-server"));
+    command.env("DATABASE_URL", format!("sqlite://{}/payments.db", folder.path().display()));
+    command.env("PROVIDER_URL", provider).env("API_TOKEN", "demo").env("WEBHOOK_SECRET", "demo");
+    let (mut server, mut log, url) = start(command.env("NO_COLOR", "1")).await;
+    let request = reqwest::Client::new().post(format!("{url}/v1/payments")).bearer_auth("demo");
+    let request =
+        request.header("idempotency-key", "k").json(&json!({ "order": "o", "card": "", "cents": 5 }));
+    assert_eq!(request.send().await.unwrap().status(), 402);
+    assert_eq!(ledger.next_line().await.unwrap().unwrap(), "refused with 400: missing_card");
+
+    server.kill().await.unwrap();
+    let mut lines = String::new();
+    while let Some(line) = log.next_line().await.unwrap() {
+        lines += &line;
+    }
+    assert!(lines.contains(r#"refused a request status=400 code="missing_card""#), "{lines}");
+}

@@ -1,6 +1,7 @@
 //! Plays the payment provider, the mail service and the receiver of events, and prints what it does.
 //!
-//! It declines the card `declined`. For an amount of 13 cents it does the work, and then returns 504 once.
+//! It declines the card `declined`, and refuses a charge without a card. For an amount of 13 cents it does the work, and
+//! then returns 504 once. It charges the card `slow` at once, and responds five seconds later.
 //! A charge of the card `pending` succeeds later, if `WEBHOOK_SECRET` is set: the event goes to `WEBHOOK_URL`.
 //! So does one of the card `late`, which fails at first. One of the card `abandoned` stays pending until it is cancelled.
 //!
@@ -42,21 +43,39 @@ impl Entry {
 
 type Ledger = State<Arc<Mutex<Vec<Entry>>>>;
 
+type Refusal = (StatusCode, Json<Value>);
+
+fn refusal(status: StatusCode, code: &str) -> Refusal {
+    println!("refused with {}: {code}", status.as_u16());
+    (status, Json(json!({ "code": code })))
+}
+
 async fn create(
     Path(what): Path<String>,
     ledger: Ledger,
     headers: HeaderMap,
     Json(body): Json<Value>,
-) -> Result<Json<Value>, StatusCode> {
-    let key =
-        headers.get("idempotency-key").and_then(|key| key.to_str().ok()).ok_or(StatusCode::BAD_REQUEST)?;
+) -> Result<Json<Value>, Refusal> {
+    let key = headers.get("idempotency-key").and_then(|key| key.to_str().ok());
+    let key = key.ok_or_else(|| refusal(StatusCode::BAD_REQUEST, "missing_key"))?;
+    if body["card"] == "" {
+        return Err(refusal(StatusCode::BAD_REQUEST, "missing_card"));
+    }
+    let response = carry_out(what, key, &body, &ledger);
+    if body["card"] == "slow" {
+        tokio::time::sleep(Duration::from_secs(5)).await;
+    }
+    response
+}
+
+fn carry_out(what: String, key: &str, body: &Value, ledger: &Ledger) -> Result<Json<Value>, Refusal> {
     let mut ledger = ledger.lock().unwrap_or_else(PoisonError::into_inner);
     // Only charges are recognised by their key.
     if let Some(known) = ledger.iter().find(|it| it.key == key && what == "charges") {
         return Ok(Json(known.response()));
     }
     if body["card"] == "declined" {
-        return Err(StatusCode::PAYMENT_REQUIRED);
+        return Err(refusal(StatusCode::PAYMENT_REQUIRED, "card_declined"));
     }
     // From the key, so that a restarted mock repeats no id.
     let id = format!("{}_{:.8}", if what == "charges" { "ch" } else { "re" }, key);
@@ -74,7 +93,11 @@ async fn create(
         tokio::spawn(notify(entry.id.clone(), secret));
     }
     ledger.push(entry);
-    if body["cents"] == 13 { Err(StatusCode::GATEWAY_TIMEOUT) } else { Ok(Json(created)) }
+    if body["cents"] == 13 {
+        Err((StatusCode::GATEWAY_TIMEOUT, Json(Value::Null)))
+    } else {
+        Ok(Json(created))
+    }
 }
 
 /// Sends the event at once, and then each second until it is acknowledged, for ten minutes.

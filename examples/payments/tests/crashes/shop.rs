@@ -38,7 +38,8 @@ pub async fn start(trial: &Trial<SqliteHarness>, providers: Router) -> Result<(R
     let url = format!("http://{}", listener.local_addr()?);
     tokio::spawn(axum::serve(listener, providers).into_future());
 
-    let http = reqwest::Client::new();
+    let http = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none());
+    let http = http.retry(reqwest::retry::never()).build()?;
     let mailer = Mailer { http: http.clone(), url: url.clone() };
     let provider = Provider { http, url, webhook_secret: String::new() };
     let (router, service) = wire(trial.engine(), App { store, provider, mailer });
