@@ -15,6 +15,7 @@ mod blind_spots;
 mod calls;
 mod commits;
 mod harnesses;
+mod hidden_retries;
 mod jobs;
 mod kit;
 mod manual;
