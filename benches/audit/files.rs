@@ -51,5 +51,5 @@ pub(crate) fn open(folder: &Path) -> AuditFiles {
         ..AuditFlags::default()
     };
     let open = |name| AuditFile::open(&folder.join(name)).expect("a file");
-    AuditFiles { export: open(EXPORT), booked: open(BOOKS), accepted: None, flags }
+    AuditFiles { export: open(EXPORT), booked: open(BOOKS), accepted: None, expected: None, flags }
 }

@@ -137,10 +137,10 @@ pub(crate) enum Command {
     /// The export is read as `idem reconcile` reads it, but as a stream. Each file may have 2 GiB, and its
     /// encoding is told from the first 16 MiB. The export may have 10 million rows, and a list 20 million lines.
     /// Every record of the store is read, in pages. An audit's time grows with the store, and its memory with the
-    /// ids in the files.
+    /// ids in the files: about 800 MB for each million payments.
     ///
-    /// The lists of `--booked` and `--accept` may look as psql or sqlite3 print them, or as a spreadsheet saves
-    /// them. The audit skips words above the first id, a count such as `(3 rows)` and empty lines, and names them
+    /// The lists of `--booked`, `--accept` and `--expect` may look as psql or sqlite3 print them, or as a
+    /// spreadsheet saves them. The audit skips words above the first id, a count such as `(3 rows)` and empty lines, and names them
     /// in its output.
     ///
     /// `idem --demo audit` needs no files.
@@ -415,6 +415,13 @@ pub(crate) struct Reconcile {
     /// It also accepts a result that does not look like an id, or that looks like a rounded number.
     #[arg(long)]
     pub(crate) any_shape: bool,
+    /// Also settle the open keyed calls of blocked and stopped operations
+    ///
+    /// Such a call is settled only as happened, and only by its current provider key. An operator's stop stays.
+    /// The command names each matching operation that stays stopped, is running or has changed, and then exits
+    /// with 5. The worker keeps calling, so take a new export for each pass.
+    #[arg(long)]
+    pub(crate) blocked: bool,
     #[command(flatten)]
     pub(crate) decided: Decision,
 }
@@ -481,6 +488,18 @@ pub(crate) struct Audit {
     /// A text such as `null` cannot be accepted, since it would hide later rows.
     #[arg(long, value_name = "FILE")]
     pub(crate) accept: Option<PathBuf>,
+    /// The ids that this export must have, one on each line
+    ///
+    /// Those without a paid or undone row make one finding, which shows an empty or stale export, a wrong id
+    /// column or a renamed status. Query them before you fetch the export. An empty file passes with a note.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) expect: Option<PathBuf>,
+    /// Report a finding if fewer ids are paid
+    ///
+    /// Unlike `--expect`, it also finds a renamed status that your service has not booked either. Use it for
+    /// charges if every period has some, and never for refunds.
+    #[arg(long, value_name = "N")]
+    pub(crate) min_paid: Option<usize>,
 }
 
 #[derive(Args)]

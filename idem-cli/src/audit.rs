@@ -44,12 +44,14 @@ pub(crate) fn files(arguments: arguments::Audit, is_demo: bool) -> Result<Option
         currency_column: arguments.currency_column,
         has_decimal_comma: arguments.decimal_comma,
         effects: arguments.effect,
+        min_paid: arguments.min_paid.unwrap_or_default(),
     };
     flags.check()?;
     Ok(Some(AuditFiles {
         export: AuditFile::open(&export)?,
         booked: if booked == Path::new("-") { AuditFile::of(io::stdin()) } else { AuditFile::open(&booked)? },
         accepted: arguments.accept.as_deref().map(AuditFile::open).transpose()?,
+        expected: arguments.expect.as_deref().map(AuditFile::open).transpose()?,
         flags,
     }))
 }
@@ -82,7 +84,11 @@ fn report(audit: &Audit, place: &str) -> Result<String, fmt::Error> {
         let AuditFinding { kind, row, line: booked_line, id, why, name, next, .. } = finding;
         let source = match (row, booked_line) {
             (Some(row), _) => format!("row {row}"),
-            (None, line) => format!("line {} of --booked", line.unwrap_or_default()),
+            (None, Some(line)) => format!("line {line} of --booked"),
+            (None, None) => {
+                writeln!(text, "{kind}: {}.\n  {next}.\n", line(why))?;
+                continue;
+            }
         };
         let operation = name.as_ref().map(|name| format!(", operation {name}")).unwrap_or_default();
         let id = if id.is_empty() { "no id".to_owned() } else { line(id) };
@@ -105,14 +111,16 @@ fn report(audit: &Audit, place: &str) -> Result<String, fmt::Error> {
         audit.booked_without_row,
         audit.accepted
     )?;
+    let compared = match audit.paid {
+        0 => "No paid id was compared.".to_owned(),
+        paid => format!("{} compared.", count(paid, "paid id was", "paid ids were")),
+    };
     let end = match (audit.findings.len(), audit.unreadable) {
-        (0, 0) => "No findings.".to_owned(),
-        (0, _) => "No findings among what could be read.".to_owned(),
+        (0, 0) => format!("No findings. {compared}"),
+        (0, _) => format!("No findings among what could be read. {compared}"),
         (findings, _) => {
-            format!(
-                "{}. Look before you pay, book or refund anything.",
-                count(findings, "finding", "findings")
-            )
+            let findings = count(findings, "finding", "findings");
+            format!("{findings}. {compared} Look before you pay, book or refund anything.")
         }
     };
     Ok(text + &end + "\n")

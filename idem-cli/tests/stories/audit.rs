@@ -7,3 +7,4 @@ mod losses;
 mod records;
 mod reversals;
 mod shop;
+mod wrong_exports;

@@ -53,6 +53,6 @@ impl AuditFiles {
             ..AuditFlags::default()
         };
         let file = |text: String| AuditFile::of(Cursor::new(text));
-        Ok(Self { export: file(export), booked: file(booked), accepted: None, flags })
+        Ok(Self { export: file(export), booked: file(booked), accepted: None, expected: None, flags })
     }
 }

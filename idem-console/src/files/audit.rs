@@ -6,6 +6,7 @@ mod amount;
 mod books;
 mod cause;
 mod columns;
+mod expected;
 mod export;
 mod finding;
 mod id_list;
@@ -21,6 +22,7 @@ use serde::Serialize;
 use crate::{Desk, Refused, files::sheet::is_named, text::escape::label};
 use books::Books;
 use columns::folded;
+use expected::Expected;
 use export::Export;
 pub use finding::{AuditFinding, AuditSum};
 pub use limits::AuditFile;
@@ -41,6 +43,8 @@ pub struct AuditFiles {
     pub booked: AuditFile,
     /// The ids that a person has reviewed, one on each line.
     pub accepted: Option<AuditFile>,
+    /// The ids that the export must have, one on each line.
+    pub expected: Option<AuditFile>,
     /// How to read them.
     pub flags: AuditFlags,
 }
@@ -67,6 +71,8 @@ pub struct AuditFlags {
     pub has_decimal_comma: bool,
     /// The effects whose calls the export lists. A `*` at the end stands for any rest of a name.
     pub effects: Vec<String>,
+    /// Fewer paid ids are a finding.
+    pub min_paid: usize,
 }
 
 impl AuditFlags {
@@ -135,13 +141,15 @@ impl Desk {
         idem: &str,
         mut progress: impl FnMut(usize) + Send,
     ) -> Result<Audit, BoxError> {
-        let AuditFiles { export, booked, accepted, flags } = files;
+        let AuditFiles { export, booked, accepted, expected, flags } = files;
         let mut export = Export::read(export, &flags).map_err(about("the export"))?;
         let books = Books::read(booked, &flags, &mut export).map_err(about("--booked"))?;
         let accepted = accepted.map_or(Ok(None), |file| books::accept(file, &mut export));
         let note_on_accepted = accepted.map_err(about("--accept"))?;
         let owners = self.find_owners(&export, &flags.effects, &mut progress).await?;
-        let Verdicts { findings, open, accepted } = Verdicts::of(&export, &books, &owners);
+        let Verdicts { findings, open, accepted, unpaid } = Verdicts::of(&export, &books, &owners);
+        let expected = expected.map(|file| Expected::read(file, &export, &unpaid)).transpose();
+        let expected = expected.map_err(about("--expect"))?;
 
         let paid = || export.payments.iter().filter(|it| it.has_moved());
         let mut audit = Audit {
@@ -159,6 +167,9 @@ impl Desk {
         audit.notes.extend(export.notes());
         audit.notes.extend(books.notes());
         audit.notes.extend(note_on_accepted);
+        audit.notes.extend(expected.iter().flat_map(Expected::notes));
+        audit.findings.extend(expected.and_then(Expected::finding));
+        audit.findings.extend(expected::too_few(audit.paid, flags.min_paid));
         for verdict in findings {
             audit.findings.push(self.explain(verdict, &flags, idem).await?);
         }
@@ -212,7 +223,7 @@ fn warnings(
     warnings
 }
 
-/// Says which of the three files was refused, or could not be read.
+/// Says which of the files was refused, or could not be read.
 fn about(file: &str) -> impl Fn(BoxError) -> BoxError {
     move |error| {
         let text = format!("{file}: {error}");

@@ -41,6 +41,10 @@ async def audit(
     lines.write_text("\n".join(booked))
     flags: list[object] = ["--id-column=id", "--key-column=key", "--effect", effect, "--booked", lines]
     flags += ["--amount-column=amount", "--currency-column=currency"]
+    # The planted losses are among the paid ids, so every booked id has a row.
+    expected = store.folder / "expected.txt"
+    expected.write_text("\n".join(line.partition("|")[0] for line in booked))
+    flags += ["--expect", expected]
     command: list[object] = [store.idem, "--database", store.url, "--json", "audit", export, *flags]
     return json.loads(await run(*command, check=False, env=server.environment))
 

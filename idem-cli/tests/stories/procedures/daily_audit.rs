@@ -102,6 +102,40 @@ async fn a_chargeback_fails_until_it_is_booked_and_so_does_a_wrong_amount() {
 }
 
 #[tokio::test]
+async fn the_script_fails_if_it_has_not_compared_what_is_booked() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    let provider = &service.app.provider;
+    let fetch = async || {
+        provider
+            .http
+            .get(format!("{}/export/charges", provider.url))
+            .send()
+            .await
+            .unwrap()
+            .text()
+            .await
+            .unwrap()
+    };
+    let empty = fetch().await;
+    assert_eq!(service.pay("yesterday", "yesterday").await, 201);
+    let stale = fetch().await;
+    assert_eq!(service.pay("today", "today").await, 201);
+    let whole = fetch().await;
+
+    let files = folder.path().join("export");
+    fs::create_dir(&files).unwrap();
+    fs::write(files.join("refunds"), &empty).unwrap();
+    let other_ids = whole.replace("ch_", "py_").replace("succeeded", "Paid");
+    let renamed = whole.replace("succeeded", "paid");
+    for (export, code) in [(&whole, 0), (&empty, 5), (&stale, 5), (&other_ids, 5), (&renamed, 5)] {
+        fs::write(files.join("charges"), export).unwrap();
+        let said = audit(folder.path(), &format!("file://{}", folder.path().display())).await;
+        assert_eq!(said.code, code, "{export}: {said:?}");
+    }
+}
+
+#[tokio::test]
 async fn an_export_or_a_query_that_fails_ends_the_script_with_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let service = start(folder.path()).await;

@@ -54,7 +54,10 @@ impl Books {
                 let hash = books.without_row.hasher().hash_one(&id);
                 !books.without_row.insert(hash)
             } else {
-                books.no_ids.entry(id).or_insert(line);
+                // A free order has no payment.
+                if money.is_none_or(|it| !it.amount.is_zero()) {
+                    books.no_ids.entry(id).or_insert(line);
+                }
                 return;
             };
             if is_repeat && fields == Fields::Id {

@@ -17,6 +17,8 @@ pub(super) enum Cause {
     Refused,
     Succeeded,
     AnotherResult,
+    MissingIds,
+    TooFew,
 }
 
 impl Cause {
@@ -37,6 +39,8 @@ impl Cause {
             Self::Refused => ("unbooked", "refused"),
             Self::Succeeded => ("unbooked", "succeeded"),
             Self::AnotherResult => ("unbooked", "another_result"),
+            Self::MissingIds => ("export", "missing_ids"),
+            Self::TooFew => ("export", "too_few"),
         }
     }
 }

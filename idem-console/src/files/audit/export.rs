@@ -151,7 +151,22 @@ impl Export {
                 notes.push(format!("These rows {meaning}: {}", listed(statuses.into_iter(), ", ")));
             }
         }
+        notes.extend(self.note_on_unmatched_reversals());
         notes
+    }
+
+    /// Some providers give a chargeback an id of its own, so that it matches no payment.
+    fn note_on_unmatched_reversals(&self) -> Option<String> {
+        let is_unmatched = |it: &&Payment| it.undone_rows > 0 && it.paid_rows == 0 && !it.is_booked();
+        let ids: Vec<_> = self.payments.iter().filter(is_unmatched).filter(|it| !it.is_accepted).collect();
+        (!ids.is_empty()).then(|| {
+            format!(
+                "Undone ids are neither booked nor paid in the export ({}): {}. If such a row has an id of its \
+                 own, audit again with its payment's id as --id-column. Otherwise let your query reach further back",
+                ids.len(),
+                listed(ids.iter().map(|it| shown(&it.id)), ", ")
+            )
+        })
     }
 }
 

@@ -14,11 +14,11 @@ use super::{
 };
 use crate::{Desk, Refused, text::escape::label};
 
-/// One id that needs a look. These are fields of `idem audit --json`, so their names are stable.
-#[derive(Serialize)]
+/// One id that needs a look, or the export as a whole. These are fields of `idem audit --json`, so their names are stable.
+#[derive(Default, Serialize)]
 #[expect(missing_debug_implementations, reason = "cells must not reach a log")]
 pub struct AuditFinding {
-    /// `unpaid`, `twice`, `unbooked`, `amount` or `open`.
+    /// `unpaid`, `twice`, `unbooked`, `amount`, `export` or `open`.
     pub kind: &'static str,
     /// The row of the export, as a spreadsheet counts.
     pub row: Option<usize>,
@@ -37,6 +37,23 @@ pub struct AuditFinding {
     /// If amounts are compared, the sums of this id in each currency.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sums: Vec<AuditSum>,
+    /// For the kind `export`, the number of missing ids, or that of paid ids.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub count: Option<usize>,
+    /// The first ten missing ids.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub ids: Vec<String>,
+}
+
+impl AuditFinding {
+    fn of(cause: Cause, why: String, next: String) -> Self {
+        let (kind, cause) = cause.words();
+        Self { kind, cause, why, next, ..Self::default() }
+    }
+
+    pub(super) fn of_export(cause: Cause, count: usize, why: String, next: String) -> Self {
+        Self { count: Some(count), ..Self::of(cause, why, next) }
+    }
 }
 
 /// The amounts are texts, so that no reader of JSON rounds them.
@@ -116,29 +133,19 @@ impl Desk {
 }
 
 fn of_payment(payment: &Payment, cause: Cause, mut why: String, next: String) -> AuditFinding {
-    let (kind, cause) = cause.words();
     let sums: Vec<_> = payment.sums.all().iter().map(AuditSum::of).collect();
     if !sums.is_empty() {
         why = format!("{why}. Sums: {}", listed(sums.iter().map(AuditSum::words), "; "));
     }
     let id = payment.id.to_string();
-    AuditFinding { kind, row: Some(payment.row), line: None, id, cause, why, name: None, next, sums }
+    AuditFinding { row: Some(payment.row), id, sums, ..AuditFinding::of(cause, why, next) }
 }
 
 fn no_id(line: usize, text: &str) -> AuditFinding {
-    let (kind, cause) = Cause::BookedWithoutId.words();
-    AuditFinding {
-        kind,
-        row: None,
-        line: Some(line),
-        id: text.to_owned(),
-        cause,
-        why: "It is booked as paid, but is no id. A decline may have been taken for a payment".to_owned(),
-        name: None,
-        next: "Look for all rows with this text in your tables, and for their orders at the provider"
-            .to_owned(),
-        sums: Vec::new(),
-    }
+    let why = "It is booked as paid, but is no id. A decline may have been taken for a payment";
+    let next = "Look for all rows with this text in your tables, and for their orders at the provider";
+    let finding = AuditFinding::of(Cause::BookedWithoutId, why.to_owned(), next.to_owned());
+    AuditFinding { line: Some(line), id: text.to_owned(), ..finding }
 }
 
 fn row_without_id(payment: &Payment) -> AuditFinding {

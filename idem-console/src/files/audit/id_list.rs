@@ -39,7 +39,7 @@ pub(super) struct Item {
 #[derive(Default)]
 pub(super) struct Skipped {
     /// Headers and footers, with the numbers of their lines.
-    texts: Vec<(usize, String)>,
+    pub(super) texts: Vec<(usize, String)>,
     /// The number of empty lines before the last id.
     empty: usize,
 }

@@ -1,6 +1,10 @@
 //! Decides for each payment whether a person has to look at it. The first rule that fits wins.
 
-use std::{cmp::Ordering, collections::HashMap, time::SystemTime};
+use std::{
+    cmp::Ordering,
+    collections::{HashMap, HashSet},
+    time::SystemTime,
+};
 
 use idem_core::Scope;
 use uuid::Uuid;
@@ -40,6 +44,8 @@ pub(super) struct Verdicts<'a> {
     pub(super) findings: Vec<Verdict<'a>>,
     pub(super) open: Vec<Verdict<'a>>,
     pub(super) accepted: usize,
+    /// The ids that are booked although no row has paid them, also the accepted ones.
+    pub(super) unpaid: HashSet<&'a str>,
 }
 
 impl<'a> Verdicts<'a> {
@@ -68,6 +74,9 @@ impl<'a> Verdicts<'a> {
             } else {
                 Some(Class::Unbooked)
             };
+            if matches!(class, Some(Class::Unpaid)) {
+                verdicts.unpaid.insert(&payment.id);
+            }
             if let Some(class) = class {
                 verdicts.add(Verdict::Payment(payment, owner, class), payment.is_accepted);
             }

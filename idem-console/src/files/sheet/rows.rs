@@ -36,9 +36,8 @@ impl<R: Read> Iterator for Rows<R> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.0.find_map(|parsed| match parsed {
-            Ok(Parsed { row, has_open_quote: true }) => {
-                Some(Err(Refused::Decision(format!("row {} opens a quote that is never closed", row.number))
-                    .into()))
+            Ok(Parsed { row, flaw: Some(flaw) }) => {
+                Some(Err(Refused::Decision(format!("row {} {flaw}", row.number)).into()))
             }
             Ok(Parsed { row, .. }) => (row.filled() > 0).then_some(Ok(row)),
             Err(error) => Some(Err(cause(error))),
@@ -71,13 +70,45 @@ fn separator_of(text: &str) -> u8 {
 
 struct Parsed {
     row: Row,
-    /// The row has run over the rows after it, because a quote is missing.
-    has_open_quote: bool,
+    /// Why the row may have run over the rows after it.
+    flaw: Option<&'static str>,
+}
+
+/// Takes the bytes of a row that has a cell of several lines.
+fn flaw_of(row: &[u8], separator: u8) -> Option<&'static str> {
+    if row.split(|it| *it == b'"').count().is_multiple_of(2) {
+        return Some("opens a quote that is never closed");
+    }
+    let mut rest = row;
+    while !rest.is_empty() {
+        let (quoted, after) = rest.split_at(quoted_length(rest));
+        let end = after.iter().position(|it| *it == separator || *it == b'\n').unwrap_or(after.len());
+        let (tail, next) = after.split_at(end);
+        if quoted.contains(&b'\n') && !tail.trim_ascii().is_empty() {
+            return Some(
+                "has a cell of several lines with text after its closing quote, so two stray quotes may hide \
+                 the rows between them; export the file with quoting",
+            );
+        }
+        rest = next.get(1..).unwrap_or_default();
+    }
+    None
+}
+
+/// The length of the quoted start of a cell, with its quotes. A doubled quote closes one part and opens the next.
+fn quoted_length(cell: &[u8]) -> usize {
+    let mut rest = cell;
+    while let Some(inner) = rest.strip_prefix(b"\"") {
+        let closed = inner.iter().position(|it| *it == b'"').map_or(inner.len(), |at| at + 1);
+        rest = inner.split_at(closed).1;
+    }
+    cell.len() - rest.len()
 }
 
 struct Parser<R> {
     reader: csv::Reader<Raw<R>>,
     record: csv::StringRecord,
+    separator: u8,
     /// The first line is an instruction, and is still to come.
     has_instruction: bool,
 }
@@ -87,7 +118,7 @@ impl<R: Read> Parser<R> {
         let raw = Raw { source, bytes: Vec::new(), start: 0, last_row: 0 };
         let reader =
             csv::ReaderBuilder::new().has_headers(false).flexible(true).delimiter(separator).from_reader(raw);
-        Self { reader, record: csv::StringRecord::new(), has_instruction }
+        Self { reader, record: csv::StringRecord::new(), separator, has_instruction }
     }
 
     fn parse(&mut self) -> io::Result<Option<Parsed>> {
@@ -99,17 +130,14 @@ impl<R: Read> Parser<R> {
         let raw = self.reader.get_mut();
         let bytes = raw.bytes.get(raw.start..raw.start + length).ok_or(io::ErrorKind::UnexpectedEof)?;
         let empty_lines = bytes.iter().take_while(|it| **it == b'\n').count();
-        let has_odd_quotes = || bytes.split(|it| *it == b'"').count().is_multiple_of(2);
-        let has_open_quote = self.record.as_slice().contains('\n') && has_odd_quotes();
+        let has_several_lines = self.record.as_slice().contains('\n');
+        let flaw = has_several_lines.then(|| flaw_of(bytes, self.separator)).flatten();
         let is_instruction = std::mem::take(&mut self.has_instruction);
         let number = raw.last_row + empty_lines + usize::from(!is_instruction);
         raw.start += length;
         raw.last_row = number;
         let cell = |cell| if is_instruction { String::new() } else { plain(cell) };
-        Ok(Some(Parsed {
-            row: Row { number, cells: self.record.iter().map(cell).collect() },
-            has_open_quote,
-        }))
+        Ok(Some(Parsed { row: Row { number, cells: self.record.iter().map(cell).collect() }, flaw }))
     }
 }
 
