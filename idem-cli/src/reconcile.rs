@@ -23,8 +23,9 @@ use crate::{
 const LISTED: usize = 20;
 
 pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output {
-    let Reconcile { key_column: key, status_column: status, filter, effect, any_shape, decided, .. } =
-        arguments;
+    let Reconcile {
+        key_column: key, status_column: status, filter, effect, any_shape, blocked, decided, ..
+    } = arguments;
     let happened = arguments.happened.iter().map(|text| text.split_once('=').unwrap_or((text, "")));
     let happened =
         happened.map(|(status, result)| (status.trim().to_lowercase(), Meaning::Happened(result.to_owned())));
@@ -39,7 +40,8 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         return Err(Invalid::new("each status", "given one meaning").into());
     }
     let sheet = Sheet::read(&input::file(&arguments.file, Sheet::MAX)?)?;
-    let reading = Reading { key, status, meanings, filter, effect, needs_each_meaning: true, any_shape };
+    let reading =
+        Reading { key, status, meanings, filter, effect, needs_each_meaning: true, any_shape, blocked };
     let mut progress = Progress::start();
     let compared = |records| progress.tell(format_args!("comparing with the newest records: {records}"));
     let mut plan = desk.reconcile(&sheet, &reading, compared).await?;
@@ -64,8 +66,9 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
         text.push_str("Nothing was written.\n");
     }
     let code = match if ask.dry_run { all } else { written } {
+        0 if blocked && plan.has_matches => exit::NEEDS_PERSON,
         0 => exit::REFUSED,
-        decided if decided < plan.doubts || !plan.problems.is_empty() => exit::NEEDS_PERSON,
+        decided if decided < plan.doubts + plan.blocked || !plan.problems.is_empty() => exit::NEEDS_PERSON,
         _ => exit::DONE,
     };
     if !json {
@@ -131,6 +134,8 @@ fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
     let [key, status] =
         [&plan.key, &plan.status].map(|it| it.as_ref().map_or("none".to_owned(), |it| format!("{it:?}")));
     writeln!(text, "The --key-column is {key}, and the --status-column is {status}.")?;
-    writeln!(text, "{place}: the file decides {} of {} in doubt.", plan.proposals.len(), plan.doubts)?;
+    let waiting = plan.doubts + plan.blocked;
+    let kinds = if plan.blocked > 0 { "in doubt or blocked" } else { "in doubt" };
+    writeln!(text, "{place}: the file decides {} of {waiting} {kinds}.", plan.proposals.len())?;
     Ok(text)
 }

@@ -14,7 +14,7 @@ use crate::{
     look::json_lines,
     shell,
     show::ending_of_job,
-    table::one_per_line,
+    table::{line, one_per_line},
 };
 
 /// The fields of `idem stop --json`.
@@ -37,8 +37,11 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
         (None, None) => Orders::for_one(desk.find_one(&operation).await?, stop)?,
     };
     let words = format!("{}: {}.", desk.place().await?, orders.words());
+    let mut warnings = orders.twin_warnings(desk).await;
+    let twins =
+        warnings.iter().map(|warning| format!("\nWarning: {}.", line(warning))).collect::<Vec<_>>().concat();
     if let Some(question) = orders.question().filter(|_| !decision.ask.dry_run)
-        && !confirm(&format!("{words}\nReason: {}\n{question}", decision.why), decision.ask.yes)?
+        && !confirm(&format!("{words}{twins}\nReason: {}\n{question}", decision.why), decision.ask.yes)?
     {
         return Ok(("Nothing was written.\n".to_owned(), exit::REFUSED));
     }
@@ -48,7 +51,7 @@ pub(crate) async fn run(desk: &Desk, database: &Database, order: Order, stop: bo
         _ if given.is_partial() => exit::NEEDS_PERSON,
         _ => exit::DONE,
     };
-    let warnings = Vec::from_iter(orders.warning_on_account(desk).await);
+    warnings.extend(orders.warning_on_account(desk).await);
     if json {
         return Ok((json_lines(&Reported { given: &given, warnings: &warnings })?.0, code));
     }

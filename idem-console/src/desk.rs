@@ -4,6 +4,7 @@
 
 pub(crate) mod case;
 pub(crate) mod job_names;
+pub(crate) mod open;
 pub(crate) mod search_result;
 pub(crate) mod states;
 pub(crate) mod store;

@@ -2,6 +2,7 @@
 
 mod groups;
 mod incident;
+mod long_runs;
 mod summary;
 mod trouble;
 mod wording;
@@ -16,6 +17,7 @@ use tracing::warn;
 
 use groups::{Groups, MESSAGES, READ};
 pub(crate) use incident::Incident;
+use long_runs::LongRuns;
 pub use summary::IncidentSummary;
 pub(crate) use trouble::Trouble;
 
@@ -53,6 +55,7 @@ pub(crate) struct Incidents {
     has_more_operations: bool,
     /// The number of failing events that were read, if the store can tell.
     failing_events: Option<usize>,
+    long_runs: LongRuns,
 }
 
 impl Incidents {
@@ -91,6 +94,7 @@ impl Incidents {
             has_more_jobs,
             has_more_operations: stuck.len() >= STUCK as usize,
             failing_events: events.map(|events| events.len()),
+            long_runs: LongRuns::of(desk, now).await,
         })
     }
 
@@ -114,10 +118,15 @@ impl Incidents {
         format!("{least}{} {}{failed}", spell(&count), state.words(count))
     }
 
+    /// Whether a request has been running for so long that its call may hang.
+    pub(crate) fn has_long_requests(&self) -> bool {
+        self.long_runs.has_requests()
+    }
+
     /// Returns sentences on what was not checked and, if there is no incident, on what was.
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.states.is_empty() {
+        if self.states.is_empty() && !self.has_long_requests() {
             notes.push(
                 "No operation is in doubt, stopped or blocked, and there are no dead letters.".to_owned(),
             );
@@ -135,6 +144,7 @@ impl Incidents {
                     .to_owned(),
             );
         }
+        notes.extend(self.long_runs.notes());
         if self.unchecked > 0 {
             let unchecked = counted(self.unchecked, "abandoned operation was", "abandoned operations were");
             notes.push(format!("{unchecked} not read or cannot be decrypted, and may have failed too."));

@@ -159,9 +159,15 @@ impl Desk {
         if found.len() >= FOUND {
             warnings.push(format!("More records may match: a search returns the newest {FOUND}"));
         }
+        let mut has_all_twins = true;
         for case in found.clone().iter().take(TWINS) {
-            let twins =
-                if is_thorough { self.twins(case).await } else { Some(self.near_twins(case).await?.0) };
+            let twins = if is_thorough {
+                self.twins(case).await
+            } else {
+                let (twins, is_whole) = self.near_twins(case).await?;
+                has_all_twins &= is_whole;
+                Some(twins)
+            };
             let Some(twins) = twins else {
                 warnings.push("Other records of the same requests could not be looked up".to_owned());
                 break;
@@ -171,6 +177,9 @@ impl Desk {
                     found.push(twin);
                 }
             }
+        }
+        if !has_all_twins {
+            warnings.push("Not all other records of the same requests were looked up".to_owned());
         }
         Ok(Found { items: found, warnings })
     }
@@ -235,7 +244,7 @@ impl Desk {
         filter.since = filter.since.max(record.created_at.checked_sub(day).unwrap_or(SystemTime::UNIX_EPOCH));
         filter.before = Filter::at(record.created_at + day);
         let Some(mut same) = optional(self.store.list_records(&filter).await)? else {
-            return Ok((self.twins(case).await.unwrap_or_default(), true));
+            return Ok(self.twins(case).await.map_or((Vec::new(), false), |twins| (twins, true)));
         };
         same.records.retain(|other| other.id != record.id);
         Ok((self.cases_at(case.now, same.records), same.next.is_none()))

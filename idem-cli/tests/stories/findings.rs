@@ -94,6 +94,31 @@ async fn a_late_call_under_a_replaced_key_is_shown_and_matched() {
 }
 
 #[tokio::test]
+async fn a_row_under_a_replaced_key_books_a_payment_with_a_warning_and_never_a_decline() {
+    let world = World::new().await;
+    world.kill("order-1", false).await;
+    world.elapse(10).await;
+    let shown = world.idem(&["show", &world.doubt().await, "--json"]).await;
+    let shown: Value = serde_json::from_str(&shown.text).expect("JSON");
+    let old = shown.pointer("/effects/0/provider_key/0").and_then(Value::as_str).expect("a key");
+    let seen = world.seen().await;
+    world.idem(&["settle", &seen, "--not-done", "charge", "--new-key", "--why", "x", "--yes"]).await;
+    world.kill("order-1", true).await;
+    world.elapse(10).await;
+
+    let export = world.folder.path().join("export.csv");
+    let reconcile = async |status: &str, meaning: &str| {
+        fs::write(&export, format!("key,status,id\n{old},{status},ch_1\n")).expect("written");
+        let flags = ["--happened", meaning, "--any-shape", "--why", "x", "--dry-run"];
+        world.idem(&[&["reconcile", export.to_str().expect("text")], &flags[..]].concat()).await
+    };
+    let declined = reconcile("Failed", "Failed=null").await;
+    assert!(declined.code == 3 && declined.text.contains("nothing about the later call"), "{declined:?}");
+    let paid = reconcile("Paid", "Paid").await;
+    assert!(paid.code == 0 && paid.text.contains("may have paid too"), "{paid:?}");
+}
+
+#[tokio::test]
 async fn a_key_that_needs_a_retry_and_a_void_that_is_too_late_are_listed() {
     let world = World::new().await;
     let job =

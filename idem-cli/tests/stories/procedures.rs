@@ -2,6 +2,7 @@
 
 mod by_hand;
 mod daily_audit;
+mod incidents;
 mod moving;
 mod outage;
 mod program;

@@ -22,8 +22,8 @@ use crate::{
 const SAMPLE: u32 = 100;
 
 const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
-    quotes. For none, as after a decline, decide only those calls in a pass of their own, and say that the result \
-    is JSON of any type (--any-shape)";
+    quotes. For none, as after a decline, decide only those operations in a pass of their own, each with all its \
+    open calls, and say that the result is JSON of any type (--any-shape)";
 
 /// The results that a search has found, by route and effect.
 pub(crate) type Known = HashMap<(Option<String>, String), Option<Vec<Value>>>;

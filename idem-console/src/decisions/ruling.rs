@@ -41,6 +41,10 @@ pub struct Ruling {
     pub(crate) results: Vec<(String, String)>,
     /// The effects that will be called again.
     pub(crate) not_done: Vec<String>,
+    /// The effects that happened.
+    pub(crate) happened: Vec<String>,
+    /// Each finding about an effect, as it stands in `words`.
+    pub(crate) findings: Vec<String>,
     /// The finding of the person, and its meaning for the next request.
     pub words: String,
 }
@@ -89,6 +93,25 @@ fn unsettled(case: &Case) -> String {
     } else {
         format!("{name} owes a void: give the response first, and only then cancel or book that call by hand")
     }
+}
+
+/// A whole handler takes only the finding that it did nothing. The worker resumes no such operation.
+fn of_handler(name: &str, findings: &[(String, Option<String>)]) -> Result<Ruling, Refused> {
+    if !matches!(findings, [(effect, None)] if effect == HANDLER) {
+        return refused(
+            "the whole handler runs at most once. If it did nothing, say that `handler` is not done. Otherwise, \
+             give the response that every retry gets",
+        );
+    }
+    Ok(Ruling {
+        decision: Decision::NotDone,
+        facts: "the handler did nothing".to_owned(),
+        results: Vec::new(),
+        not_done: vec![HANDLER.to_owned()],
+        happened: Vec::new(),
+        findings: Vec::new(),
+        words: format!("{name}: the handler did nothing. Only its client's retry runs it"),
+    })
 }
 
 impl Desk {
@@ -165,21 +188,7 @@ impl Desk {
                     case.next_request()
                 ));
             }
-            Choice::Handler => {
-                return match findings {
-                    [(effect, None)] if effect == HANDLER => Ok(Ruling {
-                        decision: Decision::NotDone,
-                        facts: "the handler did nothing".to_owned(),
-                        results: Vec::new(),
-                        not_done: vec![HANDLER.to_owned()],
-                        words: format!("{name}: the handler did nothing. The {} runs it", next_caller(case)),
-                    }),
-                    _ => refused(
-                        "the whole handler runs at most once. If it did nothing, say that `handler` is not done. \
-                         Otherwise, give the response that every retry gets",
-                    ),
-                };
-            }
+            Choice::Handler => return of_handler(&name, findings),
             Choice::Effects(open) => open,
         };
         let times = |effect: &String| findings.iter().filter(|(name, _)| name == effect).count();
@@ -238,13 +247,19 @@ impl Desk {
             doubt = doubt.happened(effect, &result)?;
             results.push((label, result.get().to_owned()));
         }
-        let words = format!("{name}: {}{}", words.join("; "), resumes(case));
-        let not_done = findings
-            .iter()
-            .filter(|(_, result)| result.is_none())
-            .map(|(effect, _)| effect.clone())
-            .collect();
-        Ok(Ruling { decision: doubt.resume()?, facts: facts.join(", "), results, not_done, words })
+        let effects = |has_happened: bool| {
+            let chosen = findings.iter().filter(|(_, result)| result.is_some() == has_happened);
+            chosen.map(|(effect, _)| effect.clone()).collect()
+        };
+        Ok(Ruling {
+            decision: doubt.resume()?,
+            facts: facts.join(", "),
+            results,
+            not_done: effects(false),
+            happened: effects(true),
+            words: format!("{name}: {}{}", words.join("; "), resumes(case)),
+            findings: words,
+        })
     }
 
     /// Ends an operation with the response that every retry gets. An empty body has no content type.
@@ -290,6 +305,7 @@ impl Desk {
             ". Its journal is sealed, so you have not seen what it has done: do this only if the key is lost";
         let typed =
             ". It is a job, whose caller gets an error unless this is a 200 with the type of its result";
+        let words = words + ". Nothing writes or undoes its rows for you, so check them afterwards";
         let words = words + if case.is_job() { typed } else { "" };
         let words = words + if case.is_sealed("journal") { blind } else { "" };
         let facts = format!("every retry gets {}", answer.status());
@@ -298,7 +314,15 @@ impl Desk {
         let point = case.record.point.clone().filter(|_| !case.is_sealed("journal"));
         check_resolve(&Record { point, ..case.record.clone() }, &decision, Policy::RETENTION)
             .map_err(|error| Refused::Decision(error.to_string()))?;
-        Ok(Ruling { decision, facts, results: Vec::new(), not_done: Vec::new(), words })
+        Ok(Ruling {
+            decision,
+            facts,
+            results: Vec::new(),
+            not_done: Vec::new(),
+            happened: Vec::new(),
+            findings: Vec::new(),
+            words,
+        })
     }
 
     /// Writes a decision that was [signed](Ruling::signed). Sends it again while its outcome is unknown, which has no further effect.

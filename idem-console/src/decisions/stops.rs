@@ -147,6 +147,11 @@ impl Orders {
         }
     }
 
+    /// Warns of other operations that may have paid for what a retry pays. Call it before the question.
+    pub async fn twin_warnings(&self, desk: &Desk) -> Vec<String> {
+        if self.stop { Vec::new() } else { desk.warnings_before_retry(&self.cases).await }
+    }
+
     /// Writes the orders one by one, and goes on after a failure.
     pub async fn give(&self, desk: &Desk, decided: &Decided, dry_run: bool) -> Given {
         let Self { skipped, without_request, .. } = *self;

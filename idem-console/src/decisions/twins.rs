@@ -1,4 +1,4 @@
-//! Warns before a call is made again for something that another operation has done, or may do.
+//! Warns before a call is made or booked for something that another operation has done, or may do.
 
 use std::time::Duration;
 
@@ -29,10 +29,20 @@ enum Others {
 
 type Rulings<'a> = [(&'a Case, &'a Ruling)];
 
-/// A call that is said not to have happened.
+/// What a person is about to do with a call.
+#[derive(Clone, Copy, PartialEq)]
+enum Step {
+    NotDone,
+    Happened,
+    Retry,
+}
+
+#[derive(Clone)]
 struct Call<'a> {
     case: &'a Case,
-    effect: &'a str,
+    step: Step,
+    /// It is empty if the operation has begun no call yet.
+    effect: String,
     reference: Option<String>,
     twins: Vec<String>,
     /// When each twin began. The last period of a subscription may have the same reference.
@@ -40,28 +50,51 @@ struct Call<'a> {
 }
 
 impl Ruling {
-    /// Returns a warning for each call that these rulings let happen again, although another operation has
-    /// the same effect and reference, or the same request. Its searches are bounded, and it warns if one was
+    /// Returns a warning for each call that these rulings record or let happen again, although another operation
+    /// has the same effect and reference, or the same request. Its searches are bounded, and it warns if one was
     /// incomplete. Not a stable interface.
     #[doc(hidden)]
     pub async fn twin_warnings(desk: &Desk, rulings: &[(&Case, &Self)]) -> Vec<String> {
-        // In this order, an operation that completes meanwhile is seen by one of the searches.
-        let open = desk.warnings_of(Others::Open, rulings).await;
-        let completed = desk.warnings_of(Others::Completed, rulings).await;
-        [completed, open].concat()
+        let mut calls = Vec::new();
+        for (case, ruling) in rulings {
+            calls.extend(ruling.not_done.iter().map(|effect| Call::of(case, Step::NotDone, effect)));
+            calls.extend(ruling.happened.iter().map(|effect| Call::of(case, Step::Happened, effect)));
+        }
+        desk.twin_warnings(calls, rulings).await
     }
 }
 
 impl Desk {
-    async fn warnings_of(&self, others: Others, rulings: &Rulings<'_>) -> Vec<String> {
+    /// As [`Ruling::twin_warnings`], for the calls that the worker may make after a retry.
+    pub(super) async fn warnings_before_retry(&self, cases: &[Case]) -> Vec<String> {
         let mut calls = Vec::new();
-        for (case, ruling) in rulings {
+        for case in cases {
             let notes = Notes::of(&case.record);
-            for effect in &ruling.not_done {
-                let reference = notes.reference(effect).map(ToOwned::to_owned);
-                calls.push(Call { case, effect, reference, twins: Vec::new(), dates: Vec::new() });
+            let mut effects = case.open();
+            effects.extend(notes.findings().into_iter().filter(|it| !notes.is_finding(it)));
+            effects.sort();
+            effects.dedup();
+            if effects.is_empty() {
+                effects.push(String::new());
             }
+            calls.extend(effects.iter().map(|effect| Call::of(case, Step::Retry, effect)));
         }
+        self.twin_warnings(calls, &[]).await
+    }
+
+    async fn twin_warnings(&self, calls: Vec<Call<'_>>, rulings: &Rulings<'_>) -> Vec<String> {
+        // In this order, an operation that completes meanwhile is seen by one of the searches.
+        let open = self.warnings_of(Others::Open, calls.clone(), rulings).await;
+        let completed = self.warnings_of(Others::Completed, calls, rulings).await;
+        [completed, open].concat()
+    }
+
+    async fn warnings_of(
+        &self,
+        others: Others,
+        mut calls: Vec<Call<'_>>,
+        rulings: &Rulings<'_>,
+    ) -> Vec<String> {
         let Some(oldest) = calls.iter().map(|call| call.case).min_by_key(|case| case.record.created_at)
         else {
             return Vec::new();
@@ -110,7 +143,7 @@ impl Others {
         };
         format!(
             "not all {state} operations since the day before were compared, so search for the reference \
-             before a call is made again"
+             before a call is made again or booked"
         )
     }
 }
@@ -128,12 +161,17 @@ fn compare(calls: &mut [Call<'_>], other: &Case, rulings: &Rulings<'_>) {
         let is_same_request =
             own.fingerprint == other.record.fingerprint && own.id.scope() == other.record.id.scope();
         let is_twin = match &call.reference {
-            Some(reference) => references.contains(&(call.effect, Some(reference))),
+            Some(reference) => references.contains(&(&call.effect, Some(reference))),
             // Jobs of one name often have the same input, such as an amount.
             None => is_same_request && !other.is_job(),
         };
+        // Such a twin has not paid, and gets a warning of its own.
+        let is_made_again = |(case, ruling): &(&Case, &Ruling)| {
+            case.record.operation == other.record.operation && ruling.not_done.contains(&call.effect)
+        };
+        let is_twin = is_twin && !(call.step == Step::Happened && rulings.iter().any(is_made_again));
         if is_twin && own.operation != other.record.operation {
-            call.twins.push(describe(other, call.effect, rulings));
+            call.twins.push(describe(other, &call.effect, rulings));
             call.dates.push(format!("{} began at {}", other.name(), utc(&other.record.created_at)));
         }
     }
@@ -154,23 +192,50 @@ fn describe(twin: &Case, effect: &str, rulings: &Rulings<'_>) -> String {
     format!("{name} ({words})")
 }
 
-impl Call<'_> {
+impl<'a> Call<'a> {
+    fn of(case: &'a Case, step: Step, effect: &str) -> Self {
+        let reference = Notes::of(&case.record).reference(effect).map(ToOwned::to_owned);
+        Self { case, step, effect: effect.to_owned(), reference, twins: Vec::new(), dates: Vec::new() }
+    }
+
     fn warning(&self, others: Others) -> String {
         let name = self.case.name();
         let twins = self.twins.join(" and ");
         let dates = self.dates.join(", and ");
-        let what = if self.effect == HANDLER { "the handler".to_owned() } else { label(self.effect) };
+        let what = match &*self.effect {
+            HANDLER => "the handler".to_owned(),
+            "" => "its work".to_owned(),
+            effect => label(effect),
+        };
+        let does = match self.step {
+            Step::NotDone => format!("runs {what} again"),
+            Step::Happened => format!("gets the result of {what}"),
+            Step::Retry => format!("may run {what} after this retry"),
+        };
+        let state = match others {
+            Others::Completed => "has completed",
+            Others::Open => "is still open",
+        };
         let same =
             if self.reference.is_some() { "the same effect and reference" } else { "the same request" };
-        match others {
-            Others::Completed => format!(
-                "{name} runs {what} again, but {twins} has completed with {same}. {dates}. If that has \
-                 paid the order, give {name} a response with `idem answer` instead"
+        let advice = match (self.step, others) {
+            (Step::NotDone, Others::Completed) => {
+                format!("If that has paid the order, give {name} a response with `idem answer` instead")
+            }
+            (Step::NotDone, Others::Open) => {
+                "If they are for one order, let only one pay, and give the other a \
+                response with `idem answer` instead"
+                    .to_owned()
+            }
+            (Step::Happened, _) => {
+                "Record this call all the same, so that it is booked, and do not use `idem \
+                answer`. Then compare both payments at the provider, and refund one if they are for one order"
+                    .to_owned()
+            }
+            (Step::Retry, _) => format!(
+                "If that pays the same order, do not retry {name}: look up its open calls, and end it by hand"
             ),
-            Others::Open => format!(
-                "{name} runs {what} again, but {twins} is still open with {same}. {dates}. If they are for \
-                 one order, let only one pay, and give the other a response with `idem answer` instead"
-            ),
-        }
+        };
+        format!("{name} {does}, but {twins} {state} with {same}. {dates}. {advice}")
     }
 }

@@ -1,5 +1,6 @@
 //! Compares the operations in doubt with a provider's export. What a file does not say stays in doubt.
 
+mod blocked;
 mod calls;
 mod causes;
 mod columns;
@@ -57,6 +58,8 @@ pub struct Reading {
     pub needs_each_meaning: bool,
     /// As for [`Desk::settle`].
     pub any_shape: bool,
+    /// Whether the open keyed calls of blocked and stopped operations are settled too.
+    pub blocked: bool,
 }
 
 /// What a status means.
@@ -97,6 +100,10 @@ pub struct Plan {
     pub unmatched: Option<String>,
     /// The number of operations in doubt.
     pub doubts: usize,
+    /// The number of blocked and stopped operations that the file may settle too.
+    pub blocked: usize,
+    /// Whether a row has the key of an operation that the file may settle.
+    pub has_matches: bool,
     /// The calls whose rows cannot be used or are left out, and those that no row names.
     pub unusable: Pile,
     pub without_row: Pile,
@@ -121,7 +128,10 @@ impl Desk {
         reading: &Reading,
         mut progress: impl FnMut(usize) + Send,
     ) -> Result<Plan, Refused> {
-        let (cases, doubts) = self.waiting(|it| it.in_doubt, usize::MAX).await?;
+        let (mut cases, doubts) = self.waiting(|it| it.in_doubt, usize::MAX).await?;
+        let mut blocked = self.blocked_with_keyed_call(reading.blocked).await?;
+        let settled_too = if reading.blocked { blocked.len() } else { 0 };
+        cases.extend(blocked.drain(..settled_too));
         let calls = Calls::of(&cases).about(reading.effect.as_deref());
         let columns = Columns::find(sheet, reading, &calls)?;
         let name = |column: Option<usize>| column.map(|at| columns.header.cell(at).to_owned());
@@ -132,12 +142,18 @@ impl Desk {
             effects: calls.effects(),
             result: columns.default_result(),
             doubts,
+            blocked: settled_too,
             ..Plan::default()
         };
         if reading.needs_each_meaning {
             plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
         }
         plan.warnings.extend(results_without_brackets(&columns, reading));
+        plan.warnings.extend(blocked::warning(columns.rows, &blocked));
+        if reading.blocked {
+            plan.problems = self.running_with_rows(columns.rows, &cases).await?;
+            plan.has_matches = !plan.problems.is_empty();
+        }
         let chosen = calls.chosen_effect().map(label);
         if let Some(absent) = chosen.as_ref().filter(|it| !plan.effects.contains(it)) {
             plan.problems.push(absent_effect(absent, &plan.effects));
@@ -155,7 +171,9 @@ impl Desk {
             .await;
         let mut comparison = Comparison::of(&said, &columns, key, filtered_out);
         let left_out = LeftOut::of(&columns, key, reading, &cases, &mut comparison.others);
-        self.read_others(&mut comparison.others, &cases, &mut progress).await?;
+        let unread = self.read_others(&mut comparison.others, &cases, &mut progress).await?;
+        plan.warnings.extend(unread.map(ToOwned::to_owned));
+        plan.has_matches |= !said.is_empty();
         comparison.refuse_reused(&calls, &mut said, &mut warnings);
         for it in said.values().flatten() {
             if let Err(why) = &it.says {
@@ -188,6 +206,9 @@ impl Desk {
         plan.warnings.extend(warnings.sentences());
         plan.warnings.splice(..0, self.twins_of(&proposals).await);
         plan.proposals = proposals;
+        if reading.blocked {
+            plan.name_held();
+        }
         plan.sort_undecided(&cases, &said, &left_out, &comparison.others, &reasons);
         Ok(plan)
     }

@@ -103,8 +103,8 @@ impl Groups {
         work.since = work.since.min(case.record.created_at);
         work.reference = reference(&case);
         work.tally = Tally::of(&case);
-        let is_half_done =
-            matches!(state, Trouble::Blocked | Trouble::Abandoned) && work.tally.with_effect > 0;
+        let is_half_done = matches!(state, Trouble::Stopped | Trouble::Blocked | Trouble::Abandoned)
+            && work.tally.with_effect > 0;
         let id = self.add(state, case.record.route().as_deref().map(route_words), reason, work);
         // Two jobs with one input are no twins.
         if is_half_done && !case.is_job() && self.half_done.len() < COMPARED {
@@ -119,7 +119,7 @@ impl Groups {
             // The count is a lower bound anyway.
             let Ok(Ok((twins, _))) = timeout_at(deadline, desk.near_twins(case)).await else { return };
             if let Some(incident) = self.incidents.get_mut(state).and_then(|all| all.get_mut(id)) {
-                incident.tally.twins += usize::from(!twins.is_empty());
+                incident.tally.twins.extend((!twins.is_empty()).then(|| case.name()));
             }
         }
     }

@@ -58,8 +58,8 @@ pub(super) struct Tally {
     pub(super) earlier_effects: Vec<String>,
     /// The operations that no worker can finish.
     pub(super) without_request: usize,
-    /// The operations that are known to have come again under another key.
-    pub(super) twins: usize,
+    /// The names of the operations that are known to have come again under another key.
+    pub(super) twins: Vec<String>,
     pub(super) is_job: bool,
 }
 
@@ -100,7 +100,7 @@ impl Tally {
             last_effects: if open.is_empty() { Vec::from_iter(effects.first().cloned()) } else { open },
             earlier_effects: effects,
             without_request: usize::from(case.record.request.is_none()),
-            twins: 0,
+            twins: Vec::new(),
             is_job: case.is_job(),
         }
     }

@@ -76,8 +76,13 @@ impl Incident {
                 some => format!("only their clients can finish {some}, and the worker the others"),
             });
         }
-        if self.tally.twins > 0 {
-            remarks.push(format!("at least {} came again under another key", self.tally.twins));
+        // The headline counts calls then, and the heading above it operations.
+        if self.headline().0 != self.count {
+            remarks.push(format!("in {}", counted(self.count, "operation", "operations")));
+        }
+        let twins = &self.tally.twins;
+        if !twins.is_empty() {
+            remarks.push(format!("at least {} came again under another key: {}", twins.len(), named(twins)));
         }
         remarks
     }

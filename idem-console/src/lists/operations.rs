@@ -154,6 +154,12 @@ pub(crate) fn reference(case: &Case) -> Option<String> {
     open.chain(effects.iter().rev()).find_map(|effect| notes.reference(&effect.name)).map(ToOwned::to_owned)
 }
 
+/// The reference of a call that was found not done. It is no recorded effect until the next run makes it.
+fn of_next_call(case: &Case) -> Option<String> {
+    let notes = Notes::of(&case.record);
+    notes.findings().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
+}
+
 /// The last failure of an operation that waits, or else the reason of its stop.
 fn cause(case: &Case) -> Option<String> {
     if !case.record.is_stuck(case.now) {
@@ -173,7 +179,7 @@ impl Line {
         Self {
             summary: case.summary(),
             blocked: case.is_blocked(),
-            reference: of_unsettled_call.or_else(|| reference.clone()),
+            reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(case)),
             reference_in_json: reference,
             unsettled: case.unsettled_note(),
             twin: None,
@@ -205,9 +211,12 @@ impl Line {
         self.summary.route.as_deref().map(route_words)
     }
 
-    /// What a person knows it by: its reference, or else its route.
+    /// What a person knows it by: its reference, or else its route. One reference does not stand for a batch.
     pub(crate) fn title(&self) -> String {
-        self.title_with(self.reference.as_deref())
+        match self.summary.may_have_happened.len() {
+            ..=1 => self.title_with(self.reference.as_deref()),
+            calls => format!("{calls} calls of {}", self.title_with(None)),
+        }
     }
 
     /// The same for one of its calls.

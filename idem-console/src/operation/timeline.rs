@@ -22,13 +22,22 @@ pub(crate) struct Event {
     /// The id of the job's message that it is about.
     pub(crate) job: Option<String>,
     pub(crate) is_bad: bool,
+    pub(crate) is_decision: bool,
 }
 
 impl Event {
     fn new(at: SystemTime, text: &str) -> Self {
         // A line break would look like another event.
         let text = text.replace(char::is_control, " ");
-        Self { at, words: Some(text.clone()), text, letter: None, job: None, is_bad: false }
+        Self {
+            at,
+            words: Some(text.clone()),
+            text,
+            letter: None,
+            job: None,
+            is_bad: false,
+            is_decision: false,
+        }
     }
 
     fn worded(self, words: &str) -> Self {
@@ -53,11 +62,11 @@ impl Desk {
         if record.claimed_at > case.began_at() {
             // The token grows with each owner and each decision.
             let decided = decisions.iter().filter(|it| it.operation == record.operation).count();
-            let text = match record.token.saturating_sub(1 + decided as u64) {
-                ..=1 => format!("taken over by {by}"),
-                times => format!("taken over by {by}, the last of {times} times"),
-            };
-            events.push(event(record.claimed_at, &text));
+            events.push(match record.token.saturating_sub(1 + decided as u64) {
+                ..=1 => event(record.claimed_at, &format!("taken over by {by}")),
+                times => event(record.claimed_at, &format!("taken over by {by}, the last of {times} times"))
+                    .worded(&format!("taken over by {by}, which has happened {times} times in all")),
+            });
         }
         match record.state.ended_at() {
             Some(ended_at) if case.is_cancelled() => {
@@ -69,9 +78,14 @@ impl Desk {
             Some(ended_at) => events.push(event(ended_at, "ended")),
             None if record.lease_until <= case.now => {
                 let has_failed = Notes::of(record).failure().is_some();
-                let why = if has_failed { " after a run had failed" } else { ": the owner has gone" };
-                let why = if case.is_sealed("journal") || case.is_stopped() || has_order { "" } else { why };
-                events.push(event(record.lease_until, &format!("the lease was over{why}")));
+                let (why, words) = if case.is_sealed("journal") || case.is_stopped() || has_order {
+                    ("", "the lease ended")
+                } else if has_failed {
+                    (" after a run had failed", "the lease ended after a run had failed")
+                } else {
+                    (": the owner has gone", "the lease ended, and no process works on the operation")
+                };
+                events.push(event(record.lease_until, &format!("the lease was over{why}")).worded(words));
             }
             None => {}
         }
@@ -101,7 +115,8 @@ impl Desk {
         }
         for it in decisions {
             let decision = it.decision.replace('_', " ");
-            events.push(event(it.at, &format!("{decision} by {}: {}", it.decided.by(), it.decided.reason())));
+            let text = format!("{decision} by {}: {}", it.decided.by(), it.decided.reason());
+            events.push(Event { is_decision: true, ..event(it.at, &text) });
         }
         events.sort_by_key(|event| event.at);
         Ok(events)

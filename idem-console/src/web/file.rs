@@ -109,6 +109,7 @@ pub(super) async fn preview(Extension(frame): Extension<Frame>, form: Multipart)
         effect: get("effect").filter(|label| !label.is_empty()),
         needs_each_meaning: false,
         any_shape: get("any shape").is_some(),
+        blocked: false,
     };
     let (mut plan, status, refusal) = match frame.desk.reconcile(&sheet, &reading, |_| {}).await {
         Ok(plan) => (plan, StatusCode::OK, None),

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     Case, Choice, Condition, Desk, Details, Refused, Report, Ruling,
+    decisions::ruling::resumes,
     desk::{job_names::job_of_record, search_result::Found},
     jobs::JobLine,
     lists::operations::Line,
@@ -36,6 +37,8 @@ struct OperationPage<'a> {
     state: &'static str,
     choice: Choice,
     events: &'a [Event],
+    /// The last decision, unless a run has followed it.
+    decision: Option<&'a Event>,
     /// The effect that the last failure names, and its error.
     failed: Option<(&'a str, &'a str)>,
     /// Whether all records that could be the same request were read.
@@ -74,6 +77,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         line: Line::of(case),
         job: job_of_record(&case.record.id),
         events: &events,
+        decision: events.iter().rfind(|it| it.is_decision && it.at >= case.record.claimed_at),
         failed,
         has_all_twins,
         takes_orders: case.record.state.ended_at().is_none() && case.record.request.is_some(),
@@ -120,10 +124,22 @@ pub(super) async fn decide(
         }
         let question = format!("Decide about {}?", Line::of(&case).title());
         let mut facts = Vec::from_iter(case.record.route().map(|route| ("Route", route_words(&route))));
+        // One paragraph with many findings cannot be checked.
+        let words = if ruling.findings.len() > 1 {
+            facts.extend(ruling.findings.iter().map(|finding| ("Finding", finding.clone())));
+            format!(
+                "{}: these {} findings are written together{}",
+                case.name(),
+                ruling.findings.len(),
+                resumes(&case)
+            )
+        } else {
+            ruling.words.clone()
+        };
         facts.push(("Reason", decided.reason().to_owned()));
         let warnings = Ruling::twin_warnings(&frame.desk, &[(&case, &ruling)]).await;
         facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
-        return Ok(page(&Confirm { frame, question, words: ruling.words, facts, fields, button: "Decide" }));
+        return Ok(page(&Confirm { frame, question, words, facts, fields, button: "Decide" }));
     }
     frame.desk.decide(&case, &ruling, &decided).await.or_page(&frame)?;
     // A reload of the next page sends nothing.

@@ -37,7 +37,9 @@ pub(super) async fn give(frame: Frame, id: &str, stop: bool, mut fields: Fields)
     .or_page(&frame)?;
     if let Some(question) = orders.question().filter(|_| field(&fields, "confirmed").is_none()) {
         let names: Vec<_> = orders.cases.iter().map(Case::name).collect();
-        let facts = facts(&orders.cases, is_account, decided.reason());
+        let mut facts = facts(&orders.cases, is_account, decided.reason());
+        let warnings = orders.twin_warnings(&frame.desk).await;
+        facts.extend(warnings.into_iter().map(|warning| ("Warning", format!("{warning}."))));
         fields.push(("shown".to_owned(), names.join(" ")));
         let (words, button) = (orders.words().to_owned(), if stop { "Stop" } else { "Retry" });
         return Ok(page(&Confirm { frame, question, words, facts, fields, button }));

@@ -356,7 +356,8 @@ async fn a_preview_warns_of_a_paid_twin(incident: Incident) {
         incident.tells(&["settle", &seen, finding, "--why", "checked", "--dry-run"], 0, &[]).await
     };
     assert!(settle(1, "--not-done=charge").await.contains(&twin));
-    for calm in [settle(2, "--not-done=charge").await, settle(1, "--happened=charge=ch_1").await] {
+    assert!(settle(1, "--happened=charge=ch_1").await.contains(&twin));
+    for calm in [settle(2, "--not-done=charge").await, settle(2, "--happened=charge=ch_2").await] {
         assert!(!calm.contains("Warning"), "{calm}");
     }
     let export = incident.folder.path().join("export.csv");

@@ -8,7 +8,7 @@ use std::{
 use idem_core::admin::Notes;
 
 use crate::{
-    Case, Choice,
+    Case, Choice, Condition,
     desk::case::HANDLER,
     text::{
         escape::{escape_directions, label},
@@ -20,7 +20,7 @@ use crate::{
 /// The column of [our own list](export) with the version that a person has seen.
 pub(super) const VERSION: &str = "idem version";
 
-/// An open effect of an operation in doubt.
+/// An open effect of an operation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Call<'a> {
     pub(super) case: usize,
@@ -37,8 +37,20 @@ pub(super) struct Calls<'a> {
 }
 
 impl<'a> Calls<'a> {
+    /// Outside a doubt, only its current provider key names a call, and only a keyed one.
     pub(super) fn of(cases: &'a [Case]) -> Self {
-        Self::with(cases, Case::open)
+        let is_in_doubt = |case: &Case| case.condition() == Condition::InDoubt;
+        let mut calls = Self::with(cases, |case| if is_in_doubt(case) { case.open() } else { Vec::new() });
+        for (at, case) in cases.iter().enumerate().filter(|(_, case)| !is_in_doubt(case)) {
+            let notes = Notes::of(&case.record);
+            for effect in case.open().into_iter().filter(|effect| notes.is_keyed(effect)) {
+                let key = case.record.provider_key(&effect);
+                for id in [key.hex(), key.uuid()] {
+                    calls.ids.entry(id).or_default().push((at, effect.clone()));
+                }
+            }
+        }
+        calls
     }
 
     /// The calls of open operations about which a person has decided.
@@ -99,6 +111,13 @@ impl<'a> Calls<'a> {
     /// Whether the cell is a provider key or an operation, which cannot match by chance.
     pub(super) fn is_id(&self, cell: &str) -> bool {
         cell.len() >= 32 && self.ids.contains_key(&visible(cell).to_ascii_lowercase())
+    }
+
+    /// Whether the cell is a provider key that an operator has replaced, and so names an earlier call.
+    pub(super) fn is_replaced_key(&self, call: Call<'_>, text: &str) -> bool {
+        let text = visible(text).to_ascii_lowercase();
+        let keys = self.case(call).map(|case| case.record.replaced_keys(call.effect)).unwrap_or_default();
+        keys.iter().any(|key| key.hex() == text || key.uuid() == text)
     }
 
     /// Whether the cell is a reference without its leading zeros.

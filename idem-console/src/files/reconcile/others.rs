@@ -115,15 +115,16 @@ fn without<'a>(
 }
 
 impl Desk {
-    /// Reads the operations in doubt, which may be older than the newest records, and then those.
+    /// Reads the operations in doubt, which may be older than the newest records, and then those. Returns a
+    /// warning if it has not read all records.
     pub(super) async fn read_others(
         &self,
         others: &mut Others,
         doubts: &[Case],
         progress: Progress<'_>,
-    ) -> Result<(), Refused> {
+    ) -> Result<Option<&'static str>, Refused> {
         if others.by_reference.is_empty() && others.by_id.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         for case in doubts {
             others.note(&case.record);
@@ -133,15 +134,19 @@ impl Desk {
         filter.limit = PAGE;
         let mut read = 0;
         for _ in 0..Wanted::WINDOW / PAGE {
-            let Some(page) = optional(self.store.list_records(&filter).await)? else { break };
+            let Some(page) = optional(self.store.list_records(&filter).await)? else {
+                return Ok(Some(
+                    "the store cannot list its records, so no row was compared with a finished operation",
+                ));
+            };
             for record in page.records.iter().filter(|it| !noted.contains(&it.operation)) {
                 others.note(record);
             }
             read += page.records.len();
             progress(read);
-            let Some(next) = page.next else { break };
+            let Some(next) = page.next else { return Ok(None) };
             filter.before = next;
         }
-        Ok(())
+        Ok(Some("the rows were compared only with the newest 300,000 records"))
     }
 }

@@ -2,12 +2,13 @@
 
 use super::{
     EVERY_ROW, Meaning, Reading,
+    blocked::ONLY_HAPPENED,
     calls::Calls,
     columns::Columns,
     template::{self, Filled, is_placeholder},
 };
 use crate::{
-    Case,
+    Case, Condition,
     files::sheet::{Row, UNDECODED, is_named},
     text::provider_ids::{can_be_id, is_formatted_number, is_id, names_an_id},
 };
@@ -118,6 +119,9 @@ impl Columns<'_> {
 
     /// Says why the row may be about an earlier call of this operation.
     pub(super) fn outdated(&self, said: &Said<'_>, case: &Case) -> Option<&'static str> {
+        if said.says == Ok(None) && case.condition() != Condition::InDoubt {
+            return Some(ONLY_HAPPENED);
+        }
         match self.version.map(|at| case.version() == said.row.cell(at)) {
             Some(false) => Some("the operation has changed since this list was made; download a new one"),
             None if said.says == Ok(None) && case.record.token > 1 => Some(HAS_RUN_AGAIN),

@@ -12,6 +12,11 @@ use super::{
 };
 use crate::files::sheet::Row;
 
+const PAID_EARLIER: &str = "has a provider key that was replaced. The later call under the new key may have paid \
+    too, so look that key up at the provider";
+const ENDED_EARLIER: &str = "its provider key was replaced, so it says nothing about the later call, which may have \
+    paid; settle it by hand";
+
 /// The rows of a file, by what they are about.
 #[derive(Default)]
 pub(super) struct Sorted<'a> {
@@ -64,7 +69,14 @@ impl Plan {
                 [call] => {
                     let said = columns.read(row, reading, !calls.is_id(row.cell(key)));
                     let outdated = calls.case(call).and_then(|case| columns.outdated(&said, case));
-                    let outdated = outdated.filter(|_| !columns.status_of(row).is_empty());
+                    let mut outdated = outdated.filter(|_| !columns.status_of(row).is_empty());
+                    if outdated.is_none() && said.says.is_ok() && calls.is_replaced_key(call, row.cell(key)) {
+                        if said.result().is_some_and(Filled::has_id) {
+                            self.warnings.push(format!("row {} {PAID_EARLIER}", row.number));
+                        } else {
+                            outdated = Some(ENDED_EARLIER);
+                        }
+                    }
                     rows.entry(call).or_default().push(outdated.map_or(said, refused));
                 }
                 _ => {

@@ -1,0 +1,84 @@
+//! Blocked and stopped operations with an open keyed call. They are not in doubt, since that call may be repeated.
+
+use std::{
+    collections::{BTreeSet, HashSet},
+    time::Duration,
+};
+
+use idem_core::admin::{Notes, Stuck};
+
+use super::{Plan, calls::Calls, causes};
+use crate::{Case, Condition, Desk, Refused, desk::open::Coverage, files::sheet::Row, text::format::counted};
+
+/// How many operations are read if they only cause a warning.
+const SAMPLE: usize = 1000;
+
+pub(super) const ONLY_HAPPENED: &str = "a file settles the call of a blocked operation only as happened, since the \
+    worker may have called again after the export; settle it by hand";
+
+impl Desk {
+    pub(super) async fn blocked_with_keyed_call(&self, reads_all: bool) -> Result<Vec<Case>, Refused> {
+        let is_wanted = |it: &Stuck| !it.in_doubt && (it.is_blocked() || it.is_stopped());
+        let (mut cases, _) = self.waiting(is_wanted, if reads_all { usize::MAX } else { SAMPLE }).await?;
+        cases.retain(|case| {
+            let notes = Notes::of(&case.record);
+            case.condition() == Condition::Abandoned && case.open().iter().any(|it| notes.is_keyed(it))
+        });
+        Ok(cases)
+    }
+
+    /// Returns a sentence for each operation of these rows that is not among the `cases`, because of a run.
+    pub(super) async fn running_with_rows(
+        &self,
+        rows: &[Row],
+        cases: &[Case],
+    ) -> Result<Vec<String>, Refused> {
+        let (_, now) = self.store.place().await?;
+        let known: HashSet<_> = cases.iter().map(|case| case.record.operation).collect();
+        let mut others = Vec::new();
+        let visiting = self.visit_open(now + Duration::from_secs(1), now, |case| {
+            let has_run = case.condition() == Condition::Running || case.is_blocked();
+            if has_run && !known.contains(&case.record.operation) {
+                others.push(case);
+            }
+        });
+        let is_whole = visiting.await == Coverage::Whole;
+        let sentence = |name| format!("{name} is running, or has just run; take a new export, and try again");
+        let mut sentences: Vec<_> = matched(rows, &others).into_iter().map(sentence).collect();
+        if !is_whole {
+            sentences.push("Not all running operations could be compared with the rows".to_owned());
+        }
+        Ok(sentences)
+    }
+}
+
+impl Plan {
+    /// A finding lifts no stop that a person has ordered.
+    pub(super) fn name_held(&mut self) {
+        for proposal in self.proposals.iter().filter(|it| it.case.is_held()) {
+            let name = proposal.case.name();
+            self.problems
+                .push(format!("{name} stays stopped, so the worker books it only after `idem retry {name}`"));
+        }
+    }
+}
+
+/// Warns that rows are about operations which only `--blocked` settles.
+pub(super) fn warning(rows: &[Row], blocked: &[Case]) -> Option<String> {
+    let names = matched(rows, blocked);
+    let count = counted(names.len(), "blocked or stopped operation", "blocked or stopped operations");
+    (!names.is_empty()).then(|| {
+        format!(
+            "rows have the provider keys of {count}, which only `idem reconcile --blocked` settles: {}",
+            causes::listed(names)
+        )
+    })
+}
+
+/// Returns the names of the operations whose provider key is in any cell.
+fn matched(rows: &[Row], cases: &[Case]) -> Vec<String> {
+    let calls = Calls::of(cases);
+    let keys = rows.iter().flat_map(|row| &row.cells).filter(|cell| calls.is_id(cell));
+    let named = keys.flat_map(|cell| calls.named_by(cell)).filter_map(|call| calls.case(call));
+    named.map(Case::name).collect::<BTreeSet<_>>().into_iter().collect()
+}
