@@ -7,8 +7,8 @@ use axum::{
     response::Response,
 };
 use idem::{
-    BoxError, Idempotency, Operation, Problem, Reply, StoredResponse, outbox::Message,
-    service::Service, trace::TraceContext,
+    BoxError, Idempotency, Operation, Problem, Reply, StoredResponse, outbox::Message, service::Service,
+    trace::TraceContext,
 };
 use sqlx::PgPool;
 use stacks::drivers::sqlx08::Sqlx08;
