@@ -35,6 +35,8 @@ enum Step {
     NotDone,
     Happened,
     Retry,
+    /// A retry of an operation whose calls all have a result.
+    Book,
 }
 
 #[derive(Clone)]
@@ -58,7 +60,10 @@ impl Ruling {
         let mut calls = Vec::new();
         for (case, ruling) in rulings {
             calls.extend(ruling.not_done.iter().map(|effect| Call::of(case, Step::NotDone, effect)));
-            calls.extend(ruling.happened.iter().map(|effect| Call::of(case, Step::Happened, effect)));
+            // `null` is how a handler records a decline, which has paid nothing.
+            let is_paid = |effect: &&String| !ruling.results.contains(&(label(effect), "null".to_owned()));
+            let paid = ruling.happened.iter().filter(is_paid);
+            calls.extend(paid.map(|effect| Call::of(case, Step::Happened, effect)));
         }
         desk.twin_warnings(calls, rulings).await
     }
@@ -75,7 +80,9 @@ impl Desk {
             effects.sort();
             effects.dedup();
             if effects.is_empty() {
-                effects.push(String::new());
+                let recorded = case.effects();
+                calls.extend(recorded.iter().map(|effect| Call::of(case, Step::Book, &effect.name)));
+                effects.extend(recorded.is_empty().then(String::new));
             }
             calls.extend(effects.iter().map(|effect| Call::of(case, Step::Retry, effect)));
         }
@@ -211,6 +218,7 @@ impl<'a> Call<'a> {
             Step::NotDone => format!("runs {what} again"),
             Step::Happened => format!("gets the result of {what}"),
             Step::Retry => format!("may run {what} after this retry"),
+            Step::Book => format!("has a result of {what}"),
         };
         let state = match others {
             Others::Completed => "has completed",
@@ -229,9 +237,13 @@ impl<'a> Call<'a> {
             }
             (Step::Happened, _) => {
                 "Record this call all the same, so that it is booked, and do not use `idem \
-                answer`. Then compare both payments at the provider, and refund one if they are for one order"
+                answer`. Then look both calls up at the provider, and refund one if both have paid for one order"
                     .to_owned()
             }
+            (Step::Book, _) => format!(
+                "Only a run of {name} books that call, and it also makes any later calls. Look both calls up at \
+                the provider, and refund one if both have paid for one order"
+            ),
             (Step::Retry, _) => format!(
                 "If that pays the same order, do not retry {name}: look up its open calls, and end it by hand"
             ),

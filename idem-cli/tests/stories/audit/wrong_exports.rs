@@ -128,10 +128,12 @@ async fn an_expected_id_with_a_row_or_with_another_finding_is_not_missing() {
 #[tokio::test]
 async fn an_empty_list_passes_with_a_note_and_a_list_with_amounts_is_refused() {
     let shop = shop().await;
-    let said = expecting(&shop, PAID, "ch_a_1", "", &[]).await;
-    assert!(said.code == 0 && said.text.contains("--expect lists no id"), "{said:?}");
-    for export in [PAID, HEADER] {
-        let said = expecting(&shop, export, "ch_a_1", "ch_a_1|500\n", &[]).await;
+    for empty in ["", " id \n----\n(0 rows)\n\nTime: 3.2 ms\n"] {
+        let said = expecting(&shop, PAID, "ch_a_1", empty, &[]).await;
+        assert!(said.code == 0 && said.text.contains("--expect lists no id"), "{said:?}");
+    }
+    for (export, list) in [(PAID, "ch_a_1|500\n"), (HEADER, "ch_a_1|500\n"), (PAID, "ch_8|5\nch_a_1\n")] {
+        let said = expecting(&shop, export, "ch_a_1", list, &[]).await;
         assert!(said.code == 3 && said.error.contains("--expect: line 1"), "{said:?}");
     }
 }

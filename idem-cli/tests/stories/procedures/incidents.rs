@@ -270,7 +270,28 @@ async fn a_file_settles_a_blocked_call_only_as_happened_and_only_by_its_current_
     assert_eq!(shop.paste(&renew).await.code, 0);
     shop.block("k1", "order-1", Provider::DoesNothing).await;
     shop.wait(10).await;
-    assert!(reconcile(&old_key, "paid").await.text.contains("decides 0 of 1"));
+    let said = reconcile(&old_key, "paid").await;
+    assert!(
+        said.text.contains("decides 0 of 1") && said.text.contains("both keys may have paid"),
+        "{said:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_twin_is_no_reason_to_leave_a_payment_unbooked_or_to_refund_a_decline() {
+    let shop = Shop::open().await;
+    for (key, order, provider) in [("k1", "order-1", Provider::Pays), ("k2", "order-2", Provider::Declines)] {
+        shop.block(key, order, provider).await;
+        shop.charge(&format!("{key}-again"), order, Provider::Answers).await;
+    }
+    shop.paste("idem stop k1 --why x").await;
+    shop.wait(10).await;
+    shop.export(false);
+    assert!(shop.follow("Settle the paid calls").await.text.contains("1 decision is written"));
+    let said = shop.paste("idem retry k1 --dry-run --why x").await.text;
+    assert!(said.contains("books that call") && !said.contains("do not retry"), "{said}");
+    let said = shop.follow("Settle the declined calls").await.text;
+    assert!(said.contains("1 decision is written") && !said.contains("refund one"), "{said}");
 }
 
 #[tokio::test]

@@ -52,8 +52,8 @@ impl Expected {
             }
         };
         let skipped = id_list::read(source, Fields::Id, |id| export.by_id.contains_key(id), add)?;
-        // Such a list would otherwise expect nothing.
-        let is_unread = |(_, text): &&(usize, String)| expected.is_empty && text.split(' ').any(is_id);
+        // An id with an amount would otherwise pass for a header, and not be expected.
+        let is_unread = |(_, text): &&(usize, String)| !is_footer(text) && text.split(' ').any(is_id);
         if let Some(line) = no_id.or(skipped.texts.iter().find(is_unread).map(|(line, _)| *line)) {
             return Err(
                 Refused::Decision(format!("line {line}: it is no id; select only that column")).into()
@@ -76,6 +76,12 @@ impl Expected {
         let finding = AuditFinding::of_export(Cause::MissingIds, count, why, next);
         (count > 0).then_some(AuditFinding { ids: self.first_missing, ..finding })
     }
+}
+
+/// Such as `(0 rows)`, `Time: 3.2 ms` or `12 rows in set`.
+fn is_footer(text: &str) -> bool {
+    text.split(' ').any(|word| word.ends_with(':') || ["row", "rows"].contains(&word))
+        || text.starts_with('(')
 }
 
 /// Returns the finding of `--min-paid`.

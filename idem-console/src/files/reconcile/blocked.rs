@@ -57,8 +57,10 @@ impl Plan {
     pub(super) fn name_held(&mut self) {
         for proposal in self.proposals.iter().filter(|it| it.case.is_held()) {
             let name = proposal.case.name();
-            self.problems
-                .push(format!("{name} stays stopped, so the worker books it only after `idem retry {name}`"));
+            self.problems.push(format!(
+                "{name} stays stopped, so the worker books it only after `idem retry {name}`; first see in \
+                `idem show {name}` whether the reason for its stop is over"
+            ));
         }
     }
 }

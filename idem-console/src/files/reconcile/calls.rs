@@ -37,15 +37,14 @@ pub(super) struct Calls<'a> {
 }
 
 impl<'a> Calls<'a> {
-    /// Outside a doubt, only its current provider key names a call, and only a keyed one.
+    /// Outside a doubt, only a provider key names a call, and only a keyed one.
     pub(super) fn of(cases: &'a [Case]) -> Self {
         let is_in_doubt = |case: &Case| case.condition() == Condition::InDoubt;
         let mut calls = Self::with(cases, |case| if is_in_doubt(case) { case.open() } else { Vec::new() });
         for (at, case) in cases.iter().enumerate().filter(|(_, case)| !is_in_doubt(case)) {
             let notes = Notes::of(&case.record);
             for effect in case.open().into_iter().filter(|effect| notes.is_keyed(effect)) {
-                let key = case.record.provider_key(&effect);
-                for id in [key.hex(), key.uuid()] {
+                for id in provider_keys(case, &effect) {
                     calls.ids.entry(id).or_default().push((at, effect.clone()));
                 }
             }
@@ -64,10 +63,7 @@ impl<'a> Calls<'a> {
         for (at, case) in cases.iter().enumerate() {
             let notes = Notes::of(&case.record);
             for effect in effects(case) {
-                let keys =
-                    case.record.replaced_keys(&effect).into_iter().chain([case.record.provider_key(&effect)]);
-                for id in
-                    keys.flat_map(|key| [key.hex(), key.uuid()]).chain([case.record.operation.to_string()])
+                for id in provider_keys(case, &effect).into_iter().chain([case.record.operation.to_string()])
                 {
                     calls.ids.entry(id).or_default().push((at, effect.clone()));
                 }
@@ -132,6 +128,12 @@ impl<'a> Calls<'a> {
         let calls = calls.into_iter().flatten().map(|(case, effect)| Call { case: *case, effect });
         calls.filter(|call| self.chosen_effect().is_none_or(|chosen| chosen == call.effect)).collect()
     }
+}
+
+/// The current and the replaced provider keys of a call, in both forms.
+fn provider_keys(case: &Case, effect: &str) -> Vec<String> {
+    let keys = case.record.replaced_keys(effect).into_iter().chain([case.record.provider_key(effect)]);
+    keys.flat_map(|key| [key.hex(), key.uuid()]).collect()
 }
 
 /// The calls that can be decided now, as a file to fill in and read back.

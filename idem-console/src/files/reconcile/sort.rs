@@ -10,10 +10,12 @@ use super::{
     rows::{Said, damage},
     template::Filled,
 };
-use crate::files::sheet::Row;
+use crate::{Condition, files::sheet::Row};
 
 const PAID_EARLIER: &str = "has a provider key that was replaced. The later call under the new key may have paid \
-    too, so look that key up at the provider";
+    too, so look that key up at the provider. If this row is a decline, do not confirm";
+const KEYED_EARLIER: &str = "its provider key was replaced, and the calls under both keys may have paid; look both \
+    up, and settle it by hand";
 const ENDED_EARLIER: &str = "its provider key was replaced, so it says nothing about the later call, which may have \
     paid; settle it by hand";
 
@@ -70,7 +72,11 @@ impl Plan {
                     let said = columns.read(row, reading, !calls.is_id(row.cell(key)));
                     let outdated = calls.case(call).and_then(|case| columns.outdated(&said, case));
                     let mut outdated = outdated.filter(|_| !columns.status_of(row).is_empty());
-                    if outdated.is_none() && said.says.is_ok() && calls.is_replaced_key(call, row.cell(key)) {
+                    let is_replaced = calls.is_replaced_key(call, row.cell(key));
+                    if is_replaced && calls.case(call).is_some_and(|it| it.condition() != Condition::InDoubt)
+                    {
+                        outdated = Some(KEYED_EARLIER);
+                    } else if is_replaced && outdated.is_none() && said.says.is_ok() {
                         if said.result().is_some_and(Filled::has_id) {
                             self.warnings.push(format!("row {} {PAID_EARLIER}", row.number));
                         } else {
