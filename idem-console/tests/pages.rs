@@ -14,6 +14,8 @@ mod lists;
 mod many;
 #[path = "pages/orders.rs"]
 mod orders;
+#[path = "pages/unlisted.rs"]
+mod unlisted;
 
 use axum::{
     Router,
