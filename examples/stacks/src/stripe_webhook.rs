@@ -20,6 +20,11 @@ const TOLERANCE: Duration = Duration::from_mins(5);
 pub enum Changed {
     Payment(String),
     Refund(String),
+    /// A payment was charged at this time, in seconds since 1970. It tells the audit which report has it.
+    Charged {
+        payment: String,
+        at: i64,
+    },
     /// Respond with 2xx, or Stripe keeps sending the event.
     Other,
 }
@@ -66,7 +71,8 @@ impl Webhook {
         }
 
         let event: Value = serde_json::from_slice(body).map_err(|_| Rejected::Body)?;
-        let id = || event["data"]["object"]["id"].as_str().map(str::to_owned).ok_or(Rejected::Body);
+        let object = &event["data"]["object"];
+        let id = || object["id"].as_str().map(str::to_owned).ok_or(Rejected::Body);
         Ok(match event["type"].as_str().ok_or(Rejected::Body)? {
             "payment_intent.requires_action"
             | "payment_intent.processing"
@@ -76,6 +82,10 @@ impl Webhook {
             "refund.created" | "refund.updated" | "refund.failed" | "charge.refund.updated" => {
                 Changed::Refund(id()?)
             }
+            "charge.succeeded" => match (object["payment_intent"].as_str(), object["created"].as_i64()) {
+                (Some(payment), Some(at)) => Changed::Charged { payment: payment.to_owned(), at },
+                _ => Changed::Other,
+            },
             _ => Changed::Other,
         })
     }

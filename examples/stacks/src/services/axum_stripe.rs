@@ -30,6 +30,7 @@ use crate::shop::{ACCOUNT, Account, Shop};
 
 const TABLES: &str = "
 CREATE TABLE IF NOT EXISTS statuses (id text PRIMARY KEY, status text, version bigint, is_booked boolean);
+ALTER TABLE statuses ADD COLUMN IF NOT EXISTS charged_at timestamptz;
 CREATE TABLE IF NOT EXISTS payments (id text PRIMARY KEY, account text, order_id text, cents bigint);
 CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents bigint)";
 
@@ -109,6 +110,12 @@ async fn webhook(State(app): State<App>, headers: HeaderMap, body: Bytes) -> Res
     match app.webhook.read(signature, &body, SystemTime::now()) {
         Ok(Changed::Payment(id)) => refresh(&app, "payment", &id, || app.stripe.fetch_payment(&id)).await?,
         Ok(Changed::Refund(id)) => refresh(&app, "refund", &id, || app.stripe.fetch_refund(&id)).await?,
+        Ok(Changed::Charged { payment, at }) => {
+            // The event may come before the booking, so this makes sure that the row exists.
+            refresh(&app, "payment", &payment, || app.stripe.fetch_payment(&payment)).await?;
+            let update = sqlx::query("UPDATE statuses SET charged_at = to_timestamp($2) WHERE id = $1");
+            update.bind(&payment).bind(at).execute(app.store.pool()).await?;
+        }
         Ok(Changed::Other) => {}
         Err(rejected) => {
             tracing::warn!(?rejected, "a webhook was rejected");

@@ -112,6 +112,16 @@ async fn a_slow_fetch_does_not_overwrite_a_newer_status() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_time_of_a_charge_is_stored_for_the_audit() {
+    let (world, intent, _) = paid().await;
+    let charge = json!({ "id": "ch_1", "payment_intent": intent, "created": 1_796_115_600 });
+    let event = json!({ "type": "charge.succeeded", "data": { "object": charge } }).to_string();
+    assert_eq!(world.proxy.send(event.as_bytes(), &sign(SECRET, now(), event.as_bytes())).await, 204);
+    let times = world.column("SELECT (charged_at AT TIME ZONE 'UTC')::text FROM statuses").await;
+    assert_eq!(times, ["2026-12-01 09:00:00"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn bad_requests_are_refused() {
     let (world, intent, path) = paid().await;
     assert_eq!(world.post("a", "/payments", &order(100, "pm_missing", "card")).await.0, 422);
