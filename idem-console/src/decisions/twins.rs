@@ -60,10 +60,7 @@ impl Ruling {
         let mut calls = Vec::new();
         for (case, ruling) in rulings {
             calls.extend(ruling.not_done.iter().map(|effect| Call::of(case, Step::NotDone, effect)));
-            // `null` is how a handler records a decline, which has paid nothing.
-            let is_paid = |effect: &&String| !ruling.results.contains(&(label(effect), "null".to_owned()));
-            let paid = ruling.happened.iter().filter(is_paid);
-            calls.extend(paid.map(|effect| Call::of(case, Step::Happened, effect)));
+            calls.extend(ruling.happened.iter().map(|effect| Call::of(case, Step::Happened, effect)));
         }
         desk.twin_warnings(calls, rulings).await
     }
@@ -241,8 +238,8 @@ impl<'a> Call<'a> {
                     .to_owned()
             }
             (Step::Book, _) => format!(
-                "Only a run of {name} books that call, and it also makes any later calls. Look both calls up at \
-                the provider, and refund one if both have paid for one order"
+                "If that has paid the same order and no call of {name} has, do not retry {name}. If one has paid, \
+                only a run books that call; then refund one if both have paid for one order"
             ),
             (Step::Retry, _) => format!(
                 "If that pays the same order, do not retry {name}: look up its open calls, and end it by hand"

@@ -29,8 +29,8 @@ use tokio::net::TcpListener;
 use crate::shop::{ACCOUNT, Account, Shop};
 
 const TABLES: &str = "
-CREATE TABLE IF NOT EXISTS statuses (id text PRIMARY KEY, status text, version bigint, is_booked boolean);
-ALTER TABLE statuses ADD COLUMN IF NOT EXISTS charged_at timestamptz;
+CREATE TABLE IF NOT EXISTS statuses (id text PRIMARY KEY, status text, version bigint, is_booked boolean,
+    charged_at timestamptz);
 CREATE TABLE IF NOT EXISTS payments (id text PRIMARY KEY, account text, order_id text, cents bigint);
 CREATE TABLE IF NOT EXISTS refunds (id text PRIMARY KEY, payment text, cents bigint)";
 

@@ -289,9 +289,12 @@ async fn a_twin_is_no_reason_to_leave_a_payment_unbooked_or_to_refund_a_decline(
     shop.export(false);
     assert!(shop.follow("Settle the paid calls").await.text.contains("1 decision is written"));
     let said = shop.paste("idem retry k1 --dry-run --why x").await.text;
-    assert!(said.contains("books that call") && !said.contains("do not retry"), "{said}");
+    assert!(said.contains("If one has paid, only a run books that call"), "{said}");
     let said = shop.follow("Settle the declined calls").await.text;
-    assert!(said.contains("1 decision is written") && !said.contains("refund one"), "{said}");
+    assert!(
+        said.contains("1 decision is written") && said.contains("refund one if both have paid"),
+        "{said}"
+    );
 }
 
 #[tokio::test]

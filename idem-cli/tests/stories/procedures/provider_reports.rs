@@ -188,6 +188,7 @@ async fn the_script_for_stripe_fails_if_it_has_not_looked() {
         (rows_with(BALANCE, "no row"), 5),
         (rows_with(BALANCE, "pi_3debit"), 5),
         (other_column, 5),
+        (BALANCE.replace("payment_intent_id", "intent"), 3),
         (BALANCE.replace(",charge,", ",payment,"), 5),
     ] {
         let said = shop.audit("2026-12-01", &report).await;
@@ -219,7 +220,9 @@ async fn an_open_payment_is_judged_again_without_the_rest_of_its_file() {
         said.code == 5 && said.text.contains("\"pi_3paid\"") && !said.text.contains("pi_3disputed"),
         "{said:?}"
     );
-    assert_eq!(shop.audit("2026-12-04", &quiet_day).await.code, 0, "it is reported once, as any finding");
+    assert_eq!(shop.audit("2026-12-04", &quiet_day).await.code, 5, "it is still not booked");
+    shop.sql("INSERT INTO payments (id, cents) VALUES ('pi_3paid', 125000)").await;
+    assert_eq!(shop.audit("2026-12-05", &quiet_day).await.code, 0);
 }
 
 const PAID: &str = "PAID000000000001,2600,JPY\nOLDER00000000002,9.00,EUR\nWON0000000000004,5.00,EUR\n";
