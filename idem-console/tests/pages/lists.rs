@@ -100,7 +100,7 @@ async fn a_dead_letter_shows_its_real_error_and_its_operation() {
 
 /// Has only the methods that every release asks for.
 #[derive(Debug)]
-struct Plain(Demo);
+pub(super) struct Plain(pub(super) Demo);
 
 #[async_trait::async_trait]
 impl ConsoleStore for Plain {

@@ -258,6 +258,7 @@ async fn the_script_for_adyen_finds_each_reversal_and_passes_right_books_once() 
 
     let said = audit_batch(folder, SETTLEMENT, PAID, REFUNDED).await;
     assert_eq!(said.code, 0, "{said:?}");
+    assert_eq!(["charges", "refunds"].map(|kind| findings(folder, kind)).concat(), [""; 0]);
     let said = audit_batch(folder, SETTLEMENT, PAID, REFUNDED).await;
     assert!(said.code == 5 && said.error.contains("passed before"), "{said:?}");
 }
