@@ -15,6 +15,7 @@ use idem_core::{
 use serde::Serialize;
 use tracing::warn;
 
+use super::operations::of_next_call;
 use crate::{
     Case, Condition, Desk, Refused,
     desk::{STUCK, case::failure},
@@ -62,6 +63,10 @@ pub struct Listed {
     pub first_open: Option<String>,
     /// The handler's reference for that effect, or the last reference if no effect is open.
     pub reference: Option<String>,
+    /// The reference of a call that was found not done, for the command's table. Not a stable interface.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub next_reference: Option<String>,
     /// The seconds since the operation began. Unlike `for_seconds`, no retry resets them.
     pub age_seconds: Option<u64>,
 }
@@ -189,6 +194,7 @@ impl Desk {
             failure: notes.as_ref().and_then(failure),
             first_open: open.map(|it| it.name.clone()).or_else(|| point.clone().filter(|_| stuck.in_doubt)),
             reference: open.map_or_else(|| effects.iter().rev().find_map(reference), reference),
+            next_reference: record.and_then(of_next_call),
             age_seconds: record.map(|it| now.duration_since(it.created_at).unwrap_or_default().as_secs()),
             waiting: Waiting {
                 name: stuck.id.name(),

@@ -155,8 +155,8 @@ pub(crate) fn reference(case: &Case) -> Option<String> {
 }
 
 /// The reference of a call that was found not done. It is no recorded effect until the next run makes it.
-fn of_next_call(case: &Case) -> Option<String> {
-    let notes = Notes::of(&case.record);
+pub(super) fn of_next_call(record: &Record) -> Option<String> {
+    let notes = Notes::of(record);
     notes.findings().iter().find_map(|effect| notes.reference(effect)).map(ToOwned::to_owned)
 }
 
@@ -179,7 +179,7 @@ impl Line {
         Self {
             summary: case.summary(),
             blocked: case.is_blocked(),
-            reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(case)),
+            reference: of_unsettled_call.or_else(|| reference.clone()).or_else(|| of_next_call(&case.record)),
             reference_in_json: reference,
             unsettled: case.unsettled_note(),
             twin: None,

@@ -305,6 +305,7 @@ async fn a_retry_names_a_twin_that_has_paid_meanwhile() {
     shop.wait(10).await;
     shop.paste(&format!("idem settle {} --not-done charge --why x", shop.seen("k1").await)).await;
     assert!(shop.paste("idem list").await.text.contains("order-1"), "the list keeps the reference");
+    assert!(shop.paste("idem doubts --all").await.text.contains("order-1"));
     assert!(!shop.paste("idem retry k1 --dry-run --why x").await.text.contains("has completed"));
 
     shop.charge("again", "order-1", Provider::Answers).await;
