@@ -52,7 +52,7 @@ pub(crate) async fn measure(plan: &Plan, server: PgConnectOptions, pool: &PgPool
 
     heading(&plan, "a service on SQLite, against hand wiring");
     let folder = tempfile::tempdir().expect("a folder");
-    let store = ours::sqlite_store(folder.path()).await;
+    let store = ours::sqlite_store(&folder.path().join("idem.db"), idem::sqlite::Settings::new()).await;
     compare_on!(SqliteStore, store, &plan, None);
 }
 

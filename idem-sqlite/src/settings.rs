@@ -10,12 +10,18 @@ pub struct Settings {
     pub(crate) lock_timeout: Duration,
     pub(crate) inbox_retention: Duration,
     pub(crate) must_exist: bool,
+    pub(crate) first_effect_with_claim: bool,
 }
 
 impl Settings {
     /// Returns the defaults.
     pub fn new() -> Self {
-        Self { lock_timeout: Duration::from_secs(5), inbox_retention: INBOX_RETENTION, must_exist: false }
+        Self {
+            lock_timeout: Duration::from_secs(5),
+            inbox_retention: INBOX_RETENTION,
+            must_exist: false,
+            first_effect_with_claim: false,
+        }
     }
 
     /// Sets how long a write waits for another transaction before it fails. Default: 5 s.
@@ -49,6 +55,20 @@ impl Settings {
     #[must_use]
     pub fn must_exist(mut self) -> Self {
         self.must_exist = true;
+        self
+    }
+
+    /// Commits the start record of a keyed [`first_effect`](idem_core::engine::Prepared::first_effect) with the
+    /// claim, which saves a commit and a sync. By default the store ignores `first_effect`.
+    ///
+    /// After a crash that effect counts as begun. If the handler was about to refuse the request, or to do
+    /// something else first, the operation can then be blocked. So check every route that names a first effect
+    /// before you set this. Work that runs at most once keeps its own commit.
+    ///
+    /// Processes with and without this setting resume each other's operations.
+    #[must_use]
+    pub fn first_effect_with_claim(mut self) -> Self {
+        self.first_effect_with_claim = true;
         self
     }
 }

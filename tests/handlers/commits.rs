@@ -8,8 +8,9 @@ use axum::{
 };
 use http::{Request, StatusCode, request::Parts};
 use idem::{
-    Effect, Engine, Idempotency, Operation, PostgresStore, Scope, StoredResponse,
-    testing::{Provider, crash_test},
+    Effect, Engine, Idempotency, Operation, PostgresStore, Scope, SqliteStore, StoredResponse,
+    sqlite::Settings,
+    testing::{Provider, SqliteHarness, crash_test},
 };
 use tower::ServiceExt as _;
 
@@ -146,4 +147,28 @@ async fn at_most_once_is_marked_with_its_claim_until_an_extractor_waits() {
     assert_eq!(send(&app, &store, "corrected", "1").await.0, 200);
     send(&app, &store, "waits", "1").await;
     assert_eq!(send(&app, &store, "later", "1").await, (200, 3, marked));
+}
+
+#[tokio::test]
+async fn on_sqlite_a_route_that_runs_at_most_once_keeps_its_own_commit() {
+    let harness = SqliteHarness::new().await.unwrap();
+    let settings = Settings::new().first_effect_with_claim();
+    let store = SqliteStore::with(harness.url().parse().unwrap(), settings).await.unwrap();
+    let watch = "CREATE TABLE claims (checkpoint INT); CREATE TRIGGER claimed AFTER INSERT ON idempotency_key
+        BEGIN INSERT INTO claims VALUES (new.checkpoint); END";
+    sqlx::raw_sql(watch).execute(store.pool()).await.unwrap();
+    let idem = Idempotency::new(Engine::new(store.clone()), |_| Scope::new(1).ok());
+    let keyed = async |mut op: Operation| -> Answer {
+        op.effect("charge", A_DAY, async |_| Ok(())).await?;
+        Ok(op.complete(StoredResponse::new(200, "done")?).await?.into())
+    };
+    let once = Router::new().route("/", post(idem.at_most_once(async || "done")));
+    let keyed = Router::new().route("/", post(idem.resumable(keyed).first_effect("charge", A_DAY)));
+    // A route offers its start record from the second request on.
+    for (app, key) in [(&once, "first"), (&once, "second"), (&keyed, "third")] {
+        assert_eq!(app.clone().oneshot(request(key, "1").map(Body::from)).await.unwrap().status(), 200);
+    }
+    let claims = sqlx::query_scalar("SELECT checkpoint FROM claims ORDER BY rowid");
+    let claims: Vec<u8> = claims.fetch_all(store.pool()).await.unwrap();
+    assert_eq!(claims, [0, 0, 1]);
 }

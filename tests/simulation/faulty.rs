@@ -22,6 +22,7 @@ use crate::{
 pub(crate) struct Faulty {
     pub(crate) store: Arc<dyn Admin>,
     pub(crate) host: Arc<Host>,
+    pub(crate) may_take_marks: bool,
 }
 
 impl Faulty {
@@ -157,7 +158,7 @@ impl KeyStore for Faulty {
     }
 
     fn takes_marks(&self) -> bool {
-        self.store.takes_marks()
+        self.may_take_marks && self.store.takes_marks()
     }
 }
 

@@ -22,7 +22,7 @@ use idem::{
 
 use crate::{
     broker::Broker,
-    database::on_either,
+    database::{Store, on_either},
     facts::{Key, Row},
     faulty::Faulty,
     features::Feature as F,
@@ -70,7 +70,9 @@ impl Service {
             Some(hints) => Arc::new(NegativeCache::new(app.store.admin(), hints)),
             None => app.store.admin(),
         };
-        let store = Faulty { store, host: Arc::clone(&app.host) };
+        // SQLite needs a setting for `first_effect`, which only some services have.
+        let may_take_marks = matches!(app.store, Store::Postgres(_)) || app.story.seed % 4 == 1;
+        let store = Faulty { store, host: Arc::clone(&app.host), may_take_marks };
         let engine = Engine::new(store.clone());
         let idem = Idempotency::recommended(engine.clone(), |request| {
             Scope::new(request.headers.get("account")?.to_str().ok()?).ok()

@@ -64,7 +64,8 @@ impl Effect {
     ///
     /// After a crash the call is made again, and a keyed one with the same key. So show the result to nobody
     /// before the operation has ended. It gets a commit of its own before a further effect or step, if the
-    /// run ends without a response, and wherever the store cannot commit it with the response.
+    /// run ends without a response, and wherever the store cannot commit it with the response. SQLite cannot,
+    /// and there this costs a sync.
     ///
     /// The result of an effect that runs [at most once](Self::at_most_once) is still committed at once.
     #[must_use]

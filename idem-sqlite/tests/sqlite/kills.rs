@@ -20,6 +20,7 @@ use idem_sqlite::{Message, SqliteStore};
 use idem_test_helpers::Hooked;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
+    process::Command,
     task::JoinSet,
 };
 
@@ -47,10 +48,8 @@ pub(crate) async fn buy(mut op: Operation, store: SqliteStore) -> Result<Complet
     Ok(tx.complete(answer()).await?)
 }
 
-#[tokio::test]
-#[ignore = "a process that another test kills"]
-async fn buyer() {
-    let store = inherited().await;
+/// Returns the store of a process that stops before or after a write, where [`kill_at`] wants it.
+pub(crate) fn stopping(store: &SqliteStore) -> Hooked<Watched> {
     let left = AtomicU32::new(env::var("IDEM_TEST_POINT").unwrap().parse().unwrap());
     let hook = move |write: &str, is_done| {
         if left.fetch_sub(1, Ordering::Relaxed) == 0 {
@@ -61,24 +60,36 @@ async fn buyer() {
         }
         Ok(())
     };
-    drop(run(Hooked(Watched(store.clone(), Arc::new(hook))), "k", |op| buy(op, store)).await.unwrap());
+    Hooked(Watched(store.clone(), Arc::new(hook)))
+}
+
+/// Kills a process at its point with this number, and returns the point's name, or `None` if it has ended before.
+pub(crate) async fn kill_at(process: &mut Command, point: usize) -> Option<String> {
+    let mut process = process.env("IDEM_TEST_POINT", point.to_string()).spawn().unwrap();
+    let mut lines = BufReader::new(process.stdout.take().unwrap()).lines();
+    loop {
+        let line = lines.next_line().await.unwrap()?;
+        if line.starts_with("at ") {
+            process.kill().await.unwrap();
+            return Some(line);
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "a process that another test kills"]
+async fn buyer() {
+    let store = inherited().await;
+    drop(run(stopping(&store), "k", |op| buy(op, store)).await.unwrap());
 }
 
 #[tokio::test]
 async fn a_kill_at_any_write_leaves_one_charge_with_its_rows() {
     let mut points = Vec::new();
-    'points: loop {
+    loop {
         let rig = Rig::new().await;
-        let mut buyer =
-            rig.process("kills::buyer").env("IDEM_TEST_POINT", points.len().to_string()).spawn().unwrap();
-        let mut lines = BufReader::new(buyer.stdout.take().unwrap()).lines();
-        points.push(loop {
-            let Some(line) = lines.next_line().await.unwrap() else { break 'points };
-            if line.starts_with("at ") {
-                break line;
-            }
-        });
-        buyer.kill().await.unwrap();
+        let Some(point) = kill_at(&mut rig.process("kills::buyer"), points.len()).await else { break };
+        points.push(point);
         rig.harness.elapse(HOUR).await;
         let store = rig.store.clone();
         let retry = run(store.clone(), "k", |op| buy(op, store)).await.unwrap();

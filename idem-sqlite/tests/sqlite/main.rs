@@ -9,6 +9,7 @@
 
 mod checkpoints;
 mod files;
+mod first_effect;
 mod harness;
 mod journals;
 mod kills;

@@ -71,9 +71,13 @@ impl Rig {
 
 /// The store of a process that [`Rig::process`] has started. The process ends with its parent.
 pub(crate) async fn inherited() -> SqliteStore {
+    inherited_with(Settings::new()).await
+}
+
+pub(crate) async fn inherited_with(settings: Settings) -> SqliteStore {
     let url = env::var("IDEM_TEST_SQLITE").unwrap();
     thread::spawn(|| std::process::exit(i32::from(std::io::read_to_string(std::io::stdin()).is_err())));
-    SqliteStore::connect(&url).await.unwrap()
+    SqliteStore::with(url.parse().unwrap(), settings).await.unwrap()
 }
 
 pub(crate) fn id(key: &str) -> KeyId {

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use crate::rig::{HOUR, Rig, run};
 
 /// Notes each write of a record with the setting of its commit.
-const WATCH: &str = "
+pub(crate) const WATCH: &str = "
 CREATE TABLE commits (key TEXT, checkpoint INT, status TEXT, is_synced INT);
 CREATE TRIGGER added AFTER INSERT ON idempotency_key BEGIN
   INSERT INTO commits SELECT new.key, new.checkpoint, new.status, synchronous = 2 FROM pragma_synchronous; END;
@@ -49,4 +49,17 @@ async fn only_a_keyed_result_waits_for_no_disk() {
     assert_eq!(rig.count("commits").await, 301 * 8);
     let is_result = "status = 'in_progress' AND checkpoint IN (2, 6)";
     assert_eq!(rig.count(&format!("commits WHERE NOT is_synced AND NOT ({is_result})")).await, 0);
+}
+
+#[tokio::test]
+async fn a_deferred_result_keeps_its_commit_and_waits_for_the_disk() {
+    let rig = Rig::new().await;
+    rig.sql(WATCH).await;
+    let store = rig.store.clone();
+    let work = async move |mut op: Operation| {
+        op.effect("keyed", Effect::keyed(HOUR).defer_result(), async |_| Ok(())).await?;
+        Ok(store.begin(op).await?.complete(StoredResponse::new(201, "done")?).await?)
+    };
+    assert!(matches!(run(rig.store.clone(), "k", work).await, Ok(Answer::Executed(_))));
+    assert_eq!((rig.count("commits").await, rig.count("commits WHERE is_synced").await), (4, 4));
 }

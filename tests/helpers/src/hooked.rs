@@ -48,6 +48,11 @@ macro_rules! forward {
             async fn ended(&self, claim: &Claim) {
                 self.store().ended(claim).await;
             }
+
+            /// By default no start record goes with a claim, so that the hook sees each as a checkpoint.
+            fn takes_marks(&self) -> bool {
+                false
+            }
         }
 
         #[async_trait]
@@ -62,6 +67,10 @@ macro_rules! forward {
 
             fn max_recovery_data(&self) -> usize {
                 self.0.store().max_recovery_data()
+            }
+
+            fn takes_marks(&self) -> bool {
+                self.0.takes_marks()
             }
         }
 

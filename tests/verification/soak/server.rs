@@ -2,7 +2,8 @@
 //!
 //! Without arguments it is the provider. A server takes the URL of its database, the provider's port and the
 //! retention in seconds, and prints each message that it publishes. With `SOAK_ROLLED_BACK` it does not wrap
-//! `/charges`, and with `SOAK_DEFAULT_TIMES` it keeps the library's lease, grace and passes.
+//! `/charges`, and with `SOAK_DEFAULT_TIMES` it keeps the library's lease, grace and passes. With
+//! `SOAK_FIRST_EFFECT` the claim of a charge carries its start record.
 
 #![expect(clippy::print_stdout, reason = "the driver reads it")]
 #![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
@@ -15,6 +16,10 @@ mod postgres {
     type Store = idem::PostgresStore;
     mod fee;
     pub(crate) mod shop;
+
+    async fn connect(url: &str) -> Result<Store, idem::BoxError> {
+        Ok(Store::connect(url).await?)
+    }
 }
 
 #[path = "."]
@@ -22,6 +27,13 @@ mod sqlite {
     type Store = idem::SqliteStore;
     mod fee;
     pub(crate) mod shop;
+
+    async fn connect(url: &str) -> Result<Store, idem::BoxError> {
+        if !crate::has_first_effect() {
+            return Ok(Store::connect(url).await?);
+        }
+        Ok(Store::with(url.parse()?, idem::sqlite::Settings::new().first_effect_with_claim()).await?)
+    }
 }
 
 use std::time::Duration;
@@ -29,6 +41,10 @@ use std::time::Duration;
 use idem::BoxError;
 use provider::Provider;
 use tokio::net::TcpListener;
+
+fn has_first_effect() -> bool {
+    std::env::var_os("SOAK_FIRST_EFFECT").is_some()
+}
 
 async fn listen() -> Result<TcpListener, BoxError> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;

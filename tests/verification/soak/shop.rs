@@ -216,7 +216,7 @@ fn service(engine: &Engine, shop: &Shop) -> Service<Shop> {
 
 pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) -> Result<(), BoxError> {
     let terminated = stop::terminated()?;
-    let mut store = Store::connect(url).await?;
+    let mut store = super::connect(url).await?;
     if std::env::var_os("IDEM_KEYRING").is_some() {
         store = store.encrypted(Keyring::from_env()?);
     }
@@ -233,6 +233,8 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
     let charges = if std::env::var_os("SOAK_ROLLED_BACK").is_some() {
         // The plain handler charges on each call, so the ledger shows if a worker has reached it.
         Router::new().route("/charges", post(pay_out))
+    } else if crate::has_first_effect() {
+        service.route("POST /charges", idem.resumable(charge).first_effect(CHARGE, Effect::keyed(retention)))
     } else {
         service.route("POST /charges", idem.resumable(charge))
     };
