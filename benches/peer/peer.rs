@@ -34,6 +34,8 @@ pub(crate) async fn app(server: &PgConnectOptions) -> Router {
     // It gets the cheapest pool: no test before a use.
     let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false);
     let pool = pool.connect_lazy(server.to_url_lossy().as_str()).expect("a pool");
+    let same = pool.clone();
+    crate::pools::close_later(async move { same.close().await });
     let engine =
         Arc::new(DurableEngine::new(Arc::new(PostgresProvider::from_pool(pool))).await.expect("an engine"));
     engine.launch().await.expect("a launch");

@@ -17,7 +17,7 @@ use sqlx::{
     postgres::{PgConnectOptions, PgPoolOptions},
 };
 
-use crate::{CHARGE, CONNECTIONS, recipe};
+use crate::{CHARGE, pools, recipe};
 
 pub(crate) const TABLE: &str = "
 CREATE TABLE fenced (
@@ -57,8 +57,7 @@ INSERT INTO orders (item, charge) SELECT $5, $4 WHERE changes() = 1;
 COMMIT";
 
 pub(crate) fn on_postgres(server: &PgConnectOptions) -> Router {
-    let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(false);
-    postgres_app(pool.connect_lazy_with(server.clone()))
+    postgres_app(pools::open(PgPoolOptions::new().test_before_acquire(false), server))
 }
 
 pub(crate) async fn on_sqlite(folder: &Path) -> Router {

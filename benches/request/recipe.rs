@@ -16,7 +16,7 @@ use sqlx::{
     sqlite::{SqliteConnectOptions, SqliteJournalMode, SqlitePoolOptions, SqliteSynchronous},
 };
 
-use crate::{CHARGE, CONNECTIONS, ORDER, ORDERS};
+use crate::{CHARGE, ORDER, ORDERS, pools};
 
 pub(crate) const TABLE: &str = "
 CREATE TABLE recipe (
@@ -49,18 +49,14 @@ COMMIT";
 /// The recipe as people write it, and at its best.
 pub(crate) fn on_postgres(server: &PgConnectOptions) -> [Router; 2] {
     [None, Some(BOTH)].map(|both| {
-        let pool = PgPoolOptions::new().max_connections(CONNECTIONS).test_before_acquire(both.is_none());
-        postgres_app(&pool.connect_lazy_with(server.clone()), both, Duration::ZERO)
+        let pool = PgPoolOptions::new().test_before_acquire(both.is_none());
+        postgres_app(&pools::open(pool, server), both, Duration::ZERO)
     })
 }
 
 /// The recipe as people write it, with a provider that takes this long.
 pub(crate) fn with_provider(server: &PgConnectOptions, takes: Duration) -> Router {
-    postgres_app(
-        &PgPoolOptions::new().max_connections(CONNECTIONS).connect_lazy_with(server.clone()),
-        None,
-        takes,
-    )
+    postgres_app(&pools::open(PgPoolOptions::new(), server), None, takes)
 }
 
 /// Each has its own file.
