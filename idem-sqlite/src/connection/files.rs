@@ -78,7 +78,22 @@ impl Files {
 #[cfg(unix)]
 fn inode(path: &Path) -> io::Result<Inode> {
     use std::os::unix::fs::MetadataExt as _;
+    #[cfg(target_os = "linux")]
+    if let Some(inode) = inode_without_times(path) {
+        return Ok(inode);
+    }
     fs::metadata(path).map(|file| (file.dev(), file.ino()))
+}
+
+/// Once the times of a file have been read, Linux 6.13 and later give its next write a new time, which the
+/// next sync has to write too. std always reads them, and that slows each commit. It is still the fallback,
+/// since a sandbox may forbid `statx`.
+#[cfg(target_os = "linux")]
+fn inode_without_times(path: &Path) -> Option<Inode> {
+    use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
+    let file = statx(CWD, path, AtFlags::empty(), StatxFlags::INO).ok()?;
+    let has_inode = StatxFlags::from_bits_retain(file.stx_mask).contains(StatxFlags::INO);
+    has_inode.then(|| (makedev(file.stx_dev_major, file.stx_dev_minor), file.stx_ino))
 }
 
 /// Windows neither deletes nor replaces a file that SQLite has open.
