@@ -13,11 +13,30 @@
 //!
 //! The hint of an ended owner stops after the fence.
 
+use std::ops::Range;
+
 use idem_core::{
     Fingerprint, KeyId,
     store::{AttemptId, Fence, OperationId},
 };
 use sha2::{Digest as _, Sha256};
+
+/// Where each part of the table above stands.
+pub(crate) mod layout {
+    use std::ops::Range;
+
+    pub(crate) const VERSION: Range<usize> = 0..1;
+    pub(crate) const STATE: Range<usize> = after(VERSION, 1);
+    pub(crate) const OPERATION: Range<usize> = after(STATE, 32);
+    pub(crate) const TOKEN: Range<usize> = after(OPERATION, 16);
+    pub(crate) const ATTEMPT: Range<usize> = after(TOKEN, 32);
+    pub(crate) const SEAL: Range<usize> = after(ATTEMPT, 32);
+    pub(crate) const ASK_AGAIN: Range<usize> = after(SEAL, 13);
+
+    const fn after(part: Range<usize>, bytes: usize) -> Range<usize> {
+        part.end..part.end + bytes
+    }
+}
 
 /// The name of a record's hint. It is a digest, so no client can choose a key that leads to the hint of another key.
 pub(crate) fn name(prefix: &str, id: &KeyId) -> String {
@@ -70,21 +89,24 @@ pub(crate) struct Hint {
 impl Hint {
     /// The value in Redis. The record is asked again once the hint has no more than `ask_again` ms to live.
     pub(crate) fn value(&self, ask_again: u64) -> String {
-        format!("{}{}{}{ask_again:013}", running(self.fence), hex(self.attempt.to_bytes()), self.seal.0)
+        let digits = layout::ASK_AGAIN.len();
+        format!("{}{}{}{ask_again:0digits$}", running(self.fence), hex(self.attempt.to_bytes()), self.seal.0)
     }
 
     /// Reads the hint of a running owner. Any other value gives `None`.
     pub(crate) fn parse(value: &[u8]) -> Option<Self> {
-        let text = std::str::from_utf8(value).ok().filter(|text| text.len() == 127)?;
-        let digits = text.strip_prefix("1r")?;
+        let text = std::str::from_utf8(value).ok().filter(|text| text.len() == layout::ASK_AGAIN.end)?;
+        if !text.starts_with("1r") {
+            return None;
+        }
         let part =
-            |from, to| digits.get(from..to).filter(|part| part.bytes().all(|byte| byte.is_ascii_hexdigit()));
-        let id = |from| Some(u128::from_str_radix(part(from, from + 32)?, 16).ok()?.to_be_bytes());
-        let token = u64::from_str_radix(part(32, 48)?, 16).ok()?;
+            |at: Range<usize>| text.get(at).filter(|part| part.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let id = |at| Some(u128::from_str_radix(part(at)?, 16).ok()?.to_be_bytes());
+        let token = u64::from_str_radix(part(layout::TOKEN)?, 16).ok()?;
         Some(Self {
-            fence: Fence { operation: OperationId::from_bytes(id(0)?), token },
-            attempt: AttemptId::from_bytes(id(48)?),
-            seal: Seal(part(80, 112)?.to_owned()),
+            fence: Fence { operation: OperationId::from_bytes(id(layout::OPERATION)?), token },
+            attempt: AttemptId::from_bytes(id(layout::ATTEMPT)?),
+            seal: Seal(part(layout::SEAL)?.to_owned()),
         })
     }
 }

@@ -28,10 +28,10 @@ const GOOD_FOR: Duration = Duration::from_secs(1);
 /// An end keeps its place for this long, so that no late message of the same owner restores the hint.
 const END_STAYS: Duration = Duration::from_secs(5);
 
-static LOOK: LazyLock<Script> = LazyLock::new(|| Script::new(script::LOOK));
-static REPLACE: LazyLock<Script> = LazyLock::new(|| Script::new(script::REPLACE));
-static EXTEND: LazyLock<Script> = LazyLock::new(|| Script::new(script::EXTEND));
-static FORGET: LazyLock<Script> = LazyLock::new(|| Script::new(script::FORGET));
+static LOOK: LazyLock<Script> = LazyLock::new(script::look);
+static REPLACE: LazyLock<Script> = LazyLock::new(script::replace);
+static EXTEND: LazyLock<Script> = LazyLock::new(script::extend);
+static FORGET: LazyLock<Script> = LazyLock::new(script::forget);
 
 /// The hints in a Redis. They connect on first use, and clones share the connection.
 ///

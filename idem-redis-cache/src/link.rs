@@ -12,8 +12,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     breaker::{Admission, Breaker, PAUSE},
-    event,
-    script::{self, Script},
+    event, script,
     server::{Connection, NO_TLS, Server},
 };
 
@@ -75,7 +74,7 @@ impl Link {
 
     /// Connects now, even if another task does so too. A Redis that cannot answer within `call_timeout` counts as unavailable.
     pub(crate) async fn connect(&self, prefix: &str, call_timeout: Duration) -> RedisResult<()> {
-        let probe = Script::new(script::PROBE);
+        let probe = script::probe();
         let attempt = async {
             let mut connection = self.server.connect(PAUSE).await?;
             loop {

@@ -46,13 +46,13 @@ impl Place {
         let _: () = self.redis.pset_ex(&self.name, value, life.unsigned_abs()).await.expect("it is put");
     }
 
-    async fn run(&mut self, script: &'static str, args: impl ToRedisArgs + Send + Sync) -> i64 {
-        Script::new(script).run(&mut self.connection(), &self.name, args).await.expect("it runs")
+    async fn run(&mut self, script: Script, args: impl ToRedisArgs + Send + Sync) -> i64 {
+        script.run(&mut self.connection(), &self.name, args).await.expect("it runs")
     }
 
     async fn look(&mut self) -> bool {
         let seen: (Vec<u8>, i64, bool) =
-            Script::new(LOOK).run(&mut self.connection(), &self.name, GOOD_FOR).await.expect("it looks");
+            look().run(&mut self.connection(), &self.name, GOOD_FOR).await.expect("it looks");
         seen.2
     }
 
@@ -102,16 +102,16 @@ async fn an_owner_changes_only_its_own_hint_or_an_older_one() {
         };
         let kept = (shown(&there), false);
         set(&mut place).await;
-        assert_eq!(place.run(REPLACE, (&mine, 2 * LIFE)).await == 1, replaces, "{there}");
+        assert_eq!(place.run(replace(), (&mine, 2 * LIFE)).await == 1, replaces, "{there}");
         assert_eq!(place.left().await, if replaces { (shown(&mine), true) } else { kept.clone() });
         set(&mut place).await;
-        assert_eq!(place.run(EXTEND, (running(MINE), 2 * LIFE, GOOD_FOR)).await == 1, lengthens, "{there}");
+        assert_eq!(place.run(extend(), (running(MINE), 2 * LIFE, GOOD_FOR)).await == 1, lengthens, "{there}");
         assert_eq!(place.left().await, (shown(&there), lengthens));
         set(&mut place).await;
-        assert_eq!(place.run(FORGET, (&over, 5000)).await == 1, ran, "{there}");
+        assert_eq!(place.run(forget(), (&over, 5000)).await == 1, ran, "{there}");
         assert_eq!(place.left().await, if ends { (over.clone(), false) } else { kept.clone() });
         set(&mut place).await;
-        assert_eq!(place.run(FORGET, (&over, 0)).await == 1, ran, "{there}");
+        assert_eq!(place.run(forget(), (&over, 0)).await == 1, ran, "{there}");
         assert_eq!(place.left().await, if ends { (String::new(), false) } else { kept });
     }
 }
@@ -122,9 +122,9 @@ async fn no_late_message_shortens_a_life() {
     let mut place = Place::new().await;
     let long = hint(MINE, 3 * LIFE);
     place.put(&long, 3 * LIFE).await;
-    assert_eq!(place.run(REPLACE, (hint(MINE, LIFE), LIFE)).await, 0);
+    assert_eq!(place.run(replace(), (hint(MINE, LIFE), LIFE)).await, 0);
     assert!(place.left().await.1);
-    assert_eq!(place.run(EXTEND, (running(MINE), LIFE, GOOD_FOR)).await, 1);
+    assert_eq!(place.run(extend(), (running(MINE), LIFE, GOOD_FOR)).await, 1);
     assert!(place.left().await.1);
 }
 
@@ -144,7 +144,7 @@ async fn one_reader_per_second_asks_the_record() {
     asks_once(&mut place).await;
     // The renewal has asked the record.
     place.put(&hint(MINE, LIFE), LIFE - GOOD_FOR).await;
-    assert_eq!(place.run(EXTEND, (running(MINE), 2 * LIFE, GOOD_FOR)).await, 1);
+    assert_eq!(place.run(extend(), (running(MINE), 2 * LIFE, GOOD_FOR)).await, 1);
     assert!(!place.look().await);
 }
 
@@ -156,6 +156,22 @@ async fn a_full_redis_still_removes_the_hint() {
     place.put(&hint(MINE, LIFE), LIFE).await;
     let full = redis::cmd("CONFIG").arg("SET").arg("maxmemory").arg(1).exec_async(&mut place.redis).await;
     full.expect("it takes the setting");
-    assert_eq!(place.run(FORGET, (ended(MINE), 5000)).await, 1);
+    assert_eq!(place.run(forget(), (ended(MINE), 5000)).await, 1);
     assert_eq!(place.left().await, (String::new(), false));
+}
+
+/// The scripts are built from the layout of hints, which processes of older releases share.
+#[test]
+fn the_scripts_keep_their_texts() {
+    let digests = [look(), replace(), extend(), forget(), probe()].map(|script| script.digest);
+    assert_eq!(
+        digests,
+        [
+            "fe6e09b73ce67e01e31748520326d6b5fdf894cc",
+            "edfc4a691c5ae826a7693d25a056381ba6fbeffe",
+            "d0f4ee86ca97e7adfe34a8fde764c4c35290f4e9",
+            "81ffd003ed236445791056df0c3d0eaf1a3fc727",
+            "50c00fe4e6d84c9aa60e3701e12835cae5b8b911"
+        ]
+    );
 }
