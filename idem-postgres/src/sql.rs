@@ -20,6 +20,8 @@ macro_rules! sql {
 mod batches;
 mod catalogue;
 mod citus;
+mod claim_parameters;
+pub(crate) mod claims;
 mod copy;
 mod fast;
 mod inbox;
@@ -40,6 +42,7 @@ mod tombstones;
 mod write_sets;
 
 pub(crate) use catalogue::{Catalogue, Sql};
+pub(crate) use claim_parameters::Parameter;
 pub(crate) use session::{BACKEND, BACKEND_AS_TEXT, STANDBYS, distributed};
 
 /// The kind of tables for which a statement is written. Both forms have the same parameters and results.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use idem_core::{
     Fingerprint,
     error::{StoreError, StoreErrorKind},
-    store::{ClaimOutcome, ClaimRequest, Fence, Origin, StoredRequest},
+    store::{Claim, ClaimOutcome, ClaimRequest, Fence, Origin, StoredRequest},
 };
 use sqlx::postgres::PgRow;
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use crate::{
     connection::{ATTEMPTS, Bound, Call, Columns, Failure, Kind, Priority, bigint, micros},
     keys::transaction::FencedTx,
     row::claim::{Found, StartRecord, Write, is_resumed, judge},
-    sql::Statement,
+    sql::{Parameter, Statement, claims},
     store::PostgresStore,
 };
 
@@ -32,18 +32,10 @@ pub(crate) async fn claim(
     priority: Priority,
     since: Instant,
 ) -> Result<ClaimOutcome, StoreError> {
-    let (call, values) = (store.call(Kind::Claim).with_priority(priority, since), Values::of(store, request));
-    let (name, start_record) = (request.id.name(), StartRecord::of(&store.connections, request));
-    let bind = |query| {
-        values
-            .bind_stored_request(values.bind_claim(query))
-            .bind(&name)
-            .bind(start_record.name())
-            .bind(start_record.data())
-            .bind(start_record.window)
-    };
+    let call = store.call(Kind::Claim).with_priority(priority, since);
+    let mut values = Values::of(store, request);
     for attempt in 1..=ATTEMPTS {
-        let found = match call.send(Statement::Claim, bind).await {
+        let found = match call.send(Statement::Claim, |query| values.bind(claims::CLAIM, query)).await {
             Ok(rows) => read_found(&rows, request)?,
             Err(failure) if failure.is_transient() => Found::Again,
             Err(failure) if failure.is_unique_violation() && attempt < ATTEMPTS => Found::Again,
@@ -57,7 +49,14 @@ pub(crate) async fn claim(
         };
         let outcome = match found {
             Found::Outcome(outcome) => Some(outcome),
-            Found::Write(write, seen) => values.write(store, &call, write, seen).await?,
+            Found::Write(write, seen) => {
+                values.seen = Some(seen);
+                match write {
+                    Write::Take => take(store, &call, &values).await?,
+                    Write::Wipe => wipe(store, &call, &values).await?,
+                    Write::Reissue => reissue(store, &call, &values).await?,
+                }
+            }
             Found::Again => None,
         };
         match outcome {
@@ -123,101 +122,105 @@ fn read_found(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreErro
         .map_or(Ok(Found::Again), |row| judge(row, &request.id, request.mark.as_ref().map(|it| &it.0)))
 }
 
+/// Takes an operation over. Like the next two functions, it returns `None` if the row no longer has the fence
+/// that was seen.
+async fn take(
+    store: &PostgresStore,
+    call: &Call<'_>,
+    values: &Values<'_>,
+) -> Result<Option<ClaimOutcome>, StoreError> {
+    let sent = call.send(Statement::Take, |query| values.bind(claims::TAKE, query)).await;
+    if matches!(sent, Err(Failure::Locked(_))) {
+        return Ok(Some(ClaimOutcome::InProgress { retry_after: TAKEN_RETRY_AFTER }));
+    }
+    let Some(row) = written_row(sent)? else { return Ok(None) };
+    let columns = Columns::of(&row, "claim");
+    let origin = if columns.value::<&str>("was")? == "failed" { Origin::Retried } else { Origin::TakenOver };
+    claimed(store, columns.claim(&values.request.id, origin)?).await
+}
+
+/// Replaces an expired record by a new operation.
+async fn wipe(
+    store: &PostgresStore,
+    call: &Call<'_>,
+    values: &Values<'_>,
+) -> Result<Option<ClaimOutcome>, StoreError> {
+    let sent = call.send(Statement::Wipe, |query| values.bind(claims::WIPE, query)).await;
+    let Some(row) = written_row(sent)? else { return Ok(None) };
+    claimed(store, Columns::of(&row, "claim").fresh_claim(&values.request.id, Origin::Expired)?).await
+}
+
+/// Renews the caller's own claim, whose reply was lost.
+async fn reissue(
+    store: &PostgresStore,
+    call: &Call<'_>,
+    values: &Values<'_>,
+) -> Result<Option<ClaimOutcome>, StoreError> {
+    let sent = call.send(Statement::Reissue, |query| values.bind(claims::REISSUE, query)).await;
+    let Some(row) = written_row(sent)? else { return Ok(None) };
+    claimed(store, Columns::of(&row, "claim").claim(&values.request.id, Origin::Reissued)?).await
+}
+
+/// Returns the row that a claim's second statement has written, or `None` if the claim has to start again.
+fn written_row(sent: Result<Vec<PgRow>, Failure>) -> Result<Option<PgRow>, StoreError> {
+    match sent {
+        Ok(rows) => Ok(rows.into_iter().next()),
+        Err(failure) if failure.is_transient() => Ok(None),
+        Err(failure) => Err(failure.into_error("claim")),
+    }
+}
+
+async fn claimed(store: &PostgresStore, claim: Claim) -> Result<Option<ClaimOutcome>, StoreError> {
+    Ok(store.whole_claim(claim).await?.map(ClaimOutcome::Claimed))
+}
+
 /// The values that the statements of a claim bind.
 struct Values<'a> {
     request: &'a ClaimRequest,
     fingerprints: Vec<[u8; 33]>,
     lock_timeout: String,
+    start_record: StartRecord,
+    /// The fence of the row that the first statement has found.
+    seen: Option<Fence>,
 }
 
 impl<'a> Values<'a> {
     fn of(store: &PostgresStore, request: &'a ClaimRequest) -> Self {
-        let fingerprints = request.fingerprints.iter().map(Fingerprint::to_bytes).collect();
-        Self { request, fingerprints, lock_timeout: store.settings.lock_timeout_for(Some(request.lease)) }
+        Self {
+            request,
+            fingerprints: request.fingerprints.iter().map(Fingerprint::to_bytes).collect(),
+            lock_timeout: store.settings.lock_timeout_for(Some(request.lease)),
+            start_record: StartRecord::of(&store.connections, request),
+            seen: None,
+        }
     }
 
-    fn bind_key_and_attempt<'q>(&self, query: Bound<'q>) -> Bound<'q> {
-        let ClaimRequest { id, attempt, .. } = self.request;
-        query.bind(id.scope().as_str()).bind(id.key().as_str()).bind(Uuid::from_bytes(attempt.to_bytes()))
-    }
-
-    /// Binds `$1` to `$8`, which the statements `Claim` and `Look` share.
-    fn bind_claim<'q>(&self, query: Bound<'q>) -> Bound<'q> {
-        let ClaimRequest { fingerprints, lease, retention, .. } = self.request;
-        let query =
-            self.bind_key_and_attempt(query).bind(fingerprints.current().to_bytes()).bind(&self.fingerprints);
-        query.bind(micros(*lease)).bind(micros(*retention)).bind(&self.lock_timeout)
-    }
-
-    /// Binds the stored request, for statements that begin an operation.
-    fn bind_stored_request<'q>(&self, query: Bound<'q>) -> Bound<'q> {
-        let stored_request = self.request.request.as_ref();
-        query
-            .bind(stored_request.map(StoredRequest::route))
-            .bind(stored_request.map(|stored_request| &stored_request.data()[..]))
+    fn bind<'q>(&self, list: &[Parameter], query: Bound<'q>) -> Bound<'q> {
+        let ClaimRequest { id, attempt, fingerprints, lease, retention, request: stored, .. } = self.request;
+        list.iter().fold(query, |query, parameter| match parameter {
+            Parameter::Scope => query.bind(id.scope().as_str()),
+            Parameter::Key => query.bind(id.key().as_str()),
+            Parameter::Attempt => query.bind(Uuid::from_bytes(attempt.to_bytes())),
+            Parameter::Fingerprint => query.bind(fingerprints.current().to_bytes()),
+            Parameter::Fingerprints => query.bind(&self.fingerprints),
+            Parameter::Lease => query.bind(micros(*lease)),
+            Parameter::Retention => query.bind(micros(*retention)),
+            Parameter::LockTimeout => query.bind(&self.lock_timeout),
+            Parameter::Route => query.bind(stored.as_ref().map(StoredRequest::route)),
+            Parameter::Request => query.bind(stored.as_ref().map(|stored| &stored.data()[..])),
+            Parameter::Name => query.bind(id.name()),
+            Parameter::Point => query.bind(self.start_record.name()),
+            Parameter::Journal => query.bind(self.start_record.data()),
+            Parameter::Window => query.bind(self.start_record.window),
+            Parameter::SeenOperation => {
+                query.bind(self.seen.map(|seen| Uuid::from_bytes(seen.operation.to_bytes())))
+            }
+            Parameter::SeenToken => query.bind(self.seen.map(|seen| bigint(seen.token))),
+        })
     }
 
     /// Reads and classifies the record, without a write and without a wait for its lock.
     async fn look(&self, call: &Call<'_>) -> Result<Vec<PgRow>, StoreError> {
-        call.fetch(Statement::Look, |query| self.bind_claim(query)).await
-    }
-
-    /// Writes the row if it still has the fence that was seen. Returns `None` if the row has changed.
-    async fn write(
-        &self,
-        store: &PostgresStore,
-        call: &Call<'_>,
-        write: Write,
-        seen: Fence,
-    ) -> Result<Option<ClaimOutcome>, StoreError> {
-        let ClaimRequest { id, fingerprints, lease, retention, .. } = self.request;
-        let statement = match write {
-            Write::Wipe => Statement::Wipe,
-            Write::Reissue => Statement::Reissue,
-            Write::Take => Statement::Take,
-        };
-        let sent = call
-            .send(statement, |query| {
-                let query = self.bind_key_and_attempt(query);
-                let query = match write {
-                    Write::Wipe => query
-                        .bind(fingerprints.current().to_bytes())
-                        .bind(micros(*lease))
-                        .bind(micros(*retention)),
-                    Write::Reissue | Write::Take => query.bind(&self.fingerprints).bind(micros(*lease)),
-                };
-                let query = query
-                    .bind(&self.lock_timeout)
-                    .bind(Uuid::from_bytes(seen.operation.to_bytes()))
-                    .bind(bigint(seen.token));
-                match write {
-                    Write::Wipe => self.bind_stored_request(query),
-                    Write::Reissue | Write::Take => query,
-                }
-            })
-            .await;
-        let rows = match (sent, write) {
-            (Ok(rows), _) => rows,
-            (Err(failure), _) if failure.is_transient() => return Ok(None),
-            (Err(Failure::Locked(_)), Write::Take) => {
-                return Ok(Some(ClaimOutcome::InProgress { retry_after: TAKEN_RETRY_AFTER }));
-            }
-            (Err(failure), _) => return Err(failure.into_error("claim")),
-        };
-        let Some(row) = rows.first() else { return Ok(None) };
-        let columns = Columns::of(row, "claim");
-        let claim = match write {
-            Write::Wipe => columns.fresh_claim(id, Origin::Expired)?,
-            Write::Reissue => columns.claim(id, Origin::Reissued)?,
-            Write::Take => {
-                let origin = if columns.value::<&str>("was")? == "failed" {
-                    Origin::Retried
-                } else {
-                    Origin::TakenOver
-                };
-                columns.claim(id, origin)?
-            }
-        };
-        Ok(store.whole_claim(claim).await?.map(ClaimOutcome::Claimed))
+        call.fetch(Statement::Look, |query| self.bind(claims::LOOK, query)).await
     }
 }

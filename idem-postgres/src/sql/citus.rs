@@ -8,7 +8,7 @@
 mod batches;
 
 use super::{
-    BACKEND, Form, STANDBYS, Statement,
+    BACKEND, Form, STANDBYS, Statement, claims,
     inbox::ONCE_TYPES,
     keys,
     operators::RANKED,
@@ -23,7 +23,7 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
     let Tables { keys: table, part, inbox, .. } = tables;
     Some(match statement {
         // The driver prepares each text once, and a claim has more parameters than a look.
-        S::Claim => Text::from(keys::look(table, Form::Citus) + " -- of a claim").or_else(insert(table)),
+        S::Claim => Text::from(claims::look(table, Form::Citus) + " -- of a claim").or_else(insert(table)),
         S::Fence => fence(table, parameters),
         S::SweepParts => sweep_parts(table, part).into(),
         // The index of open operations makes flags needless.
@@ -64,10 +64,12 @@ pub(super) fn text(statement: Statement, tables: &Tables, parameters: Parameters
 /// A lone INSERT cannot take a lock timeout to the worker. The read comes first, so that the insert waits
 /// only for a claim that is not committed yet, and a replay waits for nothing.
 fn insert(table: &str) -> String {
-    let begin =
-        rules::begin(table, "statement_timestamp()", rules::NewOperation::in_parameters(), |values| {
-            format!("VALUES ({values})")
-        });
+    let begin = rules::begin(
+        table,
+        "statement_timestamp()",
+        rules::NewOperation::in_parameters(claims::CLAIM),
+        |values| format!("VALUES ({values})"),
+    );
     format!("\n{begin}\nRETURNING {BEGUN} AS judged, operation, token, fingerprint")
 }
 

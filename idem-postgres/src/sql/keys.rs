@@ -1,4 +1,5 @@
-//! The statements of a claim and of its owner, each with the reason why it is atomic.
+//! The statements of a key's owner, each with the reason why it is atomic. The following also holds for those
+//! of a claim, in `claims.rs`.
 //!
 //! Each statement is one implicit transaction, at the isolation level of the database. At READ COMMITTED a
 //! write waits for the row's lock and judges the newest version. At higher levels it fails with 40001
@@ -10,134 +11,15 @@
 //! works.
 //!
 //! The statements share their aliases. `k` is the record, `t` sets the lock timeout, `l` locks the record,
-//! `c` adds the clock, `j` checks the conditions and computes the new values, and `u` updates. `$1` and `$2`
-//! are the scope and the key. The writes of an owner take the operation `$3`, the fencing token `$4` and the
-//! lock timeout `$5`. Durations are in microseconds.
-//!
-//! "Row 2" and the like refer to the table of claim outcomes in `docs/reference/contract.md`.
+//! `c` adds the clock, `j` checks the conditions and computes the new values, and `u` updates. The writes of an
+//! owner take the scope `$1`, the key `$2`, the operation `$3`, the fencing token `$4` and the lock timeout
+//! `$5`. Durations are in microseconds.
 
 use super::{
     BACKEND, Form, STANDBYS, parts, rules,
     session::DURABLE,
     text::{Parameters, Text},
 };
-
-/// Inserts a record for a free key, or classifies the existing record in the column `judged`. One round trip
-/// decides each claim that changes no existing record (rows 1, 3, 3a, 5, 6 and 9).
-///
-/// Atomic because the primary key decides which insert wins. The second half reads with the statement's
-/// snapshot. If a row was committed after it, the insert does nothing and the read finds nothing. Then the
-/// result is empty, and the statement is sent again. A replay, a conflict and a mismatch write nothing: no
-/// transaction id, no WAL, no lock.
-///
-/// `$3` is the attempt, `$4` is the current fingerprint, and `$5` are the fingerprints in all versions. `$6`
-/// to `$8` are the lease, the retention and the lock timeout. `$9` and `$10` are the stored request, and
-/// `$11` is the operation's name. `$12` to `$14` are the name, the data and the window of the first effect's
-/// start record. With a start record, a new row is `marked` instead of `new`.
-pub(super) fn claim(table: &str) -> String {
-    let begin = rules::begin(table, "now", rules::NewOperation::in_parameters(), |values| {
-        format!("SELECT {values}\n  FROM t WHERE lock_timeout IS NOT NULL")
-    });
-    let judge = rules::judge("$3", "$5::bytea[]");
-    format!("
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $8, true) AS lock_timeout, clock_timestamp() AS now),
-ins AS (
-  {begin}
-  RETURNING operation, token, fingerprint)
-SELECT CASE WHEN $12 IS NULL THEN 'new' ELSE 'marked' END AS judged,
-  operation, token, fingerprint, NULL::smallint AS response_code,
-  NULL::bytea AS response_headers, NULL::bytea AS response_body, NULL::bigint AS lease_left, NULL::bigint AS since,
-  {STANDBYS}
-FROM ins
-UNION ALL
-SELECT {judge}, {STANDBYS}
-FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND NOT EXISTS (SELECT FROM ins)")
-}
-
-/// Classifies the record without an insert: for callers that only read, and for a claim whose insert waited
-/// too long for another insert. It takes `$1` to `$8` of [`claim`], and the `IS NOT NULL` conditions give the
-/// unused parameters their types.
-pub(super) fn look(table: &str, form: Form) -> String {
-    let judge = rules::judge("$3", "$5::bytea[]");
-    // The standbys of a Citus worker are not those that the store confirms.
-    let columns = if form == Form::Citus { judge } else { format!("{judge}, {STANDBYS}") };
-    format!(
-        "
-WITH t AS MATERIALIZED (SELECT clock_timestamp() AS now)
-SELECT {columns}
-FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND $3::uuid IS NOT NULL AND $5::bytea[] IS NOT NULL
-  AND $4::bytea IS NOT NULL AND $6::bigint IS NOT NULL AND $7::bigint IS NOT NULL AND $8::text IS NOT NULL"
-    )
-}
-
-sql! {
-    /// Takes over the operation `$7`, which has failed or whose lease has expired, if it still has the
-    /// fencing token `$8` (rows 7 and 8). `$3` to `$6` are the attempt, its fingerprints, the lease and the
-    /// lock timeout. The column `was` is the previous status.
-    ///
-    /// Atomic because the row is locked first, and all conditions are judged on the locked version. The new
-    /// owner gets the values of this version.
-    take(table) "
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
-l AS MATERIALIZED (
-  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
-c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
-j AS MATERIALIZED (
-  SELECT status, now, now + $5 * interval '1 microsecond' AS lease_until FROM c
-  WHERE operation = $7 AND token = $8 AND fingerprint = ANY ($4)
-    AND (status = 'failed' AND now < expires_at
-      OR status = 'in_progress' AND attempt <> $3 AND now >= lease_until AND now < repeat_until)),
-u AS (
-  UPDATE {table} k
-  SET attempt = $3, token = k.token + 1, status = 'in_progress', version = k.version + 1, ended_at = NULL,
-      claimed_at = j.now, lease_until = j.lease_until, is_late = true
-  FROM j WHERE k.scope = $1 AND k.key = $2
-  RETURNING j.status AS was, k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
-SELECT was, operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
-
-    /// Replaces the ended operation `$8` with the fencing token `$9`, whose retention is over, by a new
-    /// operation (row 2). `$3` to `$7` are the attempt, the fingerprint, the lease, the retention and the
-    /// lock timeout. `$10` and `$11` are the stored request.
-    ///
-    /// Atomic for the same reason as [`take`].
-    wipe(table) "
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $7, true) AS lock_timeout),
-l AS MATERIALIZED (
-  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
-c AS MATERIALIZED (SELECT l.*, clock_timestamp() AS now FROM l),
-j AS MATERIALIZED (
-  SELECT gen_random_uuid() AS operation, now, now + $5 * interval '1 microsecond' AS lease_until,
-    now + ($5 + $6) * interval '1 microsecond' AS expires_at FROM c
-  WHERE operation = $8 AND token = $9 AND status IN ('completed', 'failed') AND now >= expires_at),
-u AS (
-  UPDATE {table} k
-  SET operation = j.operation, attempt = $3, token = 1, fingerprint = $4, status = 'in_progress',
-      version = k.version + 1, checkpoint = 0, recovery_point = NULL, recovery_data = NULL,
-      response_code = NULL, response_headers = NULL, response_body = NULL, request_route = $10, request_data = $11,
-      claimed_at = j.now, lease_until = j.lease_until, repeat_until = 'infinity',
-      created_at = j.now, ended_at = NULL, expires_at = j.expires_at
-  FROM j WHERE k.scope = $1 AND k.key = $2
-  RETURNING k.operation, k.token, k.fingerprint)
-SELECT operation, token, fingerprint FROM u"
-
-    /// Renews the lease of the caller's own claim, whose reply was lost (row 4). The parameters are those of
-    /// [`take`].
-    ///
-    /// This is a write and not a read, so it waits for any transaction that still holds the row, and its
-    /// result is final.
-    reissue(table) "
-WITH t AS MATERIALIZED (SELECT set_config('lock_timeout', $6, true) AS lock_timeout),
-l AS MATERIALIZED (
-  SELECT k.* FROM {table} k, t WHERE k.scope = $1 AND k.key = $2 AND t.lock_timeout IS NOT NULL FOR NO KEY UPDATE OF k),
-j AS MATERIALIZED (
-  SELECT GREATEST(lease_until, clock_timestamp() + $5 * interval '1 microsecond') AS lease_until FROM l
-  WHERE operation = $7 AND token = $8 AND attempt = $3 AND fingerprint = ANY ($4) AND status = 'in_progress'),
-u AS (
-  UPDATE {table} k SET lease_until = j.lease_until, version = k.version + 1
-  FROM j WHERE k.scope = $1 AND k.key = $2
-  RETURNING k.operation, k.token, k.fingerprint, k.checkpoint, k.recovery_point, k.recovery_data)
-SELECT operation, token, fingerprint, checkpoint, recovery_point, recovery_data FROM u"
-}
 
 /// Extends the lease to `$6` after the moment when the row is locked. Zero ends the lease at that moment.
 pub(super) fn renew(table: &str) -> String {

@@ -1,8 +1,10 @@
 //! The rules of the state machine as SQL fragments. The single, batched and Citus statements pass their
-//! operands to them. Only `keys::take` and `keys::wipe` repeat rules in their own text. The record is always
-//! `k`, and durations are in microseconds.
+//! operands to them. Only `claims::take` and `claims::wipe` repeat rules in their own text. The record is
+//! always `k`, and durations are in microseconds.
 
 use idem_core::store::state::TOMBSTONE;
+
+use super::claim_parameters::{Parameter, Placeholders};
 
 /// The fingerprint of a tombstone, as a literal. It has only letters, spaces and a comma.
 pub(super) fn tombstone() -> String {
@@ -83,21 +85,22 @@ pub(super) struct NewOperation {
 
 impl NewOperation {
     /// The values of a single claim.
-    pub(super) fn in_parameters() -> Self {
+    pub(super) fn in_parameters(list: &[Parameter]) -> Self {
+        let placeholders = Placeholders::of(list);
         Self {
-            scope: "$1".to_owned(),
-            key: "$2".to_owned(),
+            scope: placeholders.scope,
+            key: placeholders.key,
             operation: "gen_random_uuid()".to_owned(),
-            attempt: "$3".to_owned(),
-            fingerprint: "$4".to_owned(),
-            lease: "$6".to_owned(),
-            retention: "$7".to_owned(),
-            route: "$9".to_owned(),
-            data: "$10".to_owned(),
-            name: "$11".to_owned(),
-            point: "$12::text".to_owned(),
-            journal: "$13".to_owned(),
-            window: "$14".to_owned(),
+            attempt: placeholders.attempt,
+            fingerprint: placeholders.fingerprint,
+            lease: placeholders.lease,
+            retention: placeholders.retention,
+            route: placeholders.route,
+            data: placeholders.request,
+            name: placeholders.name,
+            point: format!("{}::text", placeholders.point),
+            journal: placeholders.journal,
+            window: placeholders.window,
         }
     }
 

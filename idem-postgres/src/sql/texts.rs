@@ -1,7 +1,8 @@
 //! How each statement is built. Those that take the form differ on Citus only in a few words.
 
 use super::{
-    Form, Statement, batches, copy, fast, inbox, keys, list, operators, outbox, parts, search, session,
+    Form, Statement, batches, claims, copy, fast, inbox, keys, list, operators, outbox, parts, search,
+    session,
     text::{Parameters, Tables, Text},
     tombstones, write_sets,
 };
@@ -10,11 +11,11 @@ pub(super) fn text(statement: Statement, tables: &Tables, form: Form, parameters
     use Statement as S;
     let Tables { keys: table, late, decision, part, inbox, outbox } = tables;
     match statement {
-        S::Claim => keys::claim(table).into(),
-        S::Look => keys::look(table, form).into(),
-        S::Take => keys::take(table).into(),
-        S::Wipe => keys::wipe(table).into(),
-        S::Reissue => keys::reissue(table).into(),
+        S::Claim => claims::claim(table).into(),
+        S::Look => claims::look(table, form).into(),
+        S::Take => claims::take(table).into(),
+        S::Wipe => claims::wipe(table).into(),
+        S::Reissue => claims::reissue(table).into(),
         S::Renew => keys::renew(table).into(),
         S::Checkpoint => keys::checkpoint(table, None, parameters),
         S::CheckpointParts => keys::checkpoint(table, Some((part, form)), parameters),
