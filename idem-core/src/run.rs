@@ -3,6 +3,7 @@
 
 mod batch;
 pub(crate) mod cancel_safety;
+mod checkpoints;
 pub(crate) mod claimed_start_record;
 mod effects;
 pub(crate) mod ending;
@@ -14,6 +15,7 @@ pub(crate) mod operation;
 #[cfg(feature = "__probe")]
 pub(crate) mod probe;
 mod results;
+mod start_records;
 pub(crate) mod store_wait;
 pub(crate) mod thaw;
 pub(crate) mod transaction;
