@@ -56,7 +56,7 @@ impl Shop<SqliteStore> {
 impl Release {
     /// The first release had no SQLite store.
     pub(crate) fn has_file(&self) -> bool {
-        !self.folder.ends_with("deb9a35")
+        !self.folder.ends_with("0.1.0")
     }
 
     fn copy_file(&self) -> TempDir {
@@ -78,10 +78,10 @@ impl Release {
     }
 }
 
-/// 66552c6 refused every write to a file that is no database without its log.
+/// 0.1.1 refused every write to a file that is no database without its log.
 #[tokio::test]
-async fn the_file_on_which_66552c6_stopped_serves_with_every_key() {
-    let release = Release { folder: repository().join("tests/compat/releases/66552c6"), is_new: false };
+async fn the_file_on_which_0_1_1_stopped_serves_with_every_key() {
+    let release = Release { folder: repository().join("tests/compat/releases/0.1.1"), is_new: false };
     let folder = release.copy_file();
     let alone = SqliteConnectOptions::new().filename(folder.path().join("shop.db")).immutable(true);
     let read = async {

@@ -69,7 +69,7 @@ async fn goes_on(kind: &str, journal: impl Journal) {
     let sent = journal.find("quoted").await.unwrap().unwrap();
     assert_eq!(sent.progress.attempts, 1);
     assert!(sent.is_too_old(sent.recorded_at + Duration::from_hours(24)));
-    assert_ne!(sent.encode()[0], 1, "deb9a35 would send an empty key");
+    assert_ne!(sent.encode()[0], 1, "0.1.0 would send an empty key");
 
     let client = Client::new(At(journal, sent.recorded_at + Duration::from_hours(1)), Echo)
         .host_at("bare.example", Host::stripe().key_header("x-key".parse().unwrap()));

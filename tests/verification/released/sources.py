@@ -13,6 +13,7 @@ Files = dict[str, bytes]
 Table = dict[str, Any]
 
 CHECKOUT: Path = Path(__file__).resolve().parents[3]
+RELEASES: Path = CHECKOUT / "tests/compat/releases"
 SHIPPED: re.Pattern[str] = re.compile(r"src/.*|Cargo\.(toml|lock)|idem-[^/]+/(?!(tests|examples|benches)/).*")
 # The tables of a manifest that users do not compile.
 FOR_TESTS: list[str] = ["dev-dependencies", "test", "example", "bench"]
@@ -23,8 +24,9 @@ def git(*arguments: str) -> bytes:
 
 
 def released_files() -> Files:
-    release: str = (CHECKOUT / "tests/compat/releases/latest").read_text().strip()
-    with tarfile.open(fileobj=io.BytesIO(git("archive", release))) as archive:
+    version: str = (RELEASES / "latest").read_text().strip()
+    commit: str = (RELEASES / version / "commit").read_text().strip()
+    with tarfile.open(fileobj=io.BytesIO(git("archive", commit))) as archive:
         return {it.name: archive.extractfile(it).read() for it in archive if it.isfile()}
 
 
