@@ -66,9 +66,7 @@ fn commands_and_flags_stay() {
             }
         }
     }
-    for release in Release::all() {
-        release.compare("flags.txt", &seen);
-    }
+    seen.compare_with_shared("flags.txt");
 }
 
 #[tokio::test]
@@ -78,7 +76,7 @@ async fn exit_codes_and_json_fields_stay() {
         // A decision needs a keyring if the database has sealed content. This is the key of tests/compat.
         let keyring = tempfile::NamedTempFile::new().unwrap();
         fs::write(&keyring, format!("{}, read-only", "07".repeat(32))).unwrap();
-        let is_sealed = fs::read_to_string(release.folder.join("written.txt")).unwrap().contains("sealed-");
+        let is_sealed = release.is_at_least("0.1.2");
         let with_key =
             if is_sealed { format!("--keyring {}", keyring.path().display()) } else { String::new() };
         let mut run = |name: &str, command: &str| {

@@ -56,7 +56,7 @@ impl Shop<SqliteStore> {
 impl Release {
     /// The first release had no SQLite store.
     pub(crate) fn has_file(&self) -> bool {
-        !self.folder.ends_with("0.1.0")
+        self.is_at_least("0.1.1")
     }
 
     fn copy_file(&self) -> TempDir {

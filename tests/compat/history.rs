@@ -94,8 +94,8 @@ async fn the_same_requests_write_the_same_bytes() {
     for (name, value) in rows {
         seen.add(name, value);
     }
+    seen.compare_with_shared("written.txt");
     for release in Release::all() {
-        release.compare("written.txt", &seen);
         if release.is_new && !release.folder.join("postgres.sql").exists() {
             save(&release, &database).await;
         }
@@ -116,8 +116,8 @@ async fn the_same_requests_write_the_same_bytes_to_a_file() {
     for (name, value) in rows {
         seen.add(name, value);
     }
-    for release in Release::all().into_iter().filter(Release::has_file) {
-        release.compare("sqlite-written.txt", &seen);
+    seen.compare_with_shared("sqlite-written.txt");
+    for release in Release::all() {
         if release.is_new && !release.folder.join("shop.db").exists() {
             shop.save(folder.path(), &release).await;
         }

@@ -4,7 +4,7 @@ use std::{fs, path::Path, process::Command};
 
 use serde_json::Value;
 
-use crate::release::{Release, Snapshot, repository};
+use crate::release::{Snapshot, repository};
 
 #[test]
 fn features_and_metrics_keep_their_names() {
@@ -27,9 +27,7 @@ fn features_and_metrics_keep_their_names() {
         }
         metrics(&Path::new(package["manifest_path"].as_str().unwrap()).with_file_name("src"), &mut seen);
     }
-    for release in Release::all() {
-        release.compare("names.txt", &seen);
-    }
+    seen.compare_with_shared("names.txt");
 }
 
 /// Reads the calls of the macros, since many metrics appear only after a rare failure.

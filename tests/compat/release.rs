@@ -1,4 +1,5 @@
-//! The folder of a release: the data that it wrote, and snapshots of what it did with them.
+//! The folder of a release: the data that it wrote, and snapshots of what it did with them. A snapshot that
+//! needs no such data is a list that all releases share.
 
 use std::{
     collections::BTreeSet,
@@ -24,6 +25,15 @@ pub(crate) fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join("test.sh").exists()).unwrap()
 }
 
+fn releases() -> PathBuf {
+    repository().join("tests/compat/releases")
+}
+
+/// The version that `tests/compat/add` is recording.
+fn new_version() -> Option<String> {
+    env::var("IDEM_ADD_RELEASE").ok()
+}
+
 /// Observations, each a line `name => value`.
 #[derive(Default)]
 pub(crate) struct Snapshot(BTreeSet<String>);
@@ -32,43 +42,24 @@ impl Snapshot {
     pub(crate) fn add(&mut self, name: impl Display, value: impl Display) {
         self.0.insert(format!("{name} => {value}"));
     }
-}
 
-pub(crate) struct Release {
-    pub(crate) folder: PathBuf,
-    /// `tests/compat/add` is recording this release.
-    pub(crate) is_new: bool,
-}
-
-impl Release {
-    /// Every release, or only the one that is being recorded.
-    pub(crate) fn all() -> Vec<Self> {
-        let releases = repository().join("tests/compat/releases");
-        if let Ok(name) = env::var("IDEM_ADD_RELEASE") {
-            return vec![Self { folder: releases.join(name), is_new: true }];
+    /// Compares with a list that all releases share. A new release adds its lines, and cannot remove one.
+    pub(crate) fn compare_with_shared(&self, file: &str) {
+        let path = releases().join(file);
+        self.assert_has_lines_of(&path);
+        if new_version().is_some() {
+            self.write(&path);
         }
-        let paths = fs::read_dir(releases).unwrap().map(|entry| entry.unwrap().path());
-        let all: Vec<_> =
-            paths.filter(|path| path.is_dir()).map(|folder| Self { folder, is_new: false }).collect();
-        assert!(!all.is_empty());
-        all
     }
 
-    /// A new database with the tables and rows of this release, not migrated.
-    pub(crate) async fn restore(&self) -> Database {
-        let database = postgres().database().await;
-        let dump = fs::read_to_string(self.folder.join("postgres.sql")).unwrap();
-        sqlx::raw_sql(AssertSqlSafe(dump + REJUVENATE)).execute(&database.pool(1).await).await.unwrap();
-        database
+    fn write(&self, path: &Path) {
+        fs::write(path, self.0.iter().flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
     }
 
-    /// Every line that the release recorded is still observed. New lines are additions, and pass.
-    pub(crate) fn compare(&self, file: &str, Snapshot(now): &Snapshot) {
-        let path = self.folder.join(file);
-        if self.is_new && !path.exists() {
-            fs::write(&path, now.iter().flat_map(|line| [line, "\n"]).collect::<String>()).unwrap();
-        }
-        let released = fs::read_to_string(&path).unwrap();
+    /// Every recorded line is still observed. New lines are additions, and pass.
+    fn assert_has_lines_of(&self, path: &Path) {
+        let Self(now) = self;
+        let released = fs::read_to_string(path).unwrap();
         assert!(!released.is_empty(), "{} is empty", path.display());
         let describe = |line: &str| {
             let name = line.split_inclusive(" => ").next().unwrap();
@@ -82,5 +73,49 @@ impl Release {
             path.display(),
             broken.join("\n")
         );
+    }
+}
+
+pub(crate) struct Release {
+    pub(crate) folder: PathBuf,
+    /// `tests/compat/add` is recording this release.
+    pub(crate) is_new: bool,
+}
+
+impl Release {
+    /// Every release, or only the one that is being recorded.
+    pub(crate) fn all() -> Vec<Self> {
+        if let Some(version) = new_version() {
+            return vec![Self { folder: releases().join(version), is_new: true }];
+        }
+        let paths = fs::read_dir(releases()).unwrap().map(|entry| entry.unwrap().path());
+        let all: Vec<_> =
+            paths.filter(|path| path.is_dir()).map(|folder| Self { folder, is_new: false }).collect();
+        assert!(!all.is_empty());
+        all
+    }
+
+    /// Whether this is the release `first` or a later one.
+    pub(crate) fn is_at_least(&self, first: &str) -> bool {
+        let numbers = |version: &str| version.split('.').map(|it| it.parse().unwrap()).collect::<Vec<u32>>();
+        let version = self.folder.file_name().unwrap().to_str().unwrap();
+        numbers(version) >= numbers(first)
+    }
+
+    /// A new database with the tables and rows of this release, not migrated.
+    pub(crate) async fn restore(&self) -> Database {
+        let database = postgres().database().await;
+        let dump = fs::read_to_string(self.folder.join("postgres.sql")).unwrap();
+        sqlx::raw_sql(AssertSqlSafe(dump + REJUVENATE)).execute(&database.pool(1).await).await.unwrap();
+        database
+    }
+
+    /// Compares with a snapshot in this release's folder. A new release writes it first.
+    pub(crate) fn compare(&self, file: &str, now: &Snapshot) {
+        let path = self.folder.join(file);
+        if self.is_new && !path.exists() {
+            now.write(&path);
+        }
+        now.assert_has_lines_of(&path);
     }
 }

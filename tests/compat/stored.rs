@@ -1,6 +1,6 @@
 //! The checkout migrates the dump of each release, and does with it what the release itself did.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
 use idem::{
     Policy, SqliteStore,
@@ -105,27 +105,24 @@ async fn operators_find_and_settle_records_and_consumers_know_their_events() {
 
 #[tokio::test]
 async fn a_relay_runs_queued_jobs_in_every_state_under_the_same_provider_keys() {
-    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "queued-")).collect();
-    assert!(!releases.is_empty());
-    compare!(queued, releases);
+    compare!(queued, releases_since("0.1.5"));
 }
 
 #[tokio::test]
 async fn delayed_jobs_wait_for_their_time_and_held_ones_for_the_worker() {
-    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "queued-held")).collect();
-    assert!(!releases.is_empty());
-    compare!(delayed, releases);
+    compare!(delayed, releases_since("0.1.6"));
 }
 
 #[tokio::test]
 async fn a_job_with_a_long_delay_keeps_its_keys_until_its_time() {
-    let releases: Vec<_> = Release::all().into_iter().filter(|it| has_written(it, "balance-")).collect();
-    assert!(!releases.is_empty());
-    compare!(long_delay, releases);
+    compare!(long_delay, releases_since("0.1.7"));
 }
 
-fn has_written(release: &Release, key: &str) -> bool {
-    fs::read_to_string(release.folder.join("written.txt")).unwrap().contains(key)
+/// The release that first stored some kind of data, and the later ones.
+fn releases_since(first: &str) -> Vec<Release> {
+    let releases: Vec<_> = Release::all().into_iter().filter(|it| it.is_at_least(first)).collect();
+    assert!(!releases.is_empty());
+    releases
 }
 
 async fn retries<S: Backend>(shop: &Shop<S>) -> Snapshot {

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use crate::{
     client::draft,
-    release::{Release, Snapshot, repository},
+    release::{Snapshot, repository},
     shop::id,
 };
 
@@ -54,9 +54,7 @@ async fn hashes_encodings_and_released_migrations_are_unchanged() {
             }
         }
     }
-    for release in Release::all() {
-        release.compare("vectors.txt", &seen);
-    }
+    seen.compare_with_shared("vectors.txt");
 }
 
 fn hex(bytes: &[u8]) -> String {
