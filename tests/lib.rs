@@ -43,7 +43,7 @@ mod snippets {
     struct Connections;
     #[doc = include_str!("../CHANGELOG.md")]
     struct Changelog;
-    #[doc = include_str!("compat/7dc7878/README.md")]
+    #[doc = include_str!("compat/pre_0_1/README.md")]
     struct FirstUpgrade;
     #[doc = include_str!("../docs/guides/abandoned.md")]
     struct Abandoned;

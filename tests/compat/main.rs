@@ -18,10 +18,9 @@ mod defaults;
 mod delayed;
 mod file;
 mod history;
-#[path = "7dc7878/mod.rs"]
-mod legacy;
 mod long_delay;
 mod names;
+mod pre_0_1;
 mod programs;
 mod queued;
 mod release;
