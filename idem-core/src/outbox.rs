@@ -5,7 +5,7 @@
 //! Authors of stores start at [`OutboxStore`].
 
 mod delivery;
-mod job_commits;
+pub(crate) mod job_commits;
 pub(crate) mod message;
 mod publisher;
 pub(crate) mod queued;
@@ -13,15 +13,15 @@ mod relay;
 mod request;
 mod store;
 mod stored;
-mod watermarks;
+pub(crate) mod watermarks;
 
 pub use delivery::{INBOX_RETENTION, check_delivery};
-#[doc(hidden)]
-pub use job_commits::JobCommits;
 pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};
 pub use publisher::{MemoryPublisher, Outgoing, Publisher};
 pub use relay::{Relay, RelayReport, event::measure};
 pub use request::BatchRequest;
 pub use store::{ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
+use watermarks::Watermarks;
+// The tests of 0.1.9 import these two here. Their home is `store::__private`.
 #[doc(hidden)]
-pub use watermarks::{DueTimes, Walked, Watermarks};
+pub use {job_commits::JobCommits, watermarks::DueTimes};

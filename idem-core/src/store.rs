@@ -1,41 +1,9 @@
-//! What an author of a store needs: the requests, their outcomes, and the rules as pure functions.
+//! [`KeyStore`], and what else an author of a store needs: the requests, their outcomes, and the rules as
+//! pure functions.
 
 mod claim;
-#[cfg(not(all(test, idem_schedules)))]
-#[doc(hidden)]
-pub mod home {
-    //! The path by which the store crates import [`Home`]. Not a stable interface.
-
-    pub use super::runtime::Home;
-}
-#[cfg(not(all(test, idem_schedules)))]
-#[doc(hidden)]
-pub mod mounts;
-#[cfg(feature = "__probe")]
-#[doc(hidden)]
-pub mod probe;
 pub(crate) mod request;
-#[cfg(not(all(test, idem_schedules)))]
-#[doc(hidden)]
-mod runtime;
-#[doc(hidden)]
-pub mod sentence {
-    //! The path by which the console imports [`Sentence`]. Not a stable interface.
-
-    pub use crate::values::sentence::Sentence;
-}
 pub mod state;
-
-pub mod transaction {
-    //! Ending an operation, or a step of it, in a transaction of the store. This module is for store crates.
-
-    pub use crate::run::transaction::{InStep, InTransaction, Step};
-    #[doc(hidden)]
-    pub use crate::run::{
-        store_wait::Patience,
-        transaction::{StepTransaction, run_step},
-    };
-}
 
 use std::{fmt::Debug, sync::Arc, time::Duration};
 
@@ -203,3 +171,15 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
 impl<S: KeyStore + ?Sized> KeyStore for Arc<S> {
     crate::__forward!(self, **self => KeyStore);
 }
+
+pub mod transaction {
+    //! Ending an operation, or a step of it, in a transaction of the store. This module is for store crates.
+
+    pub use crate::run::transaction::{InStep, InTransaction, Step};
+}
+
+#[doc(hidden)]
+pub mod __private;
+#[cfg(feature = "__probe")]
+#[doc(hidden)]
+pub mod probe;

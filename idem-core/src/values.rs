@@ -11,6 +11,5 @@ pub(crate) mod policy;
 pub(crate) mod provider_key;
 pub(crate) mod response;
 pub(crate) mod sentence;
-#[cfg(not(all(test, idem_schedules)))]
 #[doc(hidden)]
 pub mod trace_context;

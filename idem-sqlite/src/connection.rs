@@ -19,7 +19,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::{outbox::JobCommits, store::mounts::warn_of_mounted_file};
+use idem_core::store::__private::{JobCommits, warn_of_mounted_file};
 use sqlx::{
     ConnectOptions as _, Sqlite, SqliteConnection, SqlitePool, Transaction,
     query::Query,

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use idem_core::{
     BoxError, Engine, Job,
     admin::copy::StoredMessage,
-    store::{Record, sentence::Sentence},
+    store::{__private::Sentence, Record},
 };
 use uuid::Uuid;
 

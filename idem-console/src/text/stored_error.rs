@@ -1,6 +1,6 @@
 //! Reads the error that is stored with a message or an operation. No other module knows the core's sentences.
 
-use idem_core::store::sentence::Sentence;
+use idem_core::store::__private::Sentence;
 
 use super::{error_pattern::Pattern, format::counted};
 

@@ -13,9 +13,7 @@ use super::{Cursor, Message};
 /// transaction without the store is never removed.
 const MAX_TASKS: usize = 1024;
 
-/// What a store and its clones share for [`wait_for_jobs`](super::OutboxStore::wait_for_jobs). Not a stable
-/// interface.
-#[doc(hidden)]
+/// What a store and its clones share for [`wait_for_jobs`](super::OutboxStore::wait_for_jobs).
 #[derive(Debug, Default)]
 pub struct JobCommits {
     sender: watch::Sender<()>,

@@ -45,9 +45,7 @@ const MAX_FILTERS: usize = 64;
 /// With more noted order keys than this, all watermarks are dropped.
 const MAX_ORDER_KEYS: usize = 10_000;
 
-/// What a store tells about the due times of its messages, in microseconds since 1970. Not a stable
-/// interface.
-#[doc(hidden)]
+/// What a store tells about the due times of its messages, in microseconds since 1970.
 #[async_trait]
 pub trait DueTimes: Sync {
     /// Returns the earliest due time of the first unpublished messages of these order keys, unless they are
@@ -63,9 +61,7 @@ pub trait DueTimes: Sync {
     async fn count_before(&self, time: i64, margin: Duration, most: u32) -> Result<(i64, u32), StoreError>;
 }
 
-/// The watermarks and walks of one sequence of claims. The default never gets a watermark. Not a stable
-/// interface.
-#[doc(hidden)]
+/// The watermarks and walks of one sequence of claims. The default never gets a watermark.
 #[derive(Clone, Debug, Default)]
 pub struct Watermarks {
     state: Option<Arc<Mutex<State>>>,
@@ -237,6 +233,7 @@ impl Watermarks {
 }
 
 #[cfg(test)]
+#[cfg(not(idem_schedules))]
 mod tests {
     use tokio::time::advance;
 

@@ -99,12 +99,11 @@ impl Run {
     }
 }
 
-/// How long a store waits for the transaction of a run. Not a stable interface.
+/// How long a store waits for the transaction of a run.
 ///
 /// A run without an effect has one attempt. Any other run waits until its `max_execution`, unless the engine
 /// stops, or no transaction of the store makes progress for a whole lease. In that case the run itself may be
 /// the obstacle, for example because its handler holds a connection.
-#[doc(hidden)]
 #[derive(Clone)]
 pub struct Patience {
     run: Arc<Run>,

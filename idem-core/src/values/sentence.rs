@@ -3,8 +3,7 @@
 use std::fmt;
 
 /// A part of an error that is stored with a message or an operation. Stores hold these bytes from earlier
-/// releases, so they must never change. Not a stable interface.
-#[doc(hidden)]
+/// releases, so they must never change.
 #[derive(Clone, Copy, Debug)]
 pub enum Sentence {
     /// How `JobError::Retry` begins. Its cause follows.

@@ -18,7 +18,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::{Scope, outbox::JobCommits};
+use idem_core::{Scope, store::__private::JobCommits};
 use sqlx::postgres::{PgConnection, PgPool};
 use tokio::{
     runtime::Handle,

@@ -16,7 +16,7 @@ use std::{
     time::Duration,
 };
 
-use idem_core::store::home::Home;
+use idem_core::store::__private::Home;
 use sqlx::postgres::{PgConnectOptions, PgPool};
 use tokio::{sync::Mutex, time::Instant};
 

@@ -12,7 +12,7 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::MessageCounter,
-    store::transaction::Patience,
+    store::__private::Patience,
 };
 use sqlx::{Execute, Postgres};
 

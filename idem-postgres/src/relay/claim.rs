@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _, Watermarks},
+    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _},
+    store::__private::Watermarks,
 };
 use tokio::time::Instant;
 use uuid::Uuid;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use idem_core::{error::StoreError, outbox::DueTimes};
+use idem_core::{error::StoreError, store::__private::DueTimes};
 
 use crate::{
     PostgresStore,

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use idem_core::outbox::Walked;
+use idem_core::store::__private::Walked;
 use tokio::time::Instant;
 use uuid::Uuid;
 

@@ -2,7 +2,8 @@
 
 use idem_core::{
     error::{StoreError, StoreErrorKind},
-    outbox::{BatchRequest, Watermarks},
+    outbox::BatchRequest,
+    store::__private::Watermarks,
 };
 use tokio::time::Instant;
 

@@ -15,7 +15,7 @@ use idem_core::{
     engine::Completed,
     error::{StoreError, StoreErrorKind},
     outbox::MessageCounter,
-    store::{Claim, transaction::Patience},
+    store::{__private::Patience, Claim},
 };
 use sqlx::{Execute, Sqlite};
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, Cursor, DueTimes},
+    outbox::{BatchRequest, ClaimedMessage, Cursor},
+    store::__private::DueTimes,
 };
 use sqlx::{Row as _, sqlite::SqliteRow};
 

@@ -14,8 +14,8 @@ use idem_core::{
     Error, KeyStore as _, Operation, StoredResponse,
     admin::Admin,
     error::{Invalid, StoreError, StoreErrorKind},
-    outbox::{JobCommits, Message, MessageCounter, MessageId},
-    store::OperationId,
+    outbox::{Message, MessageCounter, MessageId},
+    store::{__private::JobCommits, OperationId},
 };
 use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;

@@ -122,6 +122,7 @@ impl Health {
 }
 
 #[cfg(test)]
+#[cfg(not(idem_schedules))]
 mod tests {
     use uuid::Uuid;
 

@@ -33,8 +33,7 @@ struct Walk {
     continued_at: Instant,
 }
 
-/// What a walk has found out. Times are in microseconds since 1970. Not a stable interface.
-#[doc(hidden)]
+/// What a walk has found out. Times are in microseconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct Walked {
     /// The [`watermark`](Watermarks::watermark) at which it began.
@@ -103,6 +102,7 @@ impl Watermarks {
 }
 
 #[cfg(test)]
+#[cfg(not(idem_schedules))]
 mod tests {
     use tokio::time::advance;
 

@@ -7,10 +7,10 @@ use idem_core::{
     KeyId,
     error::StoreError,
     outbox::{
-        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, DueTimes, FailedMessage, MessageId,
-        OutboxStore, Outgoing,
+        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, MessageId, OutboxStore,
+        Outgoing,
     },
-    store::State,
+    store::{__private::DueTimes, State},
 };
 use uuid::Uuid;
 

@@ -27,7 +27,7 @@ pub mod time;
 pub use check::{check, planted};
 pub use shuttle::rand;
 pub use task::spawn;
-pub use tokio::{select, task_local};
+pub use tokio::{join, pin, select, task_local};
 
 /// A scheduling point: another task may run here.
 fn point() {

@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use tokio::sync as tokio_sync;
-pub use tokio_sync::{AcquireError, MutexGuard, OwnedMutexGuard, OwnedSemaphorePermit, TryAcquireError};
+// This channel has no scheduling points. Only the outbox uses it, and no schedule has an outbox.
+pub use tokio_sync::mpsc;
+pub use tokio_sync::{
+    AcquireError, MutexGuard, OwnedMutexGuard, OwnedSemaphorePermit, TryAcquireError, TryLockError,
+};
 
 use crate::point;
 
@@ -23,6 +27,13 @@ impl<T> Mutex<T> {
     pub async fn lock_owned(self: Arc<Self>) -> OwnedMutexGuard<T> {
         point();
         Arc::clone(&self.0).lock_owned().await
+    }
+
+    /// # Errors
+    /// The lock is taken.
+    pub fn try_lock_owned(self: Arc<Self>) -> Result<OwnedMutexGuard<T>, TryLockError> {
+        point();
+        Arc::clone(&self.0).try_lock_owned()
     }
 }
 
@@ -149,7 +160,7 @@ pub mod watch {
 
     use crate::point;
 
-    #[derive(Debug)]
+    #[derive(Debug, Default)]
     pub struct Sender<T>(tokio_watch::Sender<T>);
 
     impl<T> Sender<T> {
@@ -183,10 +194,22 @@ pub mod watch {
         }
     }
 
-    #[derive(Debug)]
+    #[derive(Clone, Debug)]
     pub struct Receiver<T>(tokio_watch::Receiver<T>);
 
     impl<T> Receiver<T> {
+        pub fn borrow(&self) -> Ref<'_, T> {
+            point();
+            self.0.borrow()
+        }
+
+        /// # Errors
+        /// The sender was dropped.
+        pub fn has_changed(&self) -> Result<bool, error::RecvError> {
+            point();
+            self.0.has_changed()
+        }
+
         /// # Errors
         /// The sender was dropped.
         pub async fn changed(&mut self) -> Result<(), error::RecvError> {

@@ -7,6 +7,8 @@ use std::{
 
 pub use future::JoinError;
 use shuttle::future;
+// Only the outbox asks for a task's id, and no schedule has an outbox.
+pub use tokio::task::{Id, try_id};
 
 /// Starts a task. The task continues if its handle is dropped.
 pub fn spawn<F>(work: F) -> JoinHandle<F::Output>

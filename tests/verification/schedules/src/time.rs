@@ -100,6 +100,14 @@ impl Sub<Duration> for Instant {
     }
 }
 
+impl Sub for Instant {
+    type Output = Duration;
+
+    fn sub(self, earlier: Self) -> Duration {
+        self.saturating_duration_since(earlier)
+    }
+}
+
 pub fn sleep(span: Duration) -> Sleep {
     sleep_until(Instant::now() + span)
 }

@@ -10,7 +10,7 @@ use std::{
 use idem_core::{
     BoxError,
     error::{StoreError, StoreErrorKind},
-    store::mounts::warn_of_mounted_file,
+    store::__private::warn_of_mounted_file,
 };
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 

@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 /// Logs a warning if the file is a mount point itself, since its write-ahead log then lies on another file
-/// system. Only Linux lists its mounts in that place. Not a stable interface.
+/// system. Only Linux lists its mounts in that place.
 pub fn warn_of_mounted_file(path: &Path) {
     let (Ok(path), Ok(mounts)) = (fs::canonicalize(path), fs::read("/proc/self/mountinfo")) else { return };
     if is_listed(&path.to_string_lossy(), &String::from_utf8_lossy(&mounts)) {

@@ -1,0 +1,21 @@
+//! What idem's own crates share. Nothing in this module is a stable interface.
+
+mod mounts;
+// A schedule has only one runtime.
+#[cfg(not(all(test, idem_schedules)))]
+mod runtime;
+
+pub use crate::{
+    outbox::{
+        job_commits::JobCommits,
+        watermarks::{DueTimes, Walked, Watermarks},
+    },
+    run::{
+        store_wait::Patience,
+        transaction::{StepTransaction, run_step},
+    },
+    values::sentence::Sentence,
+};
+pub use mounts::warn_of_mounted_file;
+#[cfg(not(all(test, idem_schedules)))]
+pub use runtime::Home;
