@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use axum::{Router, http::StatusCode};
+use axum::{Extension, Router, http::StatusCode};
 use futures_util::future::join_all;
 use idem_core::{Effect, Engine, Operation, StoredResponse};
 use idem_http::{Problem, Reply};
 use tokio::time::{Instant, timeout};
 
-use crate::bench::{Bench, charges, keyed, send, status, work_for};
+use crate::bench::{Bench, Caller, charges, keyed, send, status, work_for};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -50,6 +50,36 @@ async fn a_retry_after_a_lost_connection_is_answered_within_a_second_of_the_end(
             assert_eq!((got.status, got.text(), got.marker()), (201, "1", Some("true")));
             assert!(begun.elapsed() <= 3 * SECOND, "{:?}", begun.elapsed());
         }
+    }
+}
+
+/// A group of duplicates passes its response on without the store, so no test of a store covers this.
+#[tokio::test(start_paused = true)]
+async fn an_equal_request_of_another_account_does_not_join_the_duplicates() {
+    // Bo comes just before Anna's run ends, or so early that he has a run and a duplicate of his own by then.
+    for bo_comes in [Duration::from_millis(2999), SECOND] {
+        let bench = Bench::new();
+        let counted = bench.clone();
+        let charge = async move |Extension(Caller(caller)): Extension<Caller>| {
+            counted.run();
+            work_for(3 * SECOND).await;
+            format!("receipt of {caller}")
+        };
+        let app = charges(bench.idem().at_most_once(charge));
+        let send_as = async |caller| {
+            let mut request = keyed("order-1001");
+            request.extensions_mut().insert(Caller(caller));
+            send(&app, request).await.text().to_owned()
+        };
+        let of_anna = join_all(["anna"; 2].map(send_as));
+        let of_bo = async {
+            work_for(bo_comes).await;
+            join_all(["bo"; 2].map(send_as)).await
+        };
+        let (of_anna, of_bo) = tokio::join!(of_anna, of_bo);
+        assert_eq!(of_bo, ["receipt of bo"; 2]);
+        assert_eq!(of_anna, ["receipt of anna"; 2]);
+        assert_eq!(bench.runs(), 2);
     }
 }
 
