@@ -1,7 +1,7 @@
 //! The same service under actix-web.
 
 use actix_web::{
-    App, HttpMessage as _,
+    App, HttpMessage as _, HttpResponse,
     dev::HttpServiceFactory,
     test::{TestRequest, call_service, init_service},
     web::{self, Data, ReqData, ServiceConfig},
@@ -82,6 +82,26 @@ async fn a_missing_start_prefix_or_account_fails_before_the_claim() {
     assert_eq!(status(route, "POST /join", "").await, 500);
     log::assert_has("let the type hold only an id that is not empty");
     assert!(!club.has_claim("ann").await && club.calls().is_empty());
+}
+
+#[tokio::test]
+async fn a_500_after_a_charge_is_in_doubt_unless_errors_are_final() {
+    async fn pay(club: Data<Club>) -> HttpResponse {
+        club.charge_without_key();
+        HttpResponse::InternalServerError().finish()
+    }
+    for (is_final, in_doubt, of_retry) in [(false, 1, 409), (true, 0, 500)] {
+        let club = Club::open().await;
+        let mut service = club.service();
+        let handler = idem(&club).at_most_once(pay);
+        let handler = if is_final { handler.errors_are_final() } else { handler };
+        let route = service.route("POST /pay", handler);
+        let _running = service.on_demand();
+        assert_eq!(status(route.clone(), "POST /pay", "ann").await, 500);
+        assert_eq!(club.in_doubt().await, in_doubt);
+        assert_eq!(status(route, "POST /pay", "ann").await, of_retry);
+        assert_eq!(club.calls(), [1]);
+    }
 }
 
 #[tokio::test]

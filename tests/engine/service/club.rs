@@ -90,6 +90,11 @@ impl Club {
         op.effect(CHARGE, effect, call).await
     }
 
+    /// The charge of a handler that has no `Operation`, and so no provider key.
+    pub(crate) fn charge_without_key(&self) {
+        *self.calls.lock().unwrap().entry(String::new()).or_default() += 1;
+    }
+
     pub(crate) async fn charge_and_book(&self, mut op: Operation, what: String) -> Result<Reply, Problem> {
         self.charge(&mut op, KEYED).await?;
         let mut tx = self.store.begin(op).await?;
@@ -106,6 +111,13 @@ impl Club {
         self.harness.elapse(Duration::from_mins(10)).await;
         until(async || !self.booked().await.is_empty()).await;
         self.booked().await
+    }
+
+    /// Lets the lease and the grace pass, and counts the operations that an operator sees as in doubt.
+    pub(crate) async fn in_doubt(&self) -> usize {
+        self.harness.elapse(Duration::from_mins(10)).await;
+        let listed = self.store.stuck(9).await.unwrap();
+        listed.iter().filter(|stuck| stuck.in_doubt).count()
     }
 
     pub(crate) async fn emit(&self, message: Message) {

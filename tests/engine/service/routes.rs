@@ -91,6 +91,26 @@ async fn a_service_that_was_never_started_fails_before_the_claim() {
 }
 
 #[tokio::test]
+async fn a_500_after_a_charge_is_in_doubt_unless_errors_are_final() {
+    async fn pay(club: State<Club>) -> http::StatusCode {
+        club.charge_without_key();
+        http::StatusCode::INTERNAL_SERVER_ERROR
+    }
+    for (is_final, in_doubt, of_retry) in [(false, 1, 409), (true, 0, 500)] {
+        let club = Club::open().await;
+        let mut service = club.service();
+        let handler = club.idem().at_most_once(pay);
+        let handler = if is_final { handler.errors_are_final() } else { handler };
+        let app = club.signed_in(service.route("POST /pay", handler));
+        let _running = service.on_demand();
+        assert_eq!(status(&app, "POST /pay").await, 500);
+        assert_eq!(club.in_doubt().await, in_doubt);
+        assert_eq!(status(&app, "POST /pay").await, of_retry);
+        assert_eq!(club.calls(), [1]);
+    }
+}
+
+#[tokio::test]
 async fn one_path_has_several_methods() {
     let club = Club::open().await;
     let mut service = club.service();
