@@ -36,6 +36,7 @@ mod patience;
 mod providers;
 mod results;
 mod rig;
+mod schema_changes;
 mod services;
 mod shop;
 mod telemetry;
