@@ -37,6 +37,7 @@ mod providers;
 mod results;
 mod rig;
 mod schema_changes;
+mod scopes;
 mod services;
 mod shop;
 mod telemetry;

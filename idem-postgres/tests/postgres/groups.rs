@@ -2,7 +2,11 @@
 
 use futures_util::future::join_all;
 use idem_conformance::{linear, lockstep};
-use idem_core::{KeyStore as _, error::StoreErrorKind, store::ClaimOutcome};
+use idem_core::{
+    KeyId, KeyStore as _, Scope, StoredResponse,
+    error::StoreErrorKind,
+    store::{ClaimOutcome, RecoveryPoint, Repeat},
+};
 use idem_test_support::{Fault, rounds};
 
 use crate::{
@@ -47,6 +51,36 @@ async fn many_calls_at_once_need_few_statements() {
     assert!(replays.iter().all(|it| matches!(it, Ok(ClaimOutcome::Completed(sent)) if *sent == answer)));
     let sent = wire.proxy.statements().len();
     assert!(sent < 3 * KEYS / 4, "{sent} statements");
+}
+
+#[tokio::test]
+async fn accounts_with_one_key_get_their_own_results_from_a_group() {
+    let wire = grouped().await;
+    let accounts = ["anna", "bo"];
+    let ids = accounts.map(|it| KeyId::new(Scope::new(it).unwrap(), "order-1001".parse().unwrap()));
+    let points = accounts.map(|it| RecoveryPoint::new(1, "here", it).unwrap());
+    let responses = accounts.map(|it| StoredResponse::new(201, it).unwrap());
+    let store = &wire.store;
+
+    let claims = join_all(ids.iter().map(async |id| claimed(store.claim(&asks(id)).await))).await;
+    let checkpoint = async |(claim, point)| store.checkpoint(claim, point, Repeat::Always).await.unwrap();
+    join_all(claims.iter().zip(&points).map(checkpoint)).await;
+    for (claim, point) in claims.iter().zip(&points) {
+        let record = wire.rig.record(claim.id()).await.unwrap();
+        assert_eq!(record.fence(), claim.fence());
+        assert_eq!(record.point.as_ref(), Some(point));
+    }
+    let complete = async |(claim, response)| store.complete(claim, response, RETENTION).await.unwrap();
+    join_all(claims.iter().zip(&responses).map(complete)).await;
+    assert_eq!(wire.rig.count("SELECT count(DISTINCT xmin::text) FROM idempotency_key").await, 1, "a group");
+
+    let replays = join_all(ids.iter().map(async |id| store.claim(&asks(id)).await.unwrap())).await;
+    let looks = join_all(ids.iter().map(async |id| store.look(&asks(id)).await.unwrap().unwrap())).await;
+    for outcomes in [replays, looks] {
+        for (outcome, response) in outcomes.iter().zip(&responses) {
+            assert!(matches!(outcome, ClaimOutcome::Completed(sent) if sent == response), "{outcome:?}");
+        }
+    }
 }
 
 #[tokio::test]

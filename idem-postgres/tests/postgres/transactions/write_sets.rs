@@ -2,7 +2,11 @@
 
 use std::sync::Arc;
 
-use idem_core::{BoxError, Engine, Operation, engine::Answer, error::ErrorKind};
+use futures_util::future::join_all;
+use idem_core::{
+    BoxError, Engine, KeyId, KeyStore as _, Operation, Scope, StoredResponse, engine::Answer,
+    error::ErrorKind, store::ClaimOutcome,
+};
 use idem_postgres::{Message, PostgresStore};
 use idem_test_support::Fault;
 use tokio::{
@@ -12,7 +16,7 @@ use tokio::{
 use uuid::Uuid;
 
 use super::shop::{Ran, Shop, executed, policy, told};
-use crate::rig::{answer, id, print};
+use crate::rig::{answer, asks, id, print};
 
 /// The order shows the session in which it was written.
 const ORDER: &str =
@@ -101,6 +105,36 @@ async fn one_that_fails_or_has_lost_its_key_commits_nothing_and_its_neighbours_d
         assert_eq!(told(&ran), Some(kind), "{odd}: {ran:?}");
     }
     is_whole(&shop).await;
+}
+
+#[tokio::test]
+async fn accounts_with_one_key_keep_their_own_responses_in_a_shared_transaction() {
+    let shop = Shop::new().await;
+    let together = Arc::new(Barrier::new(CROWD));
+    let book = async |account: usize, key: &str| {
+        let id = KeyId::new(Scope::new(account).unwrap(), key.parse().unwrap());
+        let store = shop.store.clone();
+        let together = Arc::clone(&together);
+        let work = async move |op: Operation| {
+            let writes = store.write_set(op);
+            together.wait().await;
+            Ok::<_, BoxError>(writes.complete(StoredResponse::json(201, &account)?).await?)
+        };
+        let ran = shop.engine.run(id.clone(), print(1), &policy(), work).await;
+        assert!(executed(&ran), "{ran:?}");
+        let replay = shop.store.claim(&asks(&id)).await.unwrap();
+        let own = account.to_string();
+        assert!(matches!(&replay, ClaimOutcome::Completed(it) if *it.body() == own), "{replay:?}");
+    };
+    let shared = "SELECT count(*) - count(DISTINCT xmin::text) FROM idempotency_key";
+    for round in 0..200 {
+        let key = format!("order-{round}");
+        join_all((0..CROWD).map(|account| book(account, &key))).await;
+        if shop.rig.count(shared).await > 0 {
+            return;
+        }
+    }
+    panic!("no transaction was shared");
 }
 
 #[tokio::test]
