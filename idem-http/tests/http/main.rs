@@ -27,6 +27,7 @@ mod keyless;
 mod keys;
 mod layered;
 mod meaning;
+mod mounted;
 mod neighbours;
 mod openapi;
 mod others;
