@@ -7,7 +7,7 @@ use axum::{
     http::{Method, Request},
 };
 use idem::{
-    Fingerprint, JobError, KeyStatus,
+    Idempotency, JobError, KeyStatus,
     engine::{Answer, RunError},
     error::ErrorKind,
     store::StoredRequest,
@@ -129,6 +129,7 @@ fn read(status: u16, body: &str) -> (Told, String) {
 
 async fn job(service: &Service, order: Order) -> (Told, String) {
     let id = service.app.story.id(order.key);
+    service.app.host.outside.facts().of(order.key).is_called_directly = true;
     let (told, words) = match service.job.run(id.key().as_str(), order.body()).await {
         Ok(what) => return (Told::Final(what.clone()), format!("the result \"{what}\"")),
         Err(JobError::Cancelled) => (Told::Cancelled, "cancelled"),
@@ -143,8 +144,7 @@ async fn job(service: &Service, order: Order) -> (Told, String) {
 
 async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
     let (app, key) = (Arc::clone(&service.app), order.key);
-    // Two accounts that share a key also send the same request.
-    let same = Fingerprint::of(JOB).body(&(order.cents - key.cents()).to_be_bytes()).finish();
+    let same = order.fingerprints();
     let request = (entry == Entry::Prepared).then(|| StoredRequest::new(JOB, order.body()).unwrap());
     let id = app.story.id(key);
     let mut prepared = service.engine.prepare(id.clone(), same, &policy()).store_request(request);
@@ -153,6 +153,9 @@ async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
     }
     if entry == Entry::Prepared {
         prepared = prepared.replay_tombstones();
+    }
+    if app.story.on.has(F::EqualRequests) {
+        prepared = prepared.wait(Idempotency::WAIT);
     }
     match prepared.run(move |op| app.handle(op, order)).await {
         Ok(Answer::Executed(answer) | Answer::Replayed(answer)) => {

@@ -104,6 +104,8 @@ pub(crate) struct History {
     pub(crate) queued: usize,
     /// Those that the judge has seen as dead letters.
     pub(crate) dead_letters: usize,
+    /// A caller has run it as a job, without a message.
+    pub(crate) is_called_directly: bool,
     /// Its client has last heard "not done", and none of its requests is under way.
     pub(crate) relies_on_not_done: bool,
     /// The calls that the service has sent, whether or not they arrived.

@@ -89,6 +89,7 @@ features! {
     SpawnedRelays 0,
     LackingRelays 0,
     DelayedJobs 0,
+    EqualRequests 0,
     WriteSets 0,
 }
 

@@ -4,9 +4,10 @@ use std::{panic::resume_unwind, sync::Arc, time::Duration};
 
 use futures_util::future::BoxFuture;
 use idem::{
-    Effect, Error, Fault, Operation, StoredResponse,
+    Effect, Error, Fault, Fingerprint, Operation, StoredResponse,
     engine::{Completed, EffectName, ProviderKey},
     error::ErrorKind,
+    fingerprint::Fingerprints,
 };
 
 use crate::{
@@ -17,6 +18,7 @@ use crate::{
     judge::Symptom,
     program::{Action, Call, Kind, Read, calls},
     provider::{Reply, Request, WINDOW},
+    service::JOB,
     story::{self, Entry, Place, Story},
 };
 
@@ -42,6 +44,11 @@ impl Order {
     pub(crate) fn read(body: &[u8]) -> Self {
         let (key, cents) = str::from_utf8(body).unwrap().split_once(' ').unwrap();
         Self { key: key.parse().unwrap(), cents: cents.parse().unwrap() }
+    }
+
+    /// It leaves out the purchase, so that two accounts that share a key also send the same request.
+    pub(crate) fn fingerprints(self) -> Fingerprints {
+        Fingerprint::of(JOB).body(&(self.cents - self.key.cents()).to_be_bytes()).finish()
     }
 
     pub(crate) fn row(self, what: impl Into<String>) -> Row {

@@ -58,6 +58,7 @@ pub(crate) enum Symptom {
     StaleFirstCall,
     CalledAfterStop,
     TriedBeforeItsTime,
+    RunBeforeItsTime,
     // 5. An operation waits only for a cause in its story, and in the end each client gets its response.
     WaitsWithoutCause,
     NeverEnds,

@@ -82,6 +82,11 @@ impl Service {
         } else {
             idem
         };
+        let idem = if app.story.on.has(F::EqualRequests) {
+            idem.fingerprint(|_, body| Order::read(body).fingerprints())
+        } else {
+            idem
+        };
         let mut router = Router::new().route("/keys", get(idem.status()).delete(idem.cancel()));
         let (mut worker, process) = (Worker::new(&store), app.host.number - 1);
         for number in (0..app.story.purchases.len()).filter(|it| app.serves(*it)) {
@@ -97,7 +102,9 @@ impl Service {
         );
         let own = Arc::clone(&app);
         let typed = Job::new(&engine, "bolt", async move |op, body: String| {
-            Ok(own.handle_as(op, Order::read(body.as_bytes())).await?.0)
+            let order = Order::read(body.as_bytes());
+            own.host.outside.facts().note_run_of_job(order.key);
+            Ok(own.handle_as(op, order).await?.0)
         });
         let outbox: Arc<dyn OutboxStore> = on_either!(&app.store, store => Arc::new(store.clone()));
         let outbox = Timeless { store: outbox, host: Arc::clone(&app.host) };

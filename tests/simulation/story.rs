@@ -156,6 +156,8 @@ impl Story {
             events.extend(move_.map(|what| Event::calm(what, 0)));
         }
         let story = Self { seed, on, purchases, events };
+        // No draw decides this, so that the stories of the other fixed seeds stay.
+        let story = if seed % 11 == 9 { story.with_equal_requests() } else { story };
         let random = &mut Rng::with_seed(!seed);
         let mut story = if random.bool() { story.with_queued_jobs(random) } else { story };
         for feature in [F::NamedRoutes, F::RewrittenHeaders] {
@@ -169,6 +171,27 @@ impl Story {
             story.on = story.on | F::WriteSets;
         }
         story
+    }
+
+    /// Lets two accounts send one request under one key. Each has a duplicate that waits when the first run ends.
+    fn with_equal_requests(mut self) -> Self {
+        let [first, second, ..] = &mut self.purchases[..] else { return self };
+        // A job has a scope of its own, and two services share no process.
+        if first.entry == Entry::Job || second.entry == Entry::Job || self.on.has(F::TwoServices) {
+            return self;
+        }
+        first.account = ACCOUNTS[0];
+        second.account = ACCOUNTS[1];
+        self.on = self.on | F::EqualRequests | F::SharedKeys | F::Retries;
+        let send = |purchase| Event::calm(What::Send(purchase), 0);
+        let send_slow = |purchase, seconds| {
+            let fault = Fault::Slow(Duration::from_secs(seconds));
+            let trouble = Trouble { place: Place::Call, skip: 0, fault, is_after: true };
+            Event { troubles: vec![trouble], ..send(purchase) }
+        };
+        let wait = Event::calm(What::Wait(Duration::from_secs(10)), 0);
+        self.events.splice(..0, [send_slow(0, 7), send_slow(1, 45), send(0), send(1), wait]);
+        self
     }
 
     /// Gives the relays of the jobs fewer places and slow calls, or a task of their own, or takes the job from one.

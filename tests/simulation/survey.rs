@@ -128,6 +128,8 @@ impl Survey {
             pairs(ALL.iter().map(|it| it.0)).map(|(one, other)| (count(one, other), one, other)).collect();
         // Two services have no consumers, and no worker's request passes their layers.
         all.retain(|(_, one, other)| ![*one, *other].contains(&Feature::TwoServices));
+        // Equal requests count as shared keys. They take two of three purchases, and so seldom meet a job.
+        all.retain(|(_, one, other)| ![*one, *other].contains(&Feature::EqualRequests));
         all.sort_by_key(|(counts, ..)| *counts);
         all
     }

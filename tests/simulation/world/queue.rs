@@ -13,7 +13,7 @@ use super::{World, calm::ROUND};
 use crate::{
     client::Sent,
     database::{Store, on_either},
-    facts::Told,
+    facts::{Facts, Key, Told},
     features::Feature as F,
     handler::Order,
     judge::{JobMessage, Symptom},
@@ -231,5 +231,16 @@ impl World<'_> {
             JobMessage { id: message, key, is_dead, tries: tries.try_into().unwrap(), is_open }
         };
         rows.into_iter().map(message).collect()
+    }
+}
+
+impl Facts {
+    /// The table cannot tell an early run from a mere claim while the message is claimed, so the job reports itself.
+    pub(crate) fn note_run_of_job(&mut self, key: Key) {
+        let times = self.delayed.values().filter(|(queued, _)| *queued == key).map(|(_, time)| *time);
+        let is_early = times.min().is_some_and(|time| time > self.now + SLACK);
+        if is_early && !self.of(key).is_called_directly {
+            self.wrong(key, Symptom::RunBeforeItsTime, "is a delayed job, and runs before its time");
+        }
     }
 }
