@@ -26,6 +26,7 @@ mod operations;
 mod overview;
 mod page;
 mod search;
+mod shown;
 mod stops;
 
 /// The web console, to mount behind the login of your administrators.

@@ -4,6 +4,7 @@
 //! [`Publisher`] at least once, always with the same id, and the consumer's inbox recognises duplicates.
 //! Authors of stores start at [`OutboxStore`].
 
+mod claimed;
 mod delivery;
 pub(crate) mod job_commits;
 pub(crate) mod message;
@@ -15,12 +16,13 @@ mod store;
 mod stored;
 pub(crate) mod watermarks;
 
+pub use claimed::ClaimedMessage;
 pub use delivery::{INBOX_RETENTION, check_delivery};
 pub use message::{MAX_MESSAGE, Message, MessageCounter, MessageId};
 pub use publisher::{MemoryPublisher, Outgoing, Publisher};
 pub use relay::{Relay, RelayReport, event::measure};
 pub use request::BatchRequest;
-pub use store::{ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
+pub use store::{Cursor, DeadLetter, Depth, FailedMessage, OutboxStore};
 use watermarks::Watermarks;
 // The tests of 0.1.9 import these two here. Their home is `store::__private`.
 #[doc(hidden)]

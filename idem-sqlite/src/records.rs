@@ -1,15 +1,19 @@
 //! The records of one transaction: read together, decided one by one, and written together.
+//!
+//! `row.rs` converts a record, and keeps the start of a long recovery point in a table of parts. `leases.rs`
+//! has the extensions of leases, which are in a second file.
 
 pub(crate) mod call;
 pub(crate) mod group;
 pub(crate) mod leases;
 pub(crate) mod messages;
 pub(crate) mod row;
+mod statements;
 pub(crate) mod writes;
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, LazyLock},
+    sync::Arc,
 };
 
 use idem_core::{
@@ -27,68 +31,8 @@ use crate::connection::{
 };
 use call::{Call, CallResult};
 use leases::Leases;
-use row::{COLUMNS, Stored};
-
-/// The numbers of rows that one statement can take. Each statement is a round trip to the connection's
-/// thread, so it should take many rows. There are few sizes, so that all statements stay prepared.
-const SIZES: [usize; 7] = [64, 32, 16, 8, 4, 2, 1];
-
-type Statements = [(usize, Arc<str>); SIZES.len()];
-
-static READ: LazyLock<Statements> = LazyLock::new(|| {
-    statements(2, |values| {
-        format!(
-            "SELECT scope, key, {COLUMNS} FROM (VALUES {values})
-             CROSS JOIN idempotency_key ON scope = column1 AND key = column2"
-        )
-    })
-});
-
-static READ_ONE: LazyLock<String> = LazyLock::new(|| {
-    format!("SELECT scope, key, {COLUMNS} FROM idempotency_key WHERE scope = $2 AND key = $3")
-});
-
-/// The columns that stay the same for the life of an operation. The usual write leaves them out, because
-/// SQLite rewrites an index for each assignment to its columns, even of the same value.
-const LASTING: &[&str] = &["operation", "created_at"];
-
-static WRITE: LazyLock<Statements> =
-    LazyLock::new(|| statements(row::VALUES, |values| upsert(values, LASTING)));
-static REPLACE: LazyLock<Statements> =
-    LazyLock::new(|| statements(row::VALUES, |values| upsert(values, &[])));
-static WRITE_AND_COMMIT: LazyLock<Arc<str>> =
-    LazyLock::new(|| (upsert(&parameters(row::VALUES), LASTING) + "; COMMIT").into());
-
-/// Returns the statement that writes records. With `OR ROLLBACK`, a failure rolls the whole transaction back,
-/// so that SQLite needs no statement journal.
-fn upsert(values: &str, unchanged: &[&str]) -> String {
-    let changed = COLUMNS.split(", ").filter(|column| !unchanged.contains(column));
-    let new: Vec<String> = changed.map(|column| format!("{column} = excluded.{column}")).collect();
-    format!(
-        "INSERT OR ROLLBACK INTO idempotency_key (scope, key, name, {COLUMNS}) VALUES {values}
-         ON CONFLICT (scope, key) DO UPDATE SET {}",
-        new.join(", ")
-    )
-}
-
-fn parameters(columns: usize) -> String {
-    format!("({})", vec!["?"; columns].join(","))
-}
-
-fn statements(columns: usize, sql: impl Fn(&str) -> String) -> Statements {
-    let row = parameters(columns);
-    SIZES.map(|rows| (rows, sql(&vec![row.as_str(); rows].join(",")).into()))
-}
-
-fn chunks<'a, T>(statements: &Statements, mut rest: &'a [T]) -> Vec<(AssertSqlSafe<Arc<str>>, &'a [T])> {
-    let mut chunks = Vec::new();
-    for (size, sql) in statements {
-        while let Some(chunk) = rest.split_off(..*size) {
-            chunks.push((AssertSqlSafe(Arc::clone(sql)), chunk));
-        }
-    }
-    chunks
-}
+use row::Stored;
+use statements::{READ, READ_ONE, REPLACE, WRITE, WRITE_AND_COMMIT, chunks};
 
 pub(crate) fn first_read(id: &KeyId) -> FirstRead<'_> {
     FirstRead(&READ_ONE, [id.scope().as_str(), id.key().as_str()])
@@ -98,7 +42,7 @@ pub(crate) fn first_read(id: &KeyId) -> FirstRead<'_> {
 pub(crate) struct Records {
     rows: HashMap<KeyId, Result<Stored, Failure>>,
     changed: BTreeSet<KeyId>,
-    /// Whether a change is to one of the [`LASTING`] columns.
+    /// Whether a new operation has replaced a record, which changes columns that the usual write leaves out.
     has_replaced: bool,
 }
 
@@ -144,7 +88,7 @@ impl Records {
     }
 
     /// Applies a call to its record in memory. The call's result is valid only after the
-    /// [`commit`](Self::commit).
+    /// [`commit`](Self::commit). An outer error fails the whole transaction, and an inner one only this call.
     pub(crate) async fn apply(
         &mut self,
         call: &Call,

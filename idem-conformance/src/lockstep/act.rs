@@ -14,11 +14,12 @@ use crate::bench;
 
 /// One call, and the handle of the store through which it is made.
 #[derive(Clone)]
-pub(super) struct Move {
+pub(super) struct ActOnHandle {
     pub(super) act: Act,
     pub(super) second: bool,
 }
 
+/// One call of the store, or the passing of time.
 #[derive(Clone, Debug)]
 pub(super) enum Act {
     Find(Name),
@@ -98,15 +99,16 @@ pub(super) enum Body {
     OnlyNewerPay10,
 }
 
-/// The fence of a write.
+/// The key and the fence under which a write is made.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Owner {
     pub(super) id: Name,
-    pub(super) fence: Holder,
+    pub(super) fence: WhichFence,
 }
 
+/// A fence, by its relation to the record's own.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Holder {
+pub(super) enum WhichFence {
     Current,
     /// The owner this many owners ago.
     Former(usize),
@@ -229,7 +231,7 @@ impl Verdict {
 
 /// The captured request that a claim with this lease stores. Both are drawn together, and the claims of one key store different
 /// requests.
-pub(super) fn stored(lease: Duration) -> Option<StoredRequest> {
+pub(super) fn request_of_lease(lease: Duration) -> Option<StoredRequest> {
     let (route, data): (_, &[u8]) = match lease.as_secs() {
         30 => ("charges", b"\0\xff"),
         600 => ("caf\u{e9}", b""),
@@ -253,7 +255,7 @@ impl fmt::Debug for Name {
     }
 }
 
-impl fmt::Debug for Move {
+impl fmt::Debug for ActOnHandle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}{}", self.act, if self.second { " on the second handle" } else { "" })
     }

@@ -16,7 +16,8 @@ use proptest_state_machine::ReferenceStateMachine;
 
 use super::{
     act::{
-        Act, Body, Caller, Change, Code, Holder, KEYS, Move, Name, Number, Owner, SCOPES, Target, Verdict,
+        Act, ActOnHandle, Body, Caller, Change, Code, KEYS, Name, Number, Owner, SCOPES, Target, Verdict,
+        WhichFence,
     },
     world::{Action, World},
 };
@@ -58,19 +59,19 @@ pub(super) struct ModelWalk {
 
 impl ReferenceStateMachine for ModelWalk {
     type State = Self;
-    type Transition = Move;
+    type Transition = ActOnHandle;
 
     fn init_state() -> BoxedStrategy<Self> {
         let start = SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000);
         Just(Self { world: World::default(), now: start }).boxed()
     }
 
-    fn transitions(place: &Self) -> BoxedStrategy<Move> {
+    fn transitions(place: &Self) -> BoxedStrategy<ActOnHandle> {
         let second = prop_oneof![Just(false), Just(true)];
-        (act(place), second).prop_map(|(act, second)| Move { act, second }).boxed()
+        (act(place), second).prop_map(|(act, second)| ActOnHandle { act, second }).boxed()
     }
 
-    fn apply(mut place: Self, next: &Move) -> Self {
+    fn apply(mut place: Self, next: &ActOnHandle) -> Self {
         if let Some(by) = place.world.too_close(place.now, Duration::ZERO) {
             place.now += by;
         }
@@ -218,12 +219,12 @@ fn resolve(known: &BoxedStrategy<Name>, doubt: bool) -> impl Strategy<Value = Ac
 /// Draws the current owner of an operation in progress most of the time.
 fn owner(open: &BoxedStrategy<Name>) -> impl Strategy<Value = Owner> + use<> {
     let fence = prop_oneof![
-        15 => Just(Holder::Current),
-        2 => (0..3_usize).prop_map(Holder::Former),
-        1 => Just(Holder::NextToken),
-        1 => Just(Holder::OtherOperation),
-        1 => name().prop_map(Holder::OfAnotherKey),
-        1 => Just(Holder::Invented),
+        15 => Just(WhichFence::Current),
+        2 => (0..3_usize).prop_map(WhichFence::Former),
+        1 => Just(WhichFence::NextToken),
+        1 => Just(WhichFence::OtherOperation),
+        1 => name().prop_map(WhichFence::OfAnotherKey),
+        1 => Just(WhichFence::Invented),
     ];
     (open.clone(), fence).prop_map(|(id, fence)| Owner { id, fence })
 }

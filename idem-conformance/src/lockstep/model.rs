@@ -22,7 +22,7 @@ use idem_core::{
 use tokio::time::Instant;
 
 use super::{
-    act::Move,
+    act::ActOnHandle,
     world::{Action, World},
 };
 use crate::{
@@ -108,7 +108,7 @@ impl Model {
     pub(super) async fn go<H: Harness>(
         &mut self,
         harness: &H,
-        next: &Move,
+        next: &ActOnHandle,
     ) -> Result<(&'static str, &'static str), String> {
         let action = self.world.action(&next.act, self.clock.shown);
         let store = Arc::clone(&self.handles[usize::from(next.second)]);

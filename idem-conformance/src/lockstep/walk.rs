@@ -6,7 +6,7 @@ use proptest::test_runner::{Config, TestCaseError, TestError, TestRunner};
 use proptest_state_machine::ReferenceStateMachine;
 use tokio::{runtime::Runtime, time::Instant};
 
-use super::{Difference, act::Move, draw::ModelWalk, model::Model};
+use super::{Difference, act::ActOnHandle, draw::ModelWalk, model::Model};
 use crate::{
     Harness, Tally, seed,
     suite::{guarded, runtime},
@@ -67,7 +67,7 @@ impl<H: Harness> Walker<H> {
     }
 
     /// Leaves out calls one by one while the walk still fails. Returns `None` if the walk does not fail.
-    fn leave_out(&self, mut moves: Vec<Move>) -> Option<Failure> {
+    fn leave_out(&self, mut moves: Vec<ActOnHandle>) -> Option<Failure> {
         let mut failure = self.walk(&moves, || {}).err()?;
         let end = Instant::now() + CUTTING;
         let mut needed = 0;
@@ -84,7 +84,7 @@ impl<H: Harness> Walker<H> {
     }
 
     /// Makes the calls. `called` gets each call before it is made.
-    fn walk(&self, moves: &[Move], called: impl Fn()) -> Result<(), Failure> {
+    fn walk(&self, moves: &[ActOnHandle], called: impl Fn()) -> Result<(), Failure> {
         let mut calls = Vec::new();
         let mut tally = self.tally.borrow_mut();
         let trail = Trail::of("lockstep");
@@ -111,7 +111,7 @@ impl<H> Drop for Walker<H> {
 
 async fn go<H: Harness>(
     harness: &H,
-    moves: &[Move],
+    moves: &[ActOnHandle],
     called: impl Fn(),
     calls: &mut Vec<String>,
     tally: &mut Tally,

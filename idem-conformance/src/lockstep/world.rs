@@ -11,7 +11,9 @@ use idem_core::{
     store::{Claim, ClaimRequest, Fence, OperationId, Origin, Record, RecoveryPoint, RepeatUntil, State},
 };
 
-use super::act::{Act, Body, Caller, Change, Holder, Name, Number, Owner, Target, point, stored};
+use super::act::{
+    Act, Body, Caller, Change, Name, Number, Owner, Target, WhichFence, point, request_of_lease,
+};
 use crate::step::Step;
 
 /// The distance that a walk keeps from the end of a lease, of a retention and of a time for repeating.
@@ -89,7 +91,7 @@ impl World {
                     .expect("spans within their limits");
                 // The store itself must refuse absurd spans.
                 (request.lease, request.retention) = (*lease, *retention);
-                request.request = stored(*lease);
+                request.request = request_of_lease(*lease);
                 if let (Caller::Last, Some(last)) = (caller, self.requests_of(&request.id).next()) {
                     request.attempt = last.attempt;
                 }
@@ -132,12 +134,14 @@ impl World {
         let current = self.records.get(&id).map(Record::fence);
         let invented = Fence { operation: OperationId::random(), token: 1 };
         let fence = match (owner.fence, current) {
-            (Holder::Former(back), _) => self.former(&id, current).nth(back),
-            (Holder::Invented, _) => None,
-            (Holder::OfAnotherKey(other), _) => self.records.get(&other.id()).map(Record::fence),
-            (Holder::Current, current) => current,
-            (Holder::NextToken, current) => current.map(|fence| Fence { token: fence.token + 1, ..fence }),
-            (Holder::OtherOperation, current) => {
+            (WhichFence::Former(back), _) => self.former(&id, current).nth(back),
+            (WhichFence::Invented, _) => None,
+            (WhichFence::OfAnotherKey(other), _) => self.records.get(&other.id()).map(Record::fence),
+            (WhichFence::Current, current) => current,
+            (WhichFence::NextToken, current) => {
+                current.map(|fence| Fence { token: fence.token + 1, ..fence })
+            }
+            (WhichFence::OtherOperation, current) => {
                 current.map(|fence| Fence { operation: OperationId::random(), ..fence })
             }
         };

@@ -16,7 +16,8 @@ use uuid::Uuid;
 use super::{
     Frame,
     overview::list_of,
-    page::{Fields, OrPage as _, Page, field, incident_is_over, page, query, when},
+    page::{Fields, OrPage as _, Page, field, incident_is_over, page, query},
+    shown::when,
 };
 use crate::{
     Desk, Refused,

@@ -7,7 +7,8 @@ use axum::{Extension, extract::Query};
 
 use super::{
     Frame,
-    page::{Fields, OrPage as _, Page, field, number, page, query, when},
+    page::{Fields, OrPage as _, Page, field, page, query},
+    shown::{number, when},
 };
 use crate::{
     Refused,

@@ -121,41 +121,6 @@ pub(super) fn encoded(value: &str) -> String {
     form_urlencoded::byte_serialize(value.as_bytes()).collect()
 }
 
-/// A time of [`utc`](crate::utc) as people read it.
-pub(super) fn when(utc: &str) -> String {
-    utc.trim_end_matches('Z').replace('T', " ")
-}
-
-/// Removes the command's flags from a sentence that the pages share with it.
-pub(super) fn without_flags(sentence: &str) -> String {
-    [" (--any-shape)", " (--where)", " (--effect)"]
-        .iter()
-        .fold(sentence.to_owned(), |it, flag| it.replace(flag, ""))
-}
-
-/// The class of a state's badge.
-pub(super) fn tone(words: &str) -> &'static str {
-    match words {
-        "in doubt" | "blocked" | "stopped" | "dead" => "bad",
-        "completed" | "done" => "good",
-        "running" | "waiting" => "busy",
-        "free" | "not done" | "scheduled" | "cancelled" => "plain",
-        _ => "warn",
-    }
-}
-
-/// A number with commas between its thousands.
-pub(super) fn number(value: &impl ToString) -> String {
-    let digits: Vec<_> = value.to_string().chars().collect();
-    digits.rchunks(3).rev().map(String::from_iter).collect::<Vec<_>>().join(",")
-}
-
-/// A count of the messages in an outbox, which a store stops at 100,000.
-pub(super) fn depth(value: &impl ToString) -> String {
-    let number = number(value);
-    if number == "100,000" { format!("at least {number}") } else { number }
-}
-
 impl Frame {
     pub(super) fn may_decide(&self) -> Result<(), Failure> {
         if self.person.decides { Ok(()) } else { refused("You may only look.").or_page(self) }

@@ -57,10 +57,37 @@ struct Parts {
     ends: Vec<End>,
 }
 
+/// The end of a part.
 struct End {
+    /// Its offset in the plain journal.
     plain: usize,
+    /// Its offset in the sealed journal.
     sealed: usize,
     tag: Vec<u8>,
+}
+
+impl Parts {
+    /// Seals the stable data of the point that no part has yet, if they are enough for a part.
+    fn add_stable(&mut self, keyring: &Keyring, id: &KeyId, point: &RecoveryPoint) {
+        let plain_start = self.ends.last().map_or(0, |end| end.plain);
+        let plain_end = point.stable().end;
+        if plain_end < plain_start + PART {
+            return;
+        }
+        let mut plain = point.data_from(plain_start);
+        plain.truncate(plain_end - plain_start);
+        let mut data = if plain_start == 0 { first_line(&plain) } else { Vec::new() };
+        let before = self.ends.last().map_or(&data, |end| &end.tag).clone();
+        let tag = push(&mut data, keyring, &context(id, &before, &[MORE], None), MORE, &plain);
+        self.prefix.extend(&data);
+        self.ends.push(End { plain: plain_end, sealed: self.prefix.len(), tag });
+    }
+
+    /// Returns the end of the last part that lies within so many plain bytes.
+    fn last_end_within(&self, plain: usize) -> Option<&End> {
+        let count = self.ends.partition_point(|end| end.plain <= plain);
+        self.ends.get(count.checked_sub(1)?)
+    }
 }
 
 impl Sealer {
@@ -73,25 +100,14 @@ impl Sealer {
     pub(crate) fn seal(&self, id: &KeyId, point: &RecoveryPoint) -> Result<RecoveryPoint, Invalid> {
         let stable = point.stable();
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
-        let Parts { prefix, ends } = &mut *parts;
-        let from = ends.last().map_or(0, |end| end.plain);
-        if stable.end >= from + PART {
-            let mut plain = point.data_from(from);
-            plain.truncate(stable.end - from);
-            let mut data = if from == 0 { first_line(&plain) } else { Vec::new() };
-            let before = ends.last().map_or(&data, |end| &end.tag).clone();
-            let tag = push(&mut data, &self.keyring, &context(id, &before, &[MORE], None), MORE, &plain);
-            prefix.extend(&data);
-            ends.push(End { plain: stable.end, sealed: prefix.len(), tag });
-        }
-        let reached =
-            |plain| ends.partition_point(|end| end.plain <= plain).checked_sub(1).and_then(|at| ends.get(at));
-        let Some(end) = reached(stable.end) else { return seal(&self.keyring, id, point) };
+        parts.add_stable(&self.keyring, id, point);
+        let Some(end) = parts.last_end_within(stable.end) else { return seal(&self.keyring, id, point) };
         let mut data = Vec::new();
         let (named, kind) = (named(point), [if point.is_nothing_done { LAST_NOTHING_DONE } else { LAST }]);
         let context = context(id, &end.tag, &kind, Some(&named));
         push(&mut data, &self.keyring, &context, kind[0], &point.data_from(end.plain));
-        let prefix = prefix.with_stable(reached(stable.start).map_or(0, |start| start.sealed)..end.sealed);
+        let sealed_start = parts.last_end_within(stable.start).map_or(0, |start| start.sealed);
+        let prefix = parts.prefix.with_stable(sealed_start..end.sealed);
         Ok(RecoveryPoint::long(point.checkpoint(), point.name(), data)?.after(Some(&prefix)))
     }
 }

@@ -3,19 +3,10 @@
 use std::{any::Any, fmt::Debug, future::pending, time::Duration};
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use uuid::Uuid;
 
-use super::{
-    BatchRequest, MessageId, Outgoing, Watermarks,
-    message::{FIELD, context},
-};
-use crate::{
-    KeyId, StoredResponse,
-    error::StoreError,
-    store::OperationId,
-    values::keyring::{Keyring, SealedValue, Unopened},
-};
+use super::{BatchRequest, ClaimedMessage, MessageId, Watermarks};
+use crate::{KeyId, error::StoreError, store::OperationId};
 
 /// The transactional outbox of a store. This page is its contract, which `outbox!` and `jobs!` of
 /// `idem-conformance` check. `docs/reference/contract.md` has the rules for the rest of a store.
@@ -193,83 +184,6 @@ impl Cursor {
     pub fn watermarks(&self) -> Watermarks {
         self.watermarks.clone()
     }
-}
-
-/// A message that a store has claimed for a relay.
-#[derive(Debug)]
-pub struct ClaimedMessage {
-    pub(super) message: Outgoing,
-    /// The previous claim of the message ended without a result.
-    pub(super) was_abandoned: bool,
-    /// The stored headers do not decode.
-    pub(super) is_damaged: bool,
-    pub(super) remaining_delay: Option<Duration>,
-    /// Why the content must not be published: it cannot be decrypted, or a strict keyring refuses it as
-    /// plain.
-    pub(super) unopened: Option<Unopened>,
-    /// The encrypted content, until [`open`](Self::open) takes it.
-    sealed: Option<StoredResponse>,
-}
-
-impl ClaimedMessage {
-    /// Adds the [encoded headers](super::Message::encode_headers) to a message, whose tries are those before
-    /// this claim. `was_abandoned` says that the last claim ended without a result.
-    pub fn new(message: Outgoing, headers: impl Into<Bytes>, was_abandoned: bool) -> Self {
-        let decoded = StoredResponse::from_columns(200, headers, Bytes::new());
-        let (is_damaged, mut plain) = (decoded.is_err(), decoded.ok());
-        let sealed = plain.take_if(|content| content.envelope().is_some());
-        let value = sealed.as_ref().and_then(StoredResponse::envelope).map(|it| SealedValue::of(FIELD, it));
-        Self {
-            message: with_headers(message, plain.as_ref()),
-            was_abandoned,
-            is_damaged,
-            remaining_delay: None,
-            unopened: value.map(Unopened::NoKey),
-            sealed,
-        }
-    }
-
-    /// Reports how far [the message's time](super::Message::not_before) lies ahead of the store's clock; zero
-    /// if it has come, or if there is none. Without this report, the relay judges a delayed job by its own
-    /// clock.
-    #[must_use]
-    pub fn remaining_delay(self, delay: Duration) -> Self {
-        Self { remaining_delay: Some(delay), ..self }
-    }
-
-    #[cfg(all(test, feature = "encryption"))]
-    pub(crate) fn is_readable(&self) -> bool {
-        !self.is_damaged && self.unopened.is_none()
-    }
-
-    /// Opens sealed content, or notes why the message must not be published.
-    pub(crate) fn open(mut self, keyring: &Keyring) -> Self {
-        let Some(sealed) = self.sealed.take() else {
-            return Self { unopened: keyring.allow_plain(FIELD).err(), ..self };
-        };
-        let (id, message) = (self.message.id(), &self.message);
-        match sealed.open(
-            keyring,
-            FIELD,
-            &context(&id, message.topic(), message.content_type(), message.order_key()),
-        ) {
-            Ok(content) => {
-                let message = with_headers(self.message.with_payload(content.body().clone()), Some(&content));
-                Self { message, unopened: None, ..self }
-            }
-            Err(unopened) => Self { unopened: Some(unopened), ..self },
-        }
-    }
-
-    /// Returns the message.
-    pub fn message(&self) -> &Outgoing {
-        &self.message
-    }
-}
-
-fn with_headers(message: Outgoing, content: Option<&StoredResponse>) -> Outgoing {
-    let lines = content.into_iter().flat_map(StoredResponse::headers).cloned();
-    lines.fold(message, |message, (name, value)| message.header(name, value))
 }
 
 /// What a store records about a message that was not published.

@@ -39,10 +39,10 @@ impl StoredMessage {
     /// Returns the message with its content decrypted. Content that the keyring cannot open stays as it is.
     pub(crate) fn opened(self, keyring: &Keyring) -> Self {
         let claimed = self.as_claimed().open(keyring);
-        let is_readable = claimed.unopened.is_none() && !claimed.is_damaged;
-        let Some(empty) = StoredResponse::new(200, "").ok().filter(|_| is_readable) else { return self };
-        let lines = claimed.message.headers().iter().cloned();
-        let headers = lines.fold(empty, |all, (name, value)| all.header(name, value)).encode_headers();
+        if claimed.unopened.is_some() || claimed.is_damaged {
+            return self;
+        }
+        let headers = StoredResponse::encode_header_lines(claimed.message.headers());
         Self { headers, payload: claimed.message.payload().clone(), ..self }
     }
 

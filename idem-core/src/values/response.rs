@@ -205,9 +205,15 @@ impl StoredResponse {
         if let Some(envelope) = self.envelope() {
             return [&[HEADERS_SEALED][..], envelope].concat().into();
         }
-        let mut out = BytesMut::with_capacity(1 + self.size() - self.body.len() + 8 * self.headers.len());
+        Self::encode_header_lines(&self.headers)
+    }
+
+    /// Encodes plain header lines. Messages store theirs in this form too.
+    pub(crate) fn encode_header_lines(lines: &[(String, Bytes)]) -> Bytes {
+        let size: usize = lines.iter().map(|(name, value)| 8 + name.len() + value.len()).sum();
+        let mut out = BytesMut::with_capacity(1 + size);
         out.put_u8(HEADERS_V1);
-        for (name, value) in &self.headers {
+        for (name, value) in lines {
             for part in [name.as_bytes(), value] {
                 // Every HTTP implementation limits headers to far less than 4 GiB.
                 out.put_u32(u32::try_from(part.len()).unwrap_or(u32::MAX));

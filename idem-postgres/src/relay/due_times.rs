@@ -12,7 +12,8 @@ use crate::{
     sql::Statement,
 };
 
-/// These reads only choose where a search begins, so no standby has to confirm them.
+/// These reads only choose where a search begins. So they are sent like those of the outbox's depth, which no
+/// standby has to confirm.
 const KIND: Kind = Kind::OutboxDepth;
 
 pub(super) struct StoreDueTimes<'s>(pub(super) &'s PostgresStore);
@@ -20,8 +21,10 @@ pub(super) struct StoreDueTimes<'s>(pub(super) &'s PostgresStore);
 impl StoreDueTimes<'_> {
     /// Reads the store's clock, in microseconds since 1970.
     pub(super) async fn now(&self) -> Result<i64, StoreError> {
-        // The end of time is capped at the present, and the count is limited to no message.
-        let (now, _) = self.count_before(i64::MAX, Duration::ZERO, 0).await?;
+        // A count returns the time up to which it has counted, and that is never later than the present.
+        const END_OF_TIME: i64 = i64::MAX;
+        const NO_MESSAGE: u32 = 0;
+        let (now, _) = self.count_before(END_OF_TIME, Duration::ZERO, NO_MESSAGE).await?;
         Ok(now)
     }
 }

@@ -4,37 +4,19 @@ use std::collections::{HashMap, HashSet};
 
 use idem_core::{admin::Notes, store::OperationId};
 
-use super::{Plan, Rows, calls::Call, left_out::LeftOut, others::Others};
+use super::{
+    Plan, Rows,
+    calls::Call,
+    left_out::LeftOut,
+    others::Others,
+    plan::{Pile, Undecided},
+};
 use crate::{Case, files::sheet::Row, lists::operations::Line, text::escape::label};
 
 /// How many calls of a pile are listed.
 const LISTED: usize = 200;
 
 const LEFT_OUT: &str = "its rows are left out by the filter, by their status or by the chosen effect";
-
-/// Calls that a file does not decide.
-#[derive(Default)]
-#[expect(missing_debug_implementations, reason = "references must not reach a log")]
-#[non_exhaustive]
-pub struct Pile {
-    /// The number of calls.
-    pub count: usize,
-    /// The first of them.
-    pub calls: Vec<Undecided>,
-}
-
-/// A call that stays in doubt.
-#[expect(missing_debug_implementations, reason = "references must not reach a log")]
-#[non_exhaustive]
-pub struct Undecided {
-    /// Its operation.
-    pub line: Line,
-    pub(crate) effect: String,
-    /// Its own reference.
-    pub reference: Option<String>,
-    /// Why its rows cannot be used. Empty if it has none.
-    pub(crate) reason: String,
-}
 
 /// Why operations whose rows could be read got no decision.
 pub(super) type Reasons = HashMap<OperationId, String>;
