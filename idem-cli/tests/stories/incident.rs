@@ -2,21 +2,13 @@
 
 #![expect(clippy::indexing_slicing, reason = "a test's helpers fail like the test itself")]
 
-#[path = "incident/declines.rs"]
 mod declines;
-#[path = "incident/effect.rs"]
 mod effect;
-#[path = "incident/files.rs"]
 mod files;
-#[path = "incident/lists.rs"]
 mod lists;
-#[path = "incident/mixed.rs"]
 mod mixed;
-#[path = "incident/queued.rs"]
 mod queued;
-#[path = "incident/slips.rs"]
 mod slips;
-#[path = "incident/twins.rs"]
 mod twins;
 
 use std::sync::{Arc, Mutex};

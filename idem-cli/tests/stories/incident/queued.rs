@@ -2,25 +2,15 @@
 
 #![expect(clippy::disallowed_methods, reason = "a delayed job needs a time of day")]
 
-#[path = "queued/answered.rs"]
 mod answered;
-#[path = "queued/cards.rs"]
 mod cards;
-#[path = "queued/causes.rs"]
 mod causes;
-#[path = "queued/customers.rs"]
 mod customers;
-#[path = "queued/model.rs"]
 mod model;
-#[path = "queued/outages.rs"]
 mod outages;
-#[path = "queued/searches.rs"]
 mod searches;
-#[path = "queued/selection.rs"]
 mod selection;
-#[path = "queued/shop.rs"]
 mod shop;
-#[path = "queued/states.rs"]
 mod states;
 
 use std::{

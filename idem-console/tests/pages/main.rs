@@ -2,19 +2,12 @@
 
 #![expect(clippy::expect_used, reason = "a test's helpers fail like the test itself")]
 
-#[path = "pages/failed.rs"]
 mod failed;
-#[path = "pages/jobs.rs"]
 mod jobs;
-#[path = "pages/large.rs"]
 mod large;
-#[path = "pages/lists.rs"]
 mod lists;
-#[path = "pages/many.rs"]
 mod many;
-#[path = "pages/orders.rs"]
 mod orders;
-#[path = "pages/unlisted.rs"]
 mod unlisted;
 
 use axum::{
