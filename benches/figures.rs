@@ -2,9 +2,13 @@
 
 #![expect(
     clippy::expect_used,
+    clippy::missing_panics_doc,
     clippy::print_stdout,
     reason = "a bench that cannot measure ends with the reason"
 )]
+
+pub mod keys;
+pub mod shop;
 
 use std::env;
 

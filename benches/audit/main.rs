@@ -7,16 +7,13 @@
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
 mod files;
-#[path = "../console/shop.rs"]
-#[expect(dead_code, reason = "only its records are used")]
-mod shop;
 
 use std::{env, fs, path::Path, time::Duration};
 
+use figures::shop::Shop;
 use idem::{PostgresStore, SqliteStore, postgres::Settings};
 use idem_console::Desk;
 use idem_test_support::Postgres;
-use shop::Shop;
 use sqlx::PgPool;
 use tokio::{process::Command, time::Instant};
 

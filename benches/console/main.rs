@@ -6,18 +6,16 @@
 
 mod index;
 mod jobs;
-mod shop;
 
 use axum::{
     Router,
     body::{Body, to_bytes},
     http::Request,
 };
-use figures::Spread;
+use figures::{Spread, shop::Shop};
 use idem::{PostgresStore, admin::Search, conformance::SqliteHarness, outbox::OutboxStore};
 use idem_console::{Console, Desk, Person};
 use idem_test_support::Postgres;
-use shop::Shop;
 use tokio::time::Instant;
 use tower::ServiceExt as _;
 

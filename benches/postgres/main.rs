@@ -4,7 +4,6 @@
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
-mod keys;
 mod operators;
 mod storage;
 mod stores;

@@ -12,11 +12,11 @@ use idem_test_support::{Database, elapse};
 use sqlx::PgPool;
 use tokio::time::Instant;
 
-use crate::{
+use crate::stores::{self, claim};
+use figures::{
+    Spread,
     keys::{RETENTION, answer, request},
-    stores::{self, claim},
 };
-use figures::Spread;
 
 /// The time within which each call should end.
 const PROMISED: Duration = Duration::from_millis(50);

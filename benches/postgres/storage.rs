@@ -10,10 +10,8 @@ use idem::{KeyStore as _, PostgresStore};
 use idem_test_support::Database;
 use tokio::task::JoinSet;
 
-use crate::{
-    keys::{RETENTION, answer, request},
-    stores::{self, claim},
-};
+use crate::stores::{self, claim};
+use figures::keys::{RETENTION, answer, request};
 
 const IN_FLIGHT: usize = 1024;
 /// The open claims of each task.

@@ -7,8 +7,7 @@ use idem::store::ClaimRequest;
 use sqlx::{AssertSqlSafe, PgPool};
 use tokio::{task::JoinSet, time::Instant};
 
-use crate::keys::request;
-use figures::{Spread, take_turns};
+use figures::{Spread, keys::request, take_turns};
 
 /// A way to claim a key and complete its operation.
 #[async_trait]

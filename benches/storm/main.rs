@@ -8,8 +8,6 @@
 
 mod contest;
 mod duplicates;
-#[path = "../postgres/keys.rs"]
-mod keys;
 mod server;
 mod ways;
 

@@ -6,10 +6,8 @@ use idem::{
     store::{ClaimOutcome, ClaimRequest},
 };
 
-use crate::{
-    contest::Contestant,
-    keys::{RETENTION, answer, request},
-};
+use crate::contest::Contestant;
+use figures::keys::{RETENTION, answer, request};
 
 /// An operation on a new key: its claim and its end.
 #[derive(Debug)]

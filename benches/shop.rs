@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use idem::{
+use idem_core::{
     Fingerprint, KeyId, Scope, StoredResponse,
     admin::{
         Search,
@@ -19,20 +19,26 @@ const DAY: Duration = Duration::from_hours(24);
 const DOUBTS: u32 = 50;
 const BATCH: u32 = 1000;
 
-pub(crate) struct Shop {
-    pub(crate) records: u32,
+/// What a bench can look for in a filled store.
+#[derive(Debug)]
+pub struct Shop {
+    /// The number of completed charges.
+    pub records: u32,
     /// Of an account with a thousandth of the records.
-    pub(crate) old: Record,
+    pub old: Record,
     /// Of the account that has every second record.
-    pub(crate) recent: Record,
-    pub(crate) doubt: Record,
-    pub(crate) letter: Uuid,
+    pub recent: Record,
+    /// An operation in doubt.
+    pub doubt: Record,
+    /// The id of a dead letter.
+    pub letter: Uuid,
     /// The provider's list: all doubts among other charges.
-    pub(crate) export: String,
+    pub export: String,
 }
 
 impl Shop {
-    pub(crate) async fn fill(store: &impl Search, records: u32) -> Self {
+    /// Imports so many charges, and some doubts.
+    pub async fn fill(store: &impl Search, records: u32) -> Self {
         let (_, now) = store.place().await.expect("the time");
         let charge =
             |number: u32| charge(number, now - DAY / 2 + Duration::from_mins(690) / records * number);
