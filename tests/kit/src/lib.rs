@@ -1,0 +1,25 @@
+//! Lets a test be written once for SQLite and Postgres. Never published.
+//!
+//! The test is a function that is generic over [`TestStore`], and `on_both!` runs it on each store. [`Bank`] is a provider
+//! for its effects. `tests/both_stores.rs` is a short example.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::missing_errors_doc,
+    clippy::missing_panics_doc,
+    reason = "a test's helpers fail like the test, or like the store's method that they call"
+)]
+
+mod bank;
+mod forward;
+mod macros;
+#[cfg(feature = "postgres")]
+mod postgres;
+mod sqlite;
+mod store;
+
+pub use bank::{Bank, Books, Mood};
+#[cfg(feature = "postgres")]
+pub use idem_postgres::PostgresStore;
+pub use idem_sqlite::SqliteStore;
+pub use store::{Dialect, Execute, OperationTx, Place, TestStore, Value};
