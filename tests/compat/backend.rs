@@ -1,95 +1,16 @@
-//! What the shop needs from a store with transactions. Both stores have these methods, but no common trait.
+//! What this shop needs from a store beyond the kit.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use idem::{
-    Error, Operation, PostgresStore, SqliteStore, StoredResponse,
-    admin::Search,
-    encryption::Keyring,
-    engine::Completed,
-    outbox::{Message, OutboxStore},
+    Error, Operation, PostgresStore, SqliteStore, StoredResponse, encryption::Keyring, engine::Completed,
+    outbox::Message,
 };
+use idem_test_kit::{OperationTx as _, TestStore};
 
 #[async_trait]
-pub(crate) trait Backend: Search + OutboxStore + Clone + Statements {
-    /// Runs the step `reserve`, which emits the message.
-    async fn reserve(&self, op: &mut Operation, message: Message) -> Result<i64, Error>;
-    async fn end(
-        &self,
-        op: Operation,
-        with: [Message; 2],
-        answer: StoredResponse,
-    ) -> Result<Completed, Error>;
-    /// Ends with a write set, which adds the key to the table `bookings`.
-    async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error>;
-    /// Marks an event in the inbox, and adds the message if there is one. Returns whether the event was new.
-    async fn consume(&self, event: &str, message: Option<Message>) -> bool;
-    async fn texts(&self, query: &'static str) -> Vec<String>;
-    fn with_key(&self) -> Self;
-}
-
-macro_rules! backend {
-    ($store:ty) => {
-        #[async_trait]
-        impl Backend for $store {
-            async fn reserve(&self, op: &mut Operation, message: Message) -> Result<i64, Error> {
-                let step = self.step(op, "reserve", async |tx| {
-                    tx.emit(message).await?;
-                    Ok(7)
-                });
-                step.await
-            }
-
-            async fn end(
-                &self,
-                op: Operation,
-                with: [Message; 2],
-                answer: StoredResponse,
-            ) -> Result<Completed, Error> {
-                let mut tx = self.begin(op).await?;
-                for message in with {
-                    tx.emit(message).await?;
-                }
-                tx.complete(answer).await
-            }
-
-            async fn book(
-                &self,
-                op: Operation,
-                with: Message,
-                answer: StoredResponse,
-            ) -> Result<Completed, Error> {
-                let key = op.id().key().as_str().to_owned();
-                let insert = sqlx::query("INSERT INTO bookings VALUES ($1)").bind(key);
-                self.write_set(op).execute_one(insert).emit(with).complete(answer).await
-            }
-
-            async fn consume(&self, event: &str, message: Option<Message>) -> bool {
-                let mut tx = self.pool().begin().await.unwrap();
-                let is_new = self.inbox().once(&mut tx, "shipping", event).await.unwrap();
-                self.outbox().add_all(&mut tx, message).await.unwrap();
-                tx.commit().await.unwrap();
-                is_new
-            }
-
-            async fn texts(&self, query: &'static str) -> Vec<String> {
-                sqlx::query_scalar(query).fetch_all(self.pool()).await.unwrap()
-            }
-
-            fn with_key(&self) -> Self {
-                self.clone().encrypted(Keyring::new(&[7; 32]).unwrap())
-            }
-        }
-    };
-}
-
-backend!(PostgresStore);
-backend!(SqliteStore);
-
-/// Where the two dialects differ.
-#[async_trait]
-pub(crate) trait Statements {
+pub(crate) trait Backend: TestStore {
     /// However slow a test is, `order-running` is still running.
     const KEEP_RUNNING: &str;
     const MAKE_MESSAGES_DUE: &str;
@@ -100,11 +21,43 @@ pub(crate) trait Statements {
     /// A line for each record: key, status, answer, and its messages with their content types.
     const ENDS: &str;
 
-    async fn elapse(&self, by: Duration);
+    /// Lets time pass for the records alone.
+    async fn age_records(&self, by: Duration);
+
+    /// Ends with a write set, which adds the key to the table `bookings`.
+    async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error>;
+
+    async fn end(
+        &self,
+        op: Operation,
+        with: [Message; 2],
+        answer: StoredResponse,
+    ) -> Result<Completed, Error> {
+        let mut tx = self.begin(op).await?;
+        for message in with {
+            tx.emit(message).await?;
+        }
+        tx.complete(answer).await
+    }
+
+    /// Marks an event in the inbox, and adds the message if there is one. Returns whether the event was new.
+    async fn consume(&self, event: &str, message: Option<Message>) -> bool {
+        let mut tx = self.pool().begin().await.unwrap();
+        let is_new = self.once(&mut tx, "shipping", event).await;
+        self.add_all(&mut tx, Vec::from_iter(message)).await;
+        tx.commit().await.unwrap();
+        is_new
+    }
+
+    fn with_key(&self) -> Self {
+        self.clone().encrypted(Keyring::new(&[7; 32]).unwrap())
+    }
 }
 
+const BOOK: &str = "INSERT INTO bookings VALUES ($1)";
+
 #[async_trait]
-impl Statements for PostgresStore {
+impl Backend for PostgresStore {
     const KEEP_RUNNING: &str =
         "UPDATE idempotency_key SET lease_until = now() + '1 hour' WHERE key = 'order-running'";
     const MAKE_MESSAGES_DUE: &str = "UPDATE idempotency_key_outbox SET due_at = due_at - interval '1 hour'";
@@ -116,13 +69,18 @@ impl Statements for PostgresStore {
         SELECT string_agg(content_type || ' ' || encode(payload, 'escape'), ' ' ORDER BY seq)
         FROM idempotency_key_outbox WHERE order_key = key)) FROM idempotency_key";
 
-    async fn elapse(&self, by: Duration) {
+    async fn age_records(&self, by: Duration) {
         idem_test_support::elapse(self.pool(), "idempotency_key", by).await;
+    }
+
+    async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error> {
+        let insert = sqlx::query(BOOK).bind(op.id().key().as_str().to_owned());
+        self.write_set(op).execute_one(insert).emit(with).complete(answer).await
     }
 }
 
 #[async_trait]
-impl Statements for SqliteStore {
+impl Backend for SqliteStore {
     const KEEP_RUNNING: &str =
         "UPDATE idempotency_key SET lease_until = (unixepoch() + 3600) * 1000000 WHERE key = 'order-running'";
     const MAKE_MESSAGES_DUE: &str = "UPDATE idempotency_key_outbox SET due_at = due_at - 3600000000";
@@ -133,11 +91,16 @@ impl Statements for SqliteStore {
         SELECT string_agg(content_type || ' ' || hex(payload), ' ' ORDER BY seq)
         FROM idempotency_key_outbox WHERE order_key = key)) FROM idempotency_key";
 
-    async fn elapse(&self, by: Duration) {
+    async fn age_records(&self, by: Duration) {
         // As on Postgres, messages and markers stay where they are.
         let moved = "UPDATE idempotency_key SET claimed_at = claimed_at - $1, lease_until = lease_until - $1,
             repeat_until = iif(repeat_until = -1, -1, repeat_until - $1), created_at = created_at - $1,
             ended_at = ended_at - $1, expires_at = expires_at - $1";
         sqlx::query(moved).bind(i64::try_from(by.as_micros()).unwrap()).execute(self.pool()).await.unwrap();
+    }
+
+    async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error> {
+        let insert = sqlx::query(BOOK).bind(op.id().key().as_str().to_owned());
+        self.write_set(op).execute_one(insert).emit(with).complete(answer).await
     }
 }

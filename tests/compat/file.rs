@@ -3,11 +3,11 @@
 use std::{fs, path::Path, process::Command};
 
 use idem::{SqliteStore, admin::Admin as _};
+use idem_test_kit::TestStore as _;
 use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 use tempfile::TempDir;
 
 use crate::{
-    backend::Backend as _,
     release::{Release, repository},
     shop::{Shop, Trouble, id},
 };

@@ -133,11 +133,11 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
         shop.ask(key, Trouble::Crash(call)).await;
         seen.add(format!("{key} calls"), shop.calls());
     }
-    store.elapse(Duration::from_hours(25)).await;
+    store.age_records(Duration::from_hours(25)).await;
     tombstones(shop, &mut seen).await;
     shop.ask("missed-once", Trouble::Crash("charge")).await;
     seen.add("missed-once calls", shop.calls());
-    store.elapse(Duration::from_mins(20)).await;
+    store.age_records(Duration::from_mins(20)).await;
     assert_eq!(shop.worker_behind_a_closed_layer().pass().await.unwrap().unsettled, 1);
     delayed::write_held(shop, &mut seen).await;
     queued::write(shop, &mut seen).await;
@@ -145,7 +145,7 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     long_delay::write(shop, &mut seen).await;
     store.texts("CREATE TABLE bookings (key text)").await;
     for (key, trouble) in REQUESTS {
-        store.elapse(Duration::from_mins(20)).await;
+        store.age_records(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
         seen.add(format!("{key} calls"), shop.calls());
     }

@@ -44,7 +44,7 @@ pub(crate) async fn long_delay<S: Backend>(shop: &Shop<S>) -> Snapshot {
     // These 300 days are ten times the retention of a job without a declared delay.
     for _ in 0..20 {
         shop.store.texts(S::END_DELAYS).await;
-        shop.store.elapse(Duration::from_hours(15 * 24)).await;
+        shop.store.age_records(Duration::from_hours(15 * 24)).await;
     }
     shop.store.sweep(1000).await.unwrap();
     assert_eq!(pass(shop, "2 after the delay", &mut seen).await, [DONE, OVERDUE, DELAYED]);

@@ -88,7 +88,7 @@ async fn a_consumer_never_pays_what_was_cancelled_or_erased() {
         // The broker delivers it each day, and by then the bank has forgotten its key.
         ledger.0.lock().unwrap().clear();
         while ledger.consume(&engine, effect, Bank::Pays).await.is_none() {
-            store.elapse(Duration::from_hours(24)).await;
+            store.age_records(Duration::from_hours(24)).await;
         }
         assert_eq!(ledger.payouts(), 0);
     }
@@ -122,7 +122,7 @@ async fn a_reconciliation_for_the_end_of_the_window_declines_no_paid_order() {
         for _ in 0..3 {
             assert_eq!(ledger.consume(&engine, KEYED, Bank::LosesReply).await, None);
         }
-        store.elapse(Duration::from_mins(10)).await;
+        store.age_records(Duration::from_mins(10)).await;
         // Its search lags by an hour, so it has nothing yet, and ends the order.
         let lagging = async |_| Ok(Finding::Happened(false));
         Worker::new(&store).reconcile(EffectName::new("payout"), lagging).pass().await.unwrap();

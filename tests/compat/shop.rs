@@ -301,7 +301,7 @@ async fn order<S: Backend>(
 ) -> Result<Reply, Problem> {
     shop.reach("start").await.map_err(|_| io::Error::other("out of order"))?;
     let key = op.id().key().as_str().to_owned();
-    let shelf = shop.store.reserve(&mut op, Message::json("reserved", &key)?).await?;
+    let shelf = shop.store.emit_in_step(&mut op, "reserve", Message::json("reserved", &key)?, 7_i64).await?;
     op.effect("quote", Effect::repeatable(), async |key| shop.call("quote", key).await.map(drop)).await?;
     let a_day = Effect::keyed(Duration::from_hours(24));
     let charge: String = op.effect("charge", a_day, |key| shop.call("charge", key)).await?;

@@ -9,6 +9,7 @@ use idem::{
     store::MAX_SPAN,
     worker::Worker,
 };
+use idem_test_kit::TestStore as _;
 use idem_test_support::postgres;
 use sqlx::AssertSqlSafe;
 
@@ -211,7 +212,7 @@ async fn notes<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
     let Some(stopped) = shop.store.find(&id("charge-window-over-stopped")).await.unwrap() else { return };
     seen.add("the stopped call is keyed", Notes::of(&stopped).is_keyed("charge"));
     for miss in [2, 3] {
-        shop.store.elapse(Duration::from_mins(20)).await;
+        shop.store.age_records(Duration::from_mins(20)).await;
         shop.worker_behind_a_closed_layer().pass().await.unwrap();
         let missed = shop.store.find(&id("missed-once")).await.unwrap().unwrap();
         seen.add(format!("stopped after miss {miss}"), Notes::of(&missed).order().is_some());
