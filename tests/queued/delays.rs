@@ -11,39 +11,46 @@ use idem::{
         OutboxStore, Relay,
     },
 };
+use idem_test_kit::{Mood, TestStore};
 use uuid::Uuid;
 
-use super::{
-    Store,
+use crate::{
+    fakes::Receiver,
+    on_this_store,
     shop::{
         Shop,
         State::{Ended, Waits},
     },
 };
-use crate::bank::{Mood, Receiver};
+
+on_this_store! {
+    a_job_runs_at_its_time_and_a_time_in_the_past_means_now
+    a_job_waits_only_from_its_time_on
+    an_early_message_is_deferred_without_a_try
+    an_early_message_is_no_dead_letter_after_the_death_of_a_relay
+    only_a_delayed_job_is_deferred_after_a_jump_of_the_clock
+    a_cancellation_outlasts_the_longest_delay
+    a_time_beyond_half_the_retention_and_an_order_key_are_refused
+    a_store_that_knows_no_delays_runs_no_job_early
+}
 
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);
 
-async fn shops() -> [Shop; 2] {
-    [Shop::open().await, Shop::open().await.with_key()]
+async fn shops<S: TestStore>() -> [Shop<S>; 2] {
+    [Shop::<S>::open().await, Shop::<S>::open().await.with_key()]
 }
 
-fn delayed(shop: &Shop, key: &str, cents: i64, by: Duration) -> Message {
+fn delayed(shop: &Shop<impl TestStore>, key: &str, cents: i64, by: Duration) -> Message {
     shop.payout.message_at(key, cents, SystemTime::now() + by).unwrap()
 }
 
-async fn depth(shop: &Shop) -> Depth {
+async fn depth(shop: &Shop<impl TestStore>) -> Depth {
     OutboxStore::outbox_depth(&shop.store).await.unwrap()
 }
 
-async fn sql(shop: &Shop, statement: &'static str) {
-    sqlx::raw_sql(statement).execute(shop.store.pool()).await.unwrap();
-}
-
-#[tokio::test]
-async fn a_job_runs_at_its_time_and_a_time_in_the_past_means_now() {
-    for shop in shops().await {
+async fn a_job_runs_at_its_time_and_a_time_in_the_past_means_now<S: TestStore>() {
+    for shop in shops::<S>().await {
         shop.emit(delayed(&shop, "in a week", 7, 7 * DAY)).await;
         shop.emit(shop.payout.message_at("yesterday", 1, SystemTime::now() - DAY).unwrap()).await;
         shop.emit(shop.payout.message_at("before 1970", 2, SystemTime::UNIX_EPOCH - DAY).unwrap()).await;
@@ -58,9 +65,8 @@ async fn a_job_runs_at_its_time_and_a_time_in_the_past_means_now() {
     }
 }
 
-#[tokio::test]
-async fn a_job_waits_only_from_its_time_on() {
-    for shop in shops().await {
+async fn a_job_waits_only_from_its_time_on<S: TestStore>() {
+    for shop in shops::<S>().await {
         shop.emit(delayed(&shop, "k", 1, 7 * DAY)).await;
         shop.elapse(6 * DAY + 23 * HOUR).await;
         assert_eq!(depth(&shop).await, Depth { waiting: 0, dead: 0, oldest: Duration::ZERO });
@@ -73,9 +79,8 @@ async fn a_job_waits_only_from_its_time_on() {
     }
 }
 
-#[tokio::test]
-async fn an_early_message_is_deferred_without_a_try() {
-    for shop in shops().await {
+async fn an_early_message_is_deferred_without_a_try<S: TestStore>() {
+    for shop in shops::<S>().await {
         let id = shop.emit(delayed(&shop, "k", 1, 7 * DAY)).await;
         let relay = shop.relay().max_tries(1);
         for _ in 0..3 {
@@ -93,9 +98,8 @@ async fn an_early_message_is_deferred_without_a_try() {
     }
 }
 
-#[tokio::test]
-async fn an_early_message_is_no_dead_letter_after_the_death_of_a_relay() {
-    let shop = Shop::open().await;
+async fn an_early_message_is_no_dead_letter_after_the_death_of_a_relay<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let id = shop.emit(delayed(&shop, "k", 1, DAY)).await;
     OutboxStore::emit_again(&shop.store, &[id]).await.unwrap();
     let request = BatchRequest::new(1, HOUR);
@@ -106,24 +110,22 @@ async fn an_early_message_is_no_dead_letter_after_the_death_of_a_relay() {
 }
 
 /// After the clock has jumped back, every message seems to come from the future.
-#[tokio::test]
-async fn only_a_delayed_job_is_deferred_after_a_jump_of_the_clock() {
-    for shop in shops().await {
+async fn only_a_delayed_job_is_deferred_after_a_jump_of_the_clock<S: TestStore>() {
+    for shop in shops::<S>().await {
         shop.queue("now", 1).await;
         shop.emit(Message::json("order.paid", "").unwrap()).await;
         shop.emit(delayed(&shop, "later", 2, DAY)).await;
         let jump =
             "UPDATE idempotency_key_outbox SET due_at = (SELECT min(due_at) FROM idempotency_key_outbox),
             created_at = (SELECT max(created_at) FROM idempotency_key_outbox)";
-        sql(&shop, jump).await;
+        shop.store.execute(jump).await;
         Relay::new(shop.store.clone(), Receiver::default()).job(&shop.payout).pass().await.unwrap();
         assert_eq!(shop.states().await, [Ended, Ended, Waits { tries: 0 }]);
     }
 }
 
-#[tokio::test]
-async fn a_cancellation_outlasts_the_longest_delay() {
-    for shop in shops().await {
+async fn a_cancellation_outlasts_the_longest_delay<S: TestStore>() {
+    for shop in shops::<S>().await {
         shop.emit(delayed(&shop, "moved", 1, 15 * DAY)).await;
         assert_eq!(shop.payout.cancel("moved").await.unwrap(), KeyStatus::Cancelled);
         shop.emit(delayed(&shop, "moved again", 2, DAY)).await;
@@ -134,9 +136,8 @@ async fn a_cancellation_outlasts_the_longest_delay() {
     }
 }
 
-#[tokio::test]
-async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused() {
-    let shop = Shop::open().await;
+async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let in_a_month = SystemTime::now() + 31 * DAY;
     for time in [SystemTime::now() + 15 * DAY + HOUR, in_a_month, in_a_month + 365_000 * DAY] {
         let error = shop.payout.message_at("k", 1, time).unwrap_err().to_string();
@@ -148,9 +149,8 @@ async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused() {
     assert_eq!(message.header("a", "b").unwrap().ordered_by("customer 7").unwrap_err().field(), "order key");
 }
 
-#[tokio::test]
-async fn a_store_that_knows_no_delays_runs_no_job_early() {
-    let shop = Shop::open().await;
+async fn a_store_that_knows_no_delays_runs_no_job_early<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let due = shop.payout.message_at("due", 1, SystemTime::now() - HOUR).unwrap();
     for message in [due, delayed(&shop, "later", 2, DAY)] {
         let payload = message.payload().clone();
@@ -168,10 +168,10 @@ async fn a_store_that_knows_no_delays_runs_no_job_early() {
 
 /// Its claims report no delay.
 #[derive(Debug)]
-struct WithoutDelays(Store);
+struct WithoutDelays<S>(S);
 
 #[async_trait]
-impl OutboxStore for WithoutDelays {
+impl<S: OutboxStore> OutboxStore for WithoutDelays<S> {
     async fn claim_messages(
         &self,
         request: &BatchRequest,

@@ -4,38 +4,65 @@ use std::{sync::Arc, time::Duration};
 
 use idem::{
     BoxError, Effect, Engine, Fingerprint, Job, KeyId, KeyStatus, Operation, Policy, Scope, StoredResponse,
-    admin::{self, Admin as _, Decided, Decision},
+    admin::{self, Decided, Decision},
     engine::{Answer, EffectName},
     outbox::{Message, OutboxStore, Relay},
     worker::{Finding, Worker},
 };
 use idem_console::{Choice, Desk};
+use idem_test_kit::{Mood, OperationTx as _, TestStore};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 
-use super::shop::{
-    KEYED, Shop,
-    State::{Dead, Ended, Waits},
-    payout,
+use crate::{
+    fakes::Receiver,
+    on_this_store,
+    shop::{
+        KEYED, Shop,
+        State::{Dead, Ended, Waits},
+        payout,
+    },
 };
-use crate::bank::{Mood, Receiver};
+
+on_this_store! {
+    a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_after_a_rollback
+    a_webhook_that_is_delivered_twice_pays_once_although_the_provider_refuses_at_first
+    two_relays_take_nothing_from_each_other
+    a_relay_with_a_slow_job_holds_no_event_that_it_cannot_publish
+    a_relay_that_lacks_the_job_or_its_version_or_has_two_counts_no_try
+    a_job_that_never_succeeds_ends_as_a_dead_letter_with_its_cause_also_in_a_quiet_service
+    the_pauses_of_a_failing_job_leave_a_reconciliation_its_turn
+    the_pauses_of_a_failing_job_leave_an_operator_a_turn
+    a_doubt_is_no_hand_over_and_only_a_decision_ends_a_stopped_job
+    a_cancel_ends_the_message_and_nothing_runs
+    dropped_content_ends_the_message_only_of_a_job_that_has_ended
+    another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once
+    a_release_whose_input_has_a_new_field_goes_on_with_the_job
+    a_job_that_outlasts_the_wait_goes_on_and_is_found_ended
+    a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch
+    a_draining_engine_uses_up_no_try
+    the_followers_of_dead_letters_do_not_end_a_pass
+    jobs_that_succeed_make_no_dead_letters_while_the_broker_is_down
+    jobs_that_fail_pause_no_topic_and_hold_up_no_event
+    with_encryption_the_outbox_shows_neither_the_input_nor_the_cause
+    a_message_refuses_what_a_run_refuses
+}
 
 fn event() -> Message {
     Message::json("order.paid", "").unwrap()
 }
 
-async fn cause(shop: &Shop) -> String {
+async fn cause(shop: &Shop<impl TestStore>) -> String {
     let [letter] = OutboxStore::dead_letters(&shop.store, 9).await.unwrap().try_into().unwrap();
     letter.error
 }
 
-#[tokio::test]
-async fn a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_after_a_rollback() {
-    let shop = Shop::open().await;
+async fn a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_after_a_rollback<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (store, job) = (shop.store.clone(), shop.payout.clone());
     let accept = async move |mut op: Operation| -> Result<_, BoxError> {
         let in_step = job.message("step", 1)?;
-        store.step(&mut op, "reserve", async |tx| Ok(tx.emit(in_step).await.map(drop)?)).await?;
+        store.emit_in_step(&mut op, "reserve", in_step, ()).await?;
         let mut tx = store.begin(op).await?;
         tx.emit(job.message("rolled back", 2)?).await?;
         let mut tx = store.begin(tx.rollback().await).await?;
@@ -56,15 +83,14 @@ async fn a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_afte
     assert_eq!((shop.booked().await, shop.bank.books().calls), (vec![1, 3], 2));
 }
 
-#[tokio::test]
-async fn a_webhook_that_is_delivered_twice_pays_once_although_the_provider_refuses_at_first() {
-    let shop = Shop::open().await;
+async fn a_webhook_that_is_delivered_twice_pays_once_although_the_provider_refuses_at_first<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::Refuses;
     let relay = shop.relay();
     for _ in 0..2 {
         let mut tx = shop.store.pool().begin().await.unwrap();
-        if shop.store.inbox().once(&mut tx, "payments", "evt_1").await.unwrap() {
-            shop.store.outbox().add(&mut tx, shop.payout.message("ch_1", 500).unwrap()).await.unwrap();
+        if shop.store.once(&mut tx, "payments", "evt_1").await {
+            shop.store.add(&mut tx, shop.payout.message("ch_1", 500).unwrap()).await;
         }
         shop.store.commit(tx).await.unwrap();
         shop.later(&relay).await;
@@ -73,10 +99,9 @@ async fn a_webhook_that_is_delivered_twice_pays_once_although_the_provider_refus
     assert_eq!((shop.booked().await, shop.states().await), (vec![500], vec![Ended]));
 }
 
-#[tokio::test]
-async fn two_relays_take_nothing_from_each_other() {
+async fn two_relays_take_nothing_from_each_other<S: TestStore>() {
     for job_relay_is_first in [false, true] {
-        let shop = Shop::open().await;
+        let shop = Shop::<S>::open().await;
         for number in 0..40 {
             shop.queue(&number.to_string(), number).await;
             shop.emit(event()).await;
@@ -93,9 +118,8 @@ async fn two_relays_take_nothing_from_each_other() {
     }
 }
 
-#[tokio::test]
-async fn a_relay_with_a_slow_job_holds_no_event_that_it_cannot_publish() {
-    let shop = Shop::open().await;
+async fn a_relay_with_a_slow_job_holds_no_event_that_it_cannot_publish<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let receiver = Receiver::default();
     let events = Relay::new(shop.store.clone(), receiver.clone());
     let engine = Engine::new(shop.store.clone());
@@ -108,9 +132,8 @@ async fn a_relay_with_a_slow_job_holds_no_event_that_it_cannot_publish() {
     assert_eq!(receiver.topics(), ["order.paid"]);
 }
 
-#[tokio::test]
-async fn a_relay_that_lacks_the_job_or_its_version_or_has_two_counts_no_try() {
-    let shop = Shop::open().await;
+async fn a_relay_that_lacks_the_job_or_its_version_or_has_two_counts_no_try<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.queue("a", 500).await;
     shop.emit(Message::new("later", "application/vnd.idem.job.v2+cbor", "").unwrap()).await;
     let receiver = Receiver::default();
@@ -129,9 +152,10 @@ async fn a_relay_that_lacks_the_job_or_its_version_or_has_two_counts_no_try() {
     assert_eq!(shop.booked().await, [500]);
 }
 
-#[tokio::test]
-async fn a_job_that_never_succeeds_ends_as_a_dead_letter_with_its_cause_also_in_a_quiet_service() {
-    let shop = Shop::open().await;
+async fn a_job_that_never_succeeds_ends_as_a_dead_letter_with_its_cause_also_in_a_quiet_service<
+    S: TestStore,
+>() {
+    let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::Refuses;
     shop.queue("a", 500).await;
     let relay = shop.relay();
@@ -147,7 +171,7 @@ async fn a_job_that_never_succeeds_ends_as_a_dead_letter_with_its_cause_also_in_
 }
 
 /// Plays eight minutes in steps of five seconds, in which the provider has paid and replays its 500.
-async fn eight_quiet_minutes(shop: &Shop, mut meanwhile: impl AsyncFnMut()) {
+async fn eight_quiet_minutes(shop: &Shop<impl TestStore>, mut meanwhile: impl AsyncFnMut()) {
     shop.bank.books().mood = Mood::HidesPayment;
     shop.queue("a", 500).await;
     let relay = shop.relay();
@@ -160,18 +184,16 @@ async fn eight_quiet_minutes(shop: &Shop, mut meanwhile: impl AsyncFnMut()) {
     assert!(books.calls <= 12 && books.paid.len() == 1, "{books:?}");
 }
 
-#[tokio::test]
-async fn the_pauses_of_a_failing_job_leave_a_reconciliation_its_turn() {
-    let shop = Shop::open().await;
+async fn the_pauses_of_a_failing_job_leave_a_reconciliation_its_turn<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let found = async |_| Ok(Finding::Happened(()));
     let worker = Worker::new(&shop.store).job(&shop.payout).reconcile_early(EffectName::new("pay"), found);
     eight_quiet_minutes(&shop, async || _ = worker.pass().await.unwrap()).await;
     assert_eq!((shop.booked().await, shop.states().await), (vec![500], vec![Ended]));
 }
 
-#[tokio::test]
-async fn the_pauses_of_a_failing_job_leave_an_operator_a_turn() {
-    let shop = Shop::open().await;
+async fn the_pauses_of_a_failing_job_leave_an_operator_a_turn<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (desk, name) = (Desk::new(shop.store.clone()), shop.payout.id("a").unwrap().name());
     let mut is_settled = false;
     eight_quiet_minutes(&shop, async || {
@@ -186,9 +208,8 @@ async fn the_pauses_of_a_failing_job_leave_an_operator_a_turn() {
     assert_eq!((shop.booked().await, shop.states().await), (vec![500], vec![Ended]));
 }
 
-#[tokio::test]
-async fn a_doubt_is_no_hand_over_and_only_a_decision_ends_a_stopped_job() {
-    let shop = Shop::open().await.with_effect(Effect::at_most_once());
+async fn a_doubt_is_no_hand_over_and_only_a_decision_ends_a_stopped_job<S: TestStore>() {
+    let shop = Shop::<S>::open().await.with_effect(Effect::at_most_once());
     shop.bank.books().mood = Mood::HidesPayment;
     shop.queue("a", 500).await;
     let relay = shop.relay();
@@ -206,18 +227,16 @@ async fn a_doubt_is_no_hand_over_and_only_a_decision_ends_a_stopped_job() {
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended], 1));
 }
 
-#[tokio::test]
-async fn a_cancel_ends_the_message_and_nothing_runs() {
-    let shop = Shop::open().await;
+async fn a_cancel_ends_the_message_and_nothing_runs<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.queue("a", 500).await;
     assert_eq!(shop.payout.cancel("a").await.unwrap(), KeyStatus::Cancelled);
     shop.relay().pass().await.unwrap();
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended], 0));
 }
 
-#[tokio::test]
-async fn dropped_content_ends_the_message_only_of_a_job_that_has_ended() {
-    let shop = Shop::open().await.with_effect(Effect::repeatable());
+async fn dropped_content_ends_the_message_only_of_a_job_that_has_ended<S: TestStore>() {
+    let shop = Shop::<S>::open().await.with_effect(Effect::repeatable());
     shop.payout.run("ended", 1).await.unwrap();
     shop.bank.books().mood = Mood::HidesPayment;
     shop.payout.run("failed", 2).await.unwrap_err();
@@ -228,10 +247,9 @@ async fn dropped_content_ends_the_message_only_of_a_job_that_has_ended() {
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended, Dead], 2));
 }
 
-#[tokio::test]
-async fn another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once() {
+async fn another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once<S: TestStore>() {
     for why in ["another input", "another payload"] {
-        let shop = Shop::open().await;
+        let shop = Shop::<S>::open().await;
         shop.payout.run("a", 500).await.unwrap();
         let message = match why {
             "another input" => shop.payout.message("a", 700),
@@ -245,8 +263,7 @@ async fn another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once() {
     }
 }
 
-#[tokio::test]
-async fn a_release_whose_input_has_a_new_field_goes_on_with_the_job() {
+async fn a_release_whose_input_has_a_new_field_goes_on_with_the_job<S: TestStore>() {
     #[derive(Serialize, Deserialize)]
     struct Old {
         cents: i64,
@@ -257,10 +274,11 @@ async fn a_release_whose_input_has_a_new_field_goes_on_with_the_job() {
         #[serde(default)]
         is_urgent: bool,
     }
-    let shop = Shop::open().await;
+    let shop = Shop::<S>::open().await;
     let (engine, bank) = (Engine::new(shop.store.clone()), shop.bank.clone());
-    let pay =
-        async move |mut op: Operation| Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex())).await?);
+    let pay = async move |mut op: Operation| {
+        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex(), "a fee".to_owned()).await).await?)
+    };
     let same = pay.clone();
     let old = Job::new(&engine, "fee", move |op, _: Old| async move { pay(op).await });
     let new = Job::new(&engine, "fee", move |op, _: New| async move { same(op).await });
@@ -272,16 +290,15 @@ async fn a_release_whose_input_has_a_new_field_goes_on_with_the_job() {
     assert_eq!(shop.bank.books().paid.len(), 1);
 }
 
-#[tokio::test]
-async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended() {
-    let shop = Shop::open().await;
+async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (engine, bank) = (Engine::new(shop.store.clone()), shop.bank.clone());
     let (begun, may_end) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
     let gates = (Arc::clone(&begun), Arc::clone(&may_end));
     let slow = Job::new(&engine, "slow", async move |mut op: Operation, (): ()| {
         gates.0.add_permits(1);
         gates.1.acquire().await?.forget();
-        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex())).await?)
+        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex(), "a fee".to_owned()).await).await?)
     });
     shop.emit(slow.message("a", ()).unwrap()).await;
     let relay = Relay::without_publisher(shop.store.clone()).job(&slow).max_tries(u32::MAX);
@@ -299,9 +316,8 @@ async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended() {
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Ended], 1));
 }
 
-#[tokio::test]
-async fn a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch() {
-    let shop = Shop::open().await;
+async fn a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (begun, may_end) = (Arc::new(Semaphore::new(0)), Arc::new(Semaphore::new(0)));
     let gates = (Arc::clone(&begun), Arc::clone(&may_end));
     let slow = Job::new(&Engine::new(shop.store.clone()), "slow", async move |_, (): ()| {
@@ -320,9 +336,8 @@ async fn a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch() {
     assert_eq!(shop.states().await, [Ended, Waits { tries: 0 }, Waits { tries: 0 }]);
 }
 
-#[tokio::test]
-async fn a_draining_engine_uses_up_no_try() {
-    let shop = Shop::open().await;
+async fn a_draining_engine_uses_up_no_try<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let engine = Engine::new(shop.store.clone());
     let job = Job::new(&engine, "late", async |_, (): ()| Ok(()));
     shop.emit(job.message("a", ()).unwrap()).await;
@@ -331,9 +346,8 @@ async fn a_draining_engine_uses_up_no_try() {
     assert_eq!(shop.states().await, [Waits { tries: 0 }]);
 }
 
-#[tokio::test]
-async fn the_followers_of_dead_letters_do_not_end_a_pass() {
-    let shop = Shop::open().await;
+async fn the_followers_of_dead_letters_do_not_end_a_pass<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.emit(Message::json("down", "").unwrap()).await;
     shop.emit(Message::json("down", "").unwrap()).await;
     for number in 0..24 {
@@ -344,9 +358,8 @@ async fn the_followers_of_dead_letters_do_not_end_a_pass() {
     assert_eq!((report.dead, report.published), (12, 1));
 }
 
-#[tokio::test]
-async fn jobs_that_succeed_make_no_dead_letters_while_the_broker_is_down() {
-    let shop = Shop::open().await;
+async fn jobs_that_succeed_make_no_dead_letters_while_the_broker_is_down<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.emit(event()).await;
     let down = Receiver { is_down: true, ..Receiver::default() };
     let relay = Relay::new(shop.store.clone(), down.clone()).job(&shop.payout).max_tries(2);
@@ -358,9 +371,8 @@ async fn jobs_that_succeed_make_no_dead_letters_while_the_broker_is_down() {
     assert!(down.topics().len() >= 5);
 }
 
-#[tokio::test]
-async fn jobs_that_fail_pause_no_topic_and_hold_up_no_event() {
-    let shop = Shop::open().await;
+async fn jobs_that_fail_pause_no_topic_and_hold_up_no_event<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::Refuses;
     for number in 0..30 {
         shop.queue(&number.to_string(), number).await;
@@ -371,16 +383,15 @@ async fn jobs_that_fail_pause_no_topic_and_hold_up_no_event() {
     assert_eq!((report.dead, report.published), (30, 1));
 }
 
-#[tokio::test]
-async fn with_encryption_the_outbox_shows_neither_the_input_nor_the_cause() {
-    let shop = Shop::open().await;
+async fn with_encryption_the_outbox_shows_neither_the_input_nor_the_cause<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let receiver = Receiver::default();
     let without_key = Relay::new(shop.store.clone(), receiver.clone()).job(&shop.payout).max_tries(1);
     let shop = shop.with_key();
     shop.queue("secret", 500).await;
-    let content = sqlx::query_as("SELECT headers, payload FROM idempotency_key_outbox");
-    let content: (Vec<u8>, Vec<u8>) = content.fetch_one(shop.store.pool()).await.unwrap();
-    assert!(!String::from_utf8_lossy(&[content.0, content.1].concat()).contains("secret"));
+    let headers = shop.store.bytes("SELECT headers FROM idempotency_key_outbox").await;
+    let payload = shop.store.bytes("SELECT payload FROM idempotency_key_outbox").await;
+    assert!(!String::from_utf8_lossy(&[headers, payload].concat()).contains("secret"));
     without_key.pass().await.unwrap();
     assert_eq!((shop.states().await, receiver.topics()), (vec![Waits { tries: 0 }], vec![]));
 
@@ -396,9 +407,8 @@ async fn with_encryption_the_outbox_shows_neither_the_input_nor_the_cause() {
     assert_eq!(shop.booked().await, [500]);
 }
 
-#[tokio::test]
-async fn a_message_refuses_what_a_run_refuses() {
-    let shop = Shop::open().await;
+async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let engine = Engine::new(shop.store.clone());
     let job = |name: &str| Job::new(&engine, name, async |_, _: (String, f64)| Ok(()));
     let hasty = Policy::default().lease(Duration::from_millis(1));

@@ -15,17 +15,31 @@ use idem::{
     },
     worker::Worker,
 };
+use idem_test_kit::{OperationTx as _, TestStore};
 use uuid::Uuid;
 
-use super::{
-    Store,
+use crate::{
+    fakes::{Gate, Receiver},
+    on_this_store,
     shop::{
         Shop,
-        State::{Ended, Waits},
+        State::{self, Ended, Waits},
         patient, until,
     },
 };
-use crate::bank::{Gate, Receiver};
+
+on_this_store! {
+    jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one
+    a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead
+    a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs
+    names_take_turns_and_the_longest_due_job_of_each_starts_first
+    the_limit_of_a_job_counts_its_runs_until_they_really_end
+    an_engine_with_few_permits_uses_up_no_try
+    a_job_that_is_committed_through_the_store_starts_without_a_poll
+    events_and_jobs_of_one_order_key_follow_each_other_without_a_poll
+    an_event_that_a_job_emits_is_published_without_a_poll
+    a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order
+}
 
 const NEVER: Duration = Duration::from_hours(24);
 
@@ -33,20 +47,19 @@ fn event() -> Message {
     Message::json("order.paid", "").unwrap()
 }
 
-async fn queue_many(shop: &Shop, job: &Job<u32, ()>, count: u32) {
+async fn queue_many(shop: &Shop<impl TestStore>, job: &Job<u32, ()>, count: u32) {
     let mut tx = shop.store.pool().begin().await.unwrap();
     let messages: Vec<_> = (0..count).map(|key| job.message(key, key).unwrap()).collect();
-    shop.store.outbox().add_all(&mut tx, messages).await.unwrap();
+    shop.store.add_all(&mut tx, messages).await;
     tx.commit().await.unwrap();
 }
 
-async fn count(shop: &Shop, state: super::shop::State) -> usize {
+async fn count(shop: &Shop<impl TestStore>, state: State) -> usize {
     shop.states().await.iter().filter(|it| **it == state).count()
 }
 
-#[tokio::test]
-async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one() {
-    let shop = Shop::open().await;
+async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let gate = Gate::default();
     let slow = gate.job(&Engine::new(shop.store.clone()), "slow");
     queue_many(&shop, &slow, 1).await;
@@ -62,9 +75,8 @@ async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one() {
     assert_eq!((report.unwrap().published, count(&shop, Ended).await), (31, 31));
 }
 
-#[tokio::test]
-async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead() {
-    let shop = Shop::open().await;
+async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (gate, receiver) = (Gate::default(), Receiver::default());
     let hanging = gate.job(&Engine::new(shop.store.clone()), "hanging");
     queue_many(&shop, &hanging, 10_000).await;
@@ -77,9 +89,8 @@ async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead() {
     assert_eq!(gate.begun().into_iter().max(), Some(15));
 }
 
-#[tokio::test]
-async fn a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs() {
-    let shop = Shop::open().await;
+async fn a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let gate = Gate::default();
     let hanging = gate.job(&Engine::new(shop.store.clone()).max_running(10_000), "hanging");
     queue_many(&shop, &hanging, 10_000).await;
@@ -91,9 +102,8 @@ async fn a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs() {
     assert!(count(&shop, Waits { tries: 0 }).await > 5000);
 }
 
-#[tokio::test]
-async fn names_take_turns_and_the_longest_due_job_of_each_starts_first() {
-    let shop = Shop::open().await;
+async fn names_take_turns_and_the_longest_due_job_of_each_starts_first<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (engine, log) = (Engine::new(shop.store.clone()), Arc::new(Mutex::new(Vec::new())));
     let [first, second] = ["first", "second"].map(|name| {
         let log = Arc::clone(&log);
@@ -113,9 +123,8 @@ async fn names_take_turns_and_the_longest_due_job_of_each_starts_first() {
     }
 }
 
-#[tokio::test]
-async fn the_limit_of_a_job_counts_its_runs_until_they_really_end() {
-    let shop = Shop::open().await;
+async fn the_limit_of_a_job_counts_its_runs_until_they_really_end<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let gate = Gate::default();
     let mail = gate.job(&Engine::new(shop.store.clone()), "mail");
     queue_many(&shop, &mail, 9).await;
@@ -133,10 +142,9 @@ async fn the_limit_of_a_job_counts_its_runs_until_they_really_end() {
     assert_eq!(gate.begun().len(), 9);
 }
 
-#[tokio::test]
-async fn an_engine_with_few_permits_uses_up_no_try() {
+async fn an_engine_with_few_permits_uses_up_no_try<S: TestStore>() {
     for is_per_scope in [true, false] {
-        let shop = Shop::open().await;
+        let shop = Shop::<S>::open().await;
         let engine = Engine::new(shop.store.clone());
         let engine = if is_per_scope { engine.max_running_per_scope(2) } else { engine.max_running(2) };
         let gate = Gate::default();
@@ -158,26 +166,25 @@ async fn an_engine_with_few_permits_uses_up_no_try() {
     }
 }
 
-#[tokio::test]
-async fn a_job_that_is_committed_through_the_store_starts_without_a_poll() {
-    let shop = Shop::open().await;
+async fn a_job_that_is_committed_through_the_store_starts_without_a_poll<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let _worker = Worker::new(&shop.store).with(patient(shop.relay()).every(NEVER)).spawn();
     let engine = Engine::new(shop.store.clone());
     for number in 0..9 {
         let (store, message) = (shop.store.clone(), shop.payout.message(number, number).unwrap());
         if number % 3 == 0 {
             let mut tx = store.pool().begin().await.unwrap();
-            store.outbox().add(&mut tx, message).await.unwrap();
+            store.add(&mut tx, message).await;
             store.commit(tx).await.unwrap();
         } else {
             let accept = async move |mut op: Operation| -> Result<_, BoxError> {
                 let response = StoredResponse::new(202, "")?;
                 if number % 3 == 1 {
-                    store.step(&mut op, "queue", async |tx| Ok(tx.emit(message).await.map(drop)?)).await?;
+                    store.emit_in_step(&mut op, "queue", message, ()).await?;
                     return Ok(op.complete(response).await?);
                 }
                 let mut tx = store.begin(op).await?;
-                tx.emit_all([message]).await?;
+                tx.emit_all(vec![message]).await?;
                 Ok(tx.complete(response).await?)
             };
             let id = KeyId::new(Scope::new(42).unwrap(), number.to_string().parse().unwrap());
@@ -191,7 +198,10 @@ async fn a_job_that_is_committed_through_the_store_starts_without_a_poll() {
 }
 
 /// Queues six events and six jobs in turn, under one order key. Each job notes how many events are published.
-async fn alternating(shop: &Shop, receiver: &Receiver) -> (Job<u32, ()>, Arc<Mutex<Vec<usize>>>) {
+async fn alternating(
+    shop: &Shop<impl TestStore>,
+    receiver: &Receiver,
+) -> (Job<u32, ()>, Arc<Mutex<Vec<usize>>>) {
     let seen = Arc::new(Mutex::new(Vec::new()));
     let (own, receiver) = (Arc::clone(&seen), receiver.clone());
     let job = Job::new(&Engine::new(shop.store.clone()), "ordered", async move |_, _: u32| {
@@ -205,10 +215,9 @@ async fn alternating(shop: &Shop, receiver: &Receiver) -> (Job<u32, ()>, Arc<Mut
     (job, seen)
 }
 
-#[tokio::test]
-async fn events_and_jobs_of_one_order_key_follow_each_other_without_a_poll() {
+async fn events_and_jobs_of_one_order_key_follow_each_other_without_a_poll<S: TestStore>() {
     for is_spawned in [false, true] {
-        let (shop, receiver) = (Shop::open().await, Receiver::default());
+        let (shop, receiver) = (Shop::<S>::open().await, Receiver::default());
         let (job, seen) = alternating(&shop, &receiver).await;
         let relay = patient(Relay::new(shop.store.clone(), receiver).job(&job)).every(NEVER);
         if is_spawned {
@@ -221,9 +230,8 @@ async fn events_and_jobs_of_one_order_key_follow_each_other_without_a_poll() {
     }
 }
 
-#[tokio::test]
-async fn an_event_that_a_job_emits_is_published_without_a_poll() {
-    let (shop, receiver) = (Shop::open().await, Receiver::default());
+async fn an_event_that_a_job_emits_is_published_without_a_poll<S: TestStore>() {
+    let (shop, receiver) = (Shop::<S>::open().await, Receiver::default());
     let store = shop.store.clone();
     let job = Job::new(&Engine::new(store.clone()), "emits", async move |op, _: u32| {
         let mut tx = store.begin(op).await?;
@@ -238,10 +246,10 @@ async fn an_event_that_a_job_emits_is_published_without_a_poll() {
 
 /// A store that was written before a claim could choose its topics.
 #[derive(Debug)]
-struct Older(Store);
+struct Older<S>(S);
 
 #[async_trait]
-impl OutboxStore for Older {
+impl<S: OutboxStore> OutboxStore for Older<S> {
     async fn claim_messages(
         &self,
         request: &BatchRequest,
@@ -291,9 +299,8 @@ impl OutboxStore for Older {
     }
 }
 
-#[tokio::test]
-async fn a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order() {
-    let (shop, receiver) = (Shop::open().await, Receiver::default());
+async fn a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order<S: TestStore>() {
+    let (shop, receiver) = (Shop::<S>::open().await, Receiver::default());
     let (job, seen) = alternating(&shop, &receiver).await;
     let relay = patient(Relay::new(Older(shop.store.clone()), receiver.clone()).job(&job).job(&shop.payout));
     assert_eq!(relay.pass().await.unwrap().published, 12);

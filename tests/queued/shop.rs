@@ -6,15 +6,13 @@ use idem::{
     Effect, Engine, Job, Operation,
     outbox::{Message, MessageId, Relay, RelayReport},
 };
+use idem_test_kit::{Bank, Execute as _, OperationTx as _, Place, TestStore};
 use tokio::time::{sleep, timeout};
-
-use super::{Place, Store};
-use crate::bank::Bank;
 
 pub(crate) const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 
-pub(crate) struct Shop {
-    pub(crate) store: Store,
+pub(crate) struct Shop<S> {
+    pub(crate) store: S,
     pub(crate) bank: Bank,
     /// Its input is the amount.
     pub(crate) payout: Job<i64, ()>,
@@ -29,11 +27,10 @@ pub(crate) enum State {
     Dead,
 }
 
-impl Shop {
+impl<S: TestStore> Shop<S> {
     pub(crate) async fn open() -> Self {
-        let (store, place) = super::open().await;
-        store.migrate().await.unwrap();
-        sqlx::query("CREATE TABLE payouts (cents bigint)").execute(store.pool()).await.unwrap();
+        let (store, place) = S::open().await;
+        store.execute("CREATE TABLE payouts (cents bigint)").await;
         let bank = Bank::default();
         Self { payout: payout(&store, &bank, KEYED), store, bank, _place: place }
     }
@@ -53,7 +50,7 @@ impl Shop {
 
     pub(crate) async fn emit(&self, message: Message) -> MessageId {
         let mut tx = self.store.pool().begin().await.unwrap();
-        let id = self.store.outbox().add(&mut tx, message).await.unwrap();
+        let id = self.store.add(&mut tx, message).await;
         tx.commit().await.unwrap();
         id
     }
@@ -63,7 +60,7 @@ impl Shop {
     }
 
     pub(crate) async fn elapse(&self, by: Duration) {
-        super::elapse(&self.store, by).await;
+        self.store.elapse(by).await;
     }
 
     /// Lets the longest pause of a message pass first.
@@ -73,30 +70,29 @@ impl Shop {
     }
 
     pub(crate) async fn booked(&self) -> Vec<i64> {
-        let rows = sqlx::query_scalar("SELECT cents FROM payouts ORDER BY cents");
-        rows.fetch_all(self.store.pool()).await.unwrap()
+        self.store.numbers("SELECT cents FROM payouts ORDER BY cents").await
     }
 
     /// In the order in which the messages were added.
     pub(crate) async fn states(&self) -> Vec<State> {
-        let select = "SELECT published_at IS NOT NULL, dead_at IS NOT NULL, CAST(tries AS bigint)
-            FROM idempotency_key_outbox ORDER BY seq";
-        let rows = sqlx::query_as(select).fetch_all(self.store.pool()).await.unwrap();
-        let state = |row| match row {
-            (true, _, _) => State::Ended,
-            (_, true, _) => State::Dead,
-            (_, _, tries) => State::Waits { tries },
+        let select =
+            "SELECT CASE WHEN published_at IS NOT NULL THEN 'ended' WHEN dead_at IS NOT NULL THEN 'dead'
+            ELSE CAST(tries AS text) END FROM idempotency_key_outbox ORDER BY seq";
+        let state = |row: String| match row.as_str() {
+            "ended" => State::Ended,
+            "dead" => State::Dead,
+            tries => State::Waits { tries: tries.parse().unwrap() },
         };
-        rows.into_iter().map(state).collect()
+        self.store.texts(select).await.into_iter().map(state).collect()
     }
 }
 
-pub(crate) fn payout(store: &Store, bank: &Bank, effect: Effect) -> Job<i64, ()> {
+pub(crate) fn payout(store: &impl TestStore, bank: &Bank, effect: Effect) -> Job<i64, ()> {
     let (store, bank) = (store.clone(), bank.clone());
     Job::new(&Engine::new(store.clone()), "pay out", async move |mut op: Operation, cents: i64| {
-        op.effect("pay", effect, async |key| bank.pay(key.hex())).await?;
+        op.effect("pay", effect, async |key| bank.pay(key.hex(), cents.to_string()).await).await?;
         let mut tx = store.begin(op).await?;
-        sqlx::query("INSERT INTO payouts VALUES ($1)").bind(cents).execute(&mut *tx).await?;
+        tx.execute_with("INSERT INTO payouts VALUES ($1)", cents).await?;
         Ok(tx.finish(()).await?)
     })
 }

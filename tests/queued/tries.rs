@@ -11,22 +11,40 @@ use std::{
 
 use idem::{
     Effect, Engine, Job, Operation, Scope,
-    admin::{self, Admin as _, Decided},
+    admin::{self, Decided},
     outbox::{OutboxStore, Relay},
     store::Record,
     worker::Worker,
 };
+use idem_test_kit::{Mood, TestStore};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Barrier;
 
-use super::shop::{
-    KEYED, Shop,
-    State::{Dead, Ended, Waits},
-    patient, until,
+use crate::{
+    fakes::Gate,
+    on_this_store,
+    shop::{
+        KEYED, Shop,
+        State::{Dead, Ended, Waits},
+        patient, until,
+    },
 };
-use crate::bank::{Gate, Mood};
 
-async fn record(shop: &Shop) -> Record {
+on_this_store! {
+    jobs_that_have_failed_together_come_back_at_different_times
+    an_input_that_only_a_newer_release_reads_waits_for_that
+    after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key
+    a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it
+    a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those
+    a_stopped_job_does_not_run_until_it_is_retried
+    a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_worker
+    jobs_that_have_died_together_resume_one_at_a_time
+    jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together
+    jobs_that_have_failed_resume_together_and_are_never_stopped
+    an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done
+}
+
+async fn record(shop: &Shop<impl TestStore>) -> Record {
     shop.store.find(&shop.payout.id("a").unwrap()).await.unwrap().unwrap()
 }
 
@@ -34,14 +52,13 @@ fn decided() -> Decided {
     Decided::new("on-call", "a test").unwrap()
 }
 
-#[tokio::test]
-async fn jobs_that_have_failed_together_come_back_at_different_times() {
-    let shop = Shop::open().await;
+async fn jobs_that_have_failed_together_come_back_at_different_times<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::Refuses;
     for number in 0..20 {
         shop.queue(&number.to_string(), number).await;
     }
-    sqlx::query("UPDATE idempotency_key_outbox SET tries = 9").execute(shop.store.pool()).await.unwrap();
+    shop.store.execute("UPDATE idempotency_key_outbox SET tries = 9").await;
     let relay = shop.relay();
     assert_eq!(relay.pass().await.unwrap().failed, 20);
     // The pauses are 512 to 768 seconds.
@@ -50,8 +67,7 @@ async fn jobs_that_have_failed_together_come_back_at_different_times() {
     assert!((1..20).contains(&early), "{early}");
 }
 
-#[tokio::test]
-async fn an_input_that_only_a_newer_release_reads_waits_for_that() {
+async fn an_input_that_only_a_newer_release_reads_waits_for_that<S: TestStore>() {
     #[derive(Serialize, Deserialize)]
     #[serde(deny_unknown_fields)]
     struct Old {}
@@ -59,7 +75,7 @@ async fn an_input_that_only_a_newer_release_reads_waits_for_that() {
     struct New {
         note: String,
     }
-    let shop = Shop::open().await;
+    let shop = Shop::<S>::open().await;
     let engine = Engine::new(shop.store.clone());
     let old = shop.relay().job(&Job::new(&engine, "fee", async |_, _: Old| Ok(()))).max_tries(2);
     let new = Job::new(&engine, "fee", async |_, _: New| Ok(()));
@@ -77,9 +93,8 @@ async fn an_input_that_only_a_newer_release_reads_waits_for_that() {
     assert!(cause.contains("does not decode") && !cause.contains("secret"), "{cause}");
 }
 
-#[tokio::test]
-async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key() {
-    let shop = Shop::open().await;
+async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_order_key<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::HidesPayment;
     for (key, cents) in [("a", 500), ("b", 700)] {
         shop.emit(shop.payout.message(key, cents).unwrap().ordered_by("Ann").unwrap()).await;
@@ -104,18 +119,16 @@ async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_orde
     assert_eq!((shop.states().await, shop.booked().await), (vec![Ended, Ended], vec![500, 700]));
 }
 
-#[tokio::test]
-async fn a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it() {
-    let shop = Shop::open().await.with_effect(Effect::repeatable());
+async fn a_job_whose_operation_has_failed_becomes_a_dead_letter_since_no_worker_runs_it<S: TestStore>() {
+    let shop = Shop::<S>::open().await.with_effect(Effect::repeatable());
     shop.bank.books().mood = Mood::HidesPayment;
     shop.queue("a", 500).await;
     assert_eq!(shop.relay().max_tries(1).pass().await.unwrap().dead, 1);
     assert!(record(&shop).await.state.ended_at().is_some());
 }
 
-#[tokio::test]
-async fn a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those() {
-    let shop = Shop::open().await.with_effect(Effect::at_most_once());
+async fn a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those<S: TestStore>() {
+    let shop = Shop::<S>::open().await.with_effect(Effect::at_most_once());
     shop.bank.books().mood = Mood::HidesPayment;
     shop.queue("a", 500).await;
     let relay = shop.relay().max_tries(1);
@@ -130,10 +143,9 @@ async fn a_job_in_doubt_becomes_a_dead_letter_only_if_the_relay_skips_those() {
     assert_eq!((shop.states().await, shop.bank.books().calls), (vec![Dead, Dead], 1));
 }
 
-#[tokio::test]
-async fn a_stopped_job_does_not_run_until_it_is_retried() {
+async fn a_stopped_job_does_not_run_until_it_is_retried<S: TestStore>() {
     for max_tries in [2, 20] {
-        let shop = Shop::open().await;
+        let shop = Shop::<S>::open().await;
         shop.bank.books().mood = Mood::HidesPayment;
         shop.queue("a", 500).await;
         let relay = shop.relay().max_tries(max_tries);
@@ -165,7 +177,7 @@ async fn a_stopped_job_does_not_run_until_it_is_retried() {
 }
 
 /// Makes a pass, and drops it like a process that dies, once `has_died` is true. Returns whether it did.
-async fn dies(shop: &Shop, relay: Relay, has_died: impl Fn() -> bool + Send + Sync) -> bool {
+async fn dies(shop: &Shop<impl TestStore>, relay: Relay, has_died: impl Fn() -> bool + Send + Sync) -> bool {
     // Longer than the lease of a patient relay.
     shop.elapse(Duration::from_mins(61)).await;
     let relay = patient(relay);
@@ -175,11 +187,10 @@ async fn dies(shop: &Shop, relay: Relay, has_died: impl Fn() -> bool + Send + Sy
     }
 }
 
-#[tokio::test]
-async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_worker() {
+async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_worker<S: TestStore>() {
     // Its first run may also have failed in the usual way.
     for (returns_first, most) in [(false, 4), (true, 5)] {
-        let shop = Shop::open().await;
+        let shop = Shop::<S>::open().await;
         let runs = Arc::new(AtomicUsize::new(0));
         let own = Arc::clone(&runs);
         let killer =
@@ -205,9 +216,8 @@ async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_wor
     }
 }
 
-#[tokio::test]
-async fn jobs_that_have_died_together_resume_one_at_a_time() {
-    let shop = Shop::open().await;
+async fn jobs_that_have_died_together_resume_one_at_a_time<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let gate = Gate::default();
     let dying = gate.job(&Engine::new(shop.store.clone()), "job");
     for key in 0..4 {
@@ -221,8 +231,7 @@ async fn jobs_that_have_died_together_resume_one_at_a_time() {
     let alone = Job::new(&Engine::new(shop.store.clone()), "job", async move |_, _: u32| {
         seen.fetch_add(running.fetch_add(1, SeqCst), SeqCst);
         // The others have their keys again, so they would have begun.
-        let claimed = || sqlx::query_scalar::<_, i64>("SELECT min(token) FROM idempotency_key");
-        while claimed().fetch_one(store.pool()).await? < 2 {}
+        while store.numbers("SELECT min(token) FROM idempotency_key").await[0] < 2 {}
         running.fetch_sub(1, SeqCst);
         Ok(())
     });
@@ -234,9 +243,8 @@ async fn jobs_that_have_died_together_resume_one_at_a_time() {
     assert_eq!(overlaps.load(SeqCst), 0);
 }
 
-#[tokio::test]
-async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together() {
-    let shop = Shop::open().await;
+async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (gate, engine) = (Gate::default(), Engine::new(shop.store.clone()));
     let dropped = gate.job(&engine, "job");
     for key in 0..3 {
@@ -262,19 +270,18 @@ async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_to
     assert_eq!(tokio::join!(shop.later(&relay), together).0.published, 3);
 }
 
-#[tokio::test]
-async fn jobs_that_have_failed_resume_together_and_are_never_stopped() {
-    let shop = Shop::open().await;
+async fn jobs_that_have_failed_resume_together_and_are_never_stopped<S: TestStore>() {
+    let shop = Shop::<S>::open().await;
     let (bank, together) = (shop.bank.clone(), Arc::new(Barrier::new(3)));
     let job = Job::new(&Engine::new(shop.store.clone()), "job", async move |mut op: Operation, (): ()| {
         together.wait().await;
-        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex())).await?)
+        Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex(), "a fee".to_owned()).await).await?)
     });
     shop.bank.books().mood = Mood::HidesPayment;
     for key in 0..3 {
         shop.emit(job.message(key, ()).unwrap()).await;
     }
-    sqlx::query("UPDATE idempotency_key_outbox SET tries = 10").execute(shop.store.pool()).await.unwrap();
+    shop.store.execute("UPDATE idempotency_key_outbox SET tries = 10").await;
     let relay = shop.relay().job(&job).lease(Duration::from_mins(4)).within(Duration::from_mins(1));
     for round in 1..=6 {
         shop.later(&relay).await;
@@ -282,9 +289,8 @@ async fn jobs_that_have_failed_resume_together_and_are_never_stopped() {
     }
 }
 
-#[tokio::test]
-async fn an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done() {
-    let shop = Shop::open().await.with_effect(Effect::repeatable());
+async fn an_erased_job_that_had_failed_after_a_call_does_not_pass_for_done<S: TestStore>() {
+    let shop = Shop::<S>::open().await.with_effect(Effect::repeatable());
     shop.payout.run("ended", 1).await.unwrap();
     shop.bank.books().mood = Mood::HidesPayment;
     shop.payout.run("failed", 2).await.unwrap_err();

@@ -3,7 +3,8 @@
 use std::time::{Duration, SystemTime};
 
 use idem::{
-    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
+    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope, SqliteStore,
+    StoredResponse,
     admin::copy,
     engine::Answer,
     outbox::{Message, OutboxStore},
@@ -12,14 +13,11 @@ use idem::{
 };
 use sqlx::ConnectOptions as _;
 
-use crate::{
-    postgres::shop::{self as on_postgres, State::Ended},
-    sqlite::shop as on_sqlite,
-};
+use crate::shop::{Shop, State::Ended, patient, until};
 
 const DAY: Duration = Duration::from_hours(24);
 
-async fn connect(shop: &on_postgres::Shop) -> Result<tokio_postgres::Client, tokio_postgres::Error> {
+async fn connect(shop: &Shop<PostgresStore>) -> Result<tokio_postgres::Client, tokio_postgres::Error> {
     let url = shop.store.pool().connect_options().to_url_lossy().to_string();
     let (client, connection) =
         tokio_postgres::connect(url.split('?').next().unwrap(), tokio_postgres::NoTls).await?;
@@ -29,7 +27,7 @@ async fn connect(shop: &on_postgres::Shop) -> Result<tokio_postgres::Client, tok
 
 #[tokio::test]
 async fn version_1_keeps_its_bytes() {
-    let shop = on_sqlite::Shop::open().await;
+    let shop = Shop::<SqliteStore>::open().await;
     let payload = r#"{"name":"pay out","key":"[\"order\",7]","input":500}"#;
     let stored = Message::new("idem.job.pay_out", "application/vnd.idem.job.v1+json", payload).unwrap();
     assert_eq!(shop.payout.message(("order", 7), 500).unwrap(), stored);
@@ -40,7 +38,7 @@ async fn version_1_keeps_its_bytes() {
 
 #[tokio::test]
 async fn version_2_keeps_its_bytes() {
-    let shop = on_sqlite::Shop::open().await;
+    let shop = Shop::<SqliteStore>::open().await;
     let payload = r#"{"name":"pay out","key":"k","input":500,"not_before":1700000000000001}"#;
     let time = SystemTime::UNIX_EPOCH + Duration::new(1_700_000_000, 1);
     let message = shop.payout.message_at("k", 500, time).unwrap();
@@ -56,11 +54,11 @@ async fn version_2_keeps_its_bytes() {
 
 #[tokio::test]
 async fn a_write_set_and_another_driver_queue_jobs() {
-    let shop = on_postgres::Shop::open().await;
+    let shop = Shop::<PostgresStore>::open().await;
     // Each commit has to wake it.
-    let relay = on_postgres::patient(shop.relay()).every(Duration::from_hours(24));
+    let relay = patient(shop.relay()).every(Duration::from_hours(24));
     let _worker = Worker::new(&shop.store).with(relay).spawn();
-    let ended = async || on_postgres::until(async || shop.states().await.iter().all(|it| *it == Ended)).await;
+    let ended = async || until(async || shop.states().await.iter().all(|it| *it == Ended)).await;
     let (store, message) = (shop.store.clone(), shop.payout.message("write set", 1).unwrap());
     let accept = async move |op: Operation| -> Result<_, BoxError> {
         Ok(store.write_set(op).emit(message).complete(StoredResponse::new(202, "")?).await?)
@@ -81,7 +79,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
 
 #[tokio::test]
 async fn a_step_a_write_set_and_another_driver_keep_the_time_of_a_job() {
-    let shop = on_postgres::Shop::open().await.with_key();
+    let shop = Shop::<PostgresStore>::open().await.with_key();
     let tomorrow = SystemTime::now() + DAY;
     let delayed = |cents: i64| shop.payout.message_at(cents, cents, tomorrow).unwrap();
     let (store, in_step, at_end) = (shop.store.clone(), delayed(1), delayed(2));
@@ -105,8 +103,9 @@ async fn a_step_a_write_set_and_another_driver_keep_the_time_of_a_job() {
 
 #[tokio::test]
 async fn a_copy_keeps_the_time_of_a_job_in_both_directions() {
-    let (from, to) = (on_sqlite::Shop::open().await.with_key(), on_postgres::Shop::open().await.with_key());
-    let back = on_sqlite::Shop::open().await.with_key();
+    let from = Shop::<SqliteStore>::open().await.with_key();
+    let to = Shop::<PostgresStore>::open().await.with_key();
+    let back = Shop::<SqliteStore>::open().await.with_key();
     let tomorrow = SystemTime::now() + DAY;
     from.emit(from.payout.message_at("waits", 1, tomorrow).unwrap()).await;
     let early = from.emit(from.payout.message_at("is due early", 2, tomorrow).unwrap()).await;
@@ -123,7 +122,8 @@ async fn a_copy_keeps_the_time_of_a_job_in_both_directions() {
 
 #[tokio::test]
 async fn a_copy_takes_the_jobs_that_wait_and_runs_none_again() {
-    let (from, to) = (on_sqlite::Shop::open().await.with_key(), on_postgres::Shop::open().await.with_key());
+    let from = Shop::<SqliteStore>::open().await.with_key();
+    let to = Shop::<PostgresStore>::open().await.with_key();
     from.queue("ended", 1).await;
     from.queue("waits", 2).await;
     from.payout.run("ended", 1).await.unwrap();

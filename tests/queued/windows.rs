@@ -18,8 +18,8 @@ use idem::{
 use idem_test_support::{Fault, Proxy, contains, postgres};
 
 use crate::{
-    bank::Receiver,
-    postgres::shop::{patient, until},
+    fakes::Receiver,
+    shop::{patient, until},
 };
 use site::{Backlog, Site};
 

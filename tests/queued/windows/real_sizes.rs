@@ -10,7 +10,7 @@ use sqlx::postgres::PgPoolOptions;
 use tokio::time::Instant;
 
 use super::site::{Backlog, Site};
-use crate::{bank::Receiver, postgres::shop::until};
+use crate::{fakes::Receiver, shop::until};
 
 /// Returns a store with a direct connection, and one behind the pooler.
 async fn stores(site: &Site, pooler: &Pooler) -> [(&'static str, PostgresStore); 2] {

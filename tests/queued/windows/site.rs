@@ -8,13 +8,11 @@ use idem::{
     postgres::Settings,
     worker::Worker,
 };
+use idem_test_kit::Bank;
 use idem_test_support::{Database, postgres};
 use sqlx::{AssertSqlSafe, PgPool};
 
-use crate::{
-    bank::Bank,
-    postgres::shop::{KEYED, patient, payout, until},
-};
+use crate::shop::{KEYED, patient, payout, until};
 
 const ORDERED_PAYOUTS: i64 = 60;
 const ORDER_KEYS: i64 = 6;

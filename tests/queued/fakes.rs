@@ -1,52 +1,13 @@
-//! The provider of payouts, a slow one, and the receiver of events.
+//! A slow provider, and the receiver of events.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use idem::{
-    BoxError, Engine, Fault, Job,
+    BoxError, Engine, Job,
     outbox::{Outgoing, Publisher},
 };
 use tokio::sync::watch;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Mood {
-    #[default]
-    Pays,
-    Refuses,
-    /// It pays, and the caller gets a 500.
-    HidesPayment,
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Books {
-    pub(crate) mood: Mood,
-    pub(crate) calls: usize,
-    /// By provider key.
-    pub(crate) paid: BTreeSet<String>,
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Bank(Arc<Mutex<Books>>);
-
-impl Bank {
-    pub(crate) fn books(&self) -> MutexGuard<'_, Books> {
-        self.0.lock().unwrap()
-    }
-
-    pub(crate) fn pay(&self, key: String) -> Result<(), Fault> {
-        let mut books = self.books();
-        books.calls += 1;
-        if books.mood == Mood::Refuses {
-            return Err(Fault::not_done("the account of Ann is closed"));
-        }
-        books.paid.insert(key);
-        if books.mood == Mood::HidesPayment { Err(Fault::unknown("500")) } else { Ok(()) }
-    }
-}
 
 /// A provider whose calls hang until it is opened.
 #[derive(Clone, Debug, Default)]
