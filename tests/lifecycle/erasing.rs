@@ -11,9 +11,13 @@ use idem::{
     },
     conformance::SqliteHarness,
 };
-use idem_test_support::{patient, postgres, rounds};
+use idem_test_kit::TestStore;
+use idem_test_support::rounds;
 
-use crate::{id, postgres::shop as on_postgres, rows, sqlite::shop as on_sqlite};
+use crate::{
+    id, rows,
+    shop::{self, Kind},
+};
 
 const GONE: &str = "erased-person";
 const STAYS: &str = "other-person";
@@ -35,9 +39,12 @@ const FIELDS: [&str; 14] = [
 ];
 
 /// Mixes the orders of both scopes, so that they share pages and move between them.
-async fn fill(order: impl AsyncFn(idem::KeyId, usize, &'static str)) {
+async fn fill(store: &impl TestStore) {
     let orders = (0..rounds(600, 3000)).flat_map(|number| [("gone", number, GONE), ("stays", number, STAYS)]);
-    let order = |(scope, number, marker)| order(id(scope, number * 7919 % 10_007), number, marker);
+    let order = |(scope, number, marker)| async move {
+        let id = id(scope, number * 7919 % 10_007);
+        drop(shop::order(store, id, shop::kind(number), marker).await);
+    };
     stream::iter(orders).for_each_concurrent(8, order).await;
 }
 
@@ -75,11 +82,8 @@ async fn erase(store: &dyn Admin, content: impl Fn() -> Vec<u8>) {
 async fn no_marker_is_left_in_the_files_of_sqlite() {
     let harness = SqliteHarness::new().await.unwrap();
     let store = harness.sqlite();
-    fill(async |id, number, marker| {
-        drop(on_sqlite::order(&store, id, on_sqlite::kind(number), marker).await);
-    })
-    .await;
-    on_sqlite::publish(&store).await;
+    fill(&store).await;
+    shop::publish(&store).await;
     let folder = Path::new(harness.url().strip_prefix("sqlite://").unwrap()).parent().unwrap();
     // Closing a file in this process would end SQLite's locks on it.
     let files = || {
@@ -102,14 +106,9 @@ async fn no_marker_is_left_in_the_files_of_sqlite() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_marker_is_left_in_a_dump_of_postgres() {
-    let database = postgres().database().await;
-    let store = PostgresStore::with(database.pool(8).await, patient()).await.unwrap();
-    store.migrate().await.unwrap();
-    fill(async |id, number, marker| {
-        drop(on_postgres::order(&store, id, on_postgres::kind(number), marker).await);
-    })
-    .await;
-    on_postgres::publish(&store).await;
+    let (store, _place) = PostgresStore::open().await;
+    fill(&store).await;
+    shop::publish(&store).await;
     // What pg_dump does, without a program that has to match the server's version.
     let dump = async || {
         let (mut connection, mut dump) = (store.pool().begin().await.unwrap(), Vec::new());
@@ -132,7 +131,7 @@ async fn no_marker_is_left_in_a_dump_of_postgres() {
 async fn an_erase_beside_a_read_that_never_ends_names_the_remedy() {
     let harness = SqliteHarness::new().await.unwrap();
     let store = harness.sqlite();
-    on_sqlite::order(&store, id("gone", 1), on_sqlite::Kind::Plain, GONE).await;
+    shop::order(&store, id("gone", 1), Kind::Plain, GONE).await;
     let mut reader = store.pool().begin().await.unwrap();
     sqlx::raw_sql("SELECT * FROM idempotency_key").execute(&mut *reader).await.unwrap();
     let error = store.erase_scope(id("gone", 1).scope(), false).await.unwrap_err();

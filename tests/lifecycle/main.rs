@@ -3,28 +3,15 @@
 #![expect(
     clippy::unwrap_used,
     clippy::disallowed_methods,
-    clippy::future_not_send,
     reason = "a test's helpers fail like the test, and it owns its tasks"
 )]
-#![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
 
 mod cancelling;
 mod dead_letters;
 mod erasing;
 mod moving;
+mod shop;
 mod statistics;
-
-#[path = "."]
-mod postgres {
-    type Store = idem::PostgresStore;
-    pub(crate) mod shop;
-}
-
-#[path = "."]
-mod sqlite {
-    type Store = idem::SqliteStore;
-    pub(crate) mod shop;
-}
 
 use idem::{
     KeyId, Scope,

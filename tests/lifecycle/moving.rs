@@ -18,7 +18,10 @@ use idem::{
 };
 use idem_test_support::{Hook, Hooked};
 
-use crate::{id, postgres::shop as on_postgres, rows, sqlite::shop as on_sqlite};
+use crate::{
+    id, rows,
+    shop::{self, Kind},
+};
 
 /// A target whose connection breaks after each import.
 #[derive(Debug)]
@@ -61,30 +64,30 @@ async fn an_interrupted_copy_goes_on_and_nothing_runs_again() {
     );
     let (first, second, third) = (&first.sqlite(), &second.postgres(), &third.sqlite());
     for number in 0..50 {
-        on_sqlite::order(first, id("a", number), on_sqlite::kind(number), "x").await;
+        shop::order(first, id("a", number), shop::kind(number), "x").await;
         if number == 10 {
-            on_sqlite::publish(first).await;
+            shop::publish(first).await;
         }
     }
-    on_sqlite::order(first, id("a", "doubt"), on_sqlite::Kind::Doubt, "x").await;
-    assert!(on_sqlite::deliver(first, "event").await);
+    shop::order(first, id("a", "doubt"), Kind::Doubt, "x").await;
+    assert!(shop::deliver(first, "event").await);
 
     assert_eq!(copy_in_pieces(first, second.clone()).await, [51, 1, 1, 47]);
-    assert!(is_replay(on_postgres::order(second, id("a", 7), on_postgres::Kind::Long, "x").await));
-    let doubt = on_postgres::order(second, id("a", "doubt"), on_postgres::Kind::Plain, "x").await;
-    assert!(matches!(doubt, Some(Answer::InDoubt { .. })) && !on_postgres::deliver(second, "event").await);
-    on_postgres::order(second, id("a", "long"), on_postgres::Kind::Long, "x").await;
-    on_postgres::order(second, id("a", "doubt 2"), on_postgres::Kind::Doubt, "x").await;
+    assert!(is_replay(shop::order(second, id("a", 7), Kind::Long, "x").await));
+    let doubt = shop::order(second, id("a", "doubt"), Kind::Plain, "x").await;
+    assert!(matches!(doubt, Some(Answer::InDoubt { .. })) && !shop::deliver(second, "event").await);
+    shop::order(second, id("a", "long"), Kind::Long, "x").await;
+    shop::order(second, id("a", "doubt 2"), Kind::Doubt, "x").await;
 
     assert_eq!(copy_in_pieces(second, third.clone()).await, [53, 1, 1, 48]);
     assert_eq!(rows(third, Table::Records).await, rows(second, Table::Records).await);
-    assert!(is_replay(on_sqlite::order(third, id("a", "long"), on_sqlite::Kind::Long, "x").await));
-    assert!(!on_sqlite::deliver(third, "event").await);
+    assert!(is_replay(shop::order(third, id("a", "long"), Kind::Long, "x").await));
+    assert!(!shop::deliver(third, "event").await);
     assert_eq!(third.stuck(10).await.unwrap().iter().filter(|it| it.in_doubt).count(), 2);
     // All messages have one order key, and the one that was added on the way comes last.
-    let published = on_sqlite::publish(third).await;
-    assert_eq!((published.len(), &published), (39, &on_postgres::publish(second).await));
-    assert_eq!(published.split_last().unwrap().1, on_sqlite::publish(first).await);
+    let published = shop::publish(third).await;
+    assert_eq!((published.len(), &published), (39, &shop::publish(second).await));
+    assert_eq!(published.split_last().unwrap().1, shop::publish(first).await);
 }
 
 /// A source whose service is still running.
@@ -99,8 +102,7 @@ impl Hook for Live {
 
     async fn export_rows(&self, table: Table, after: Option<&Row>) -> Result<Vec<Row>, StoreError> {
         if table == Table::Inbox {
-            on_sqlite::order(&self.0, id("a", self.1.fetch_add(1, SeqCst)), on_sqlite::Kind::Failed, "x")
-                .await;
+            shop::order(&self.0, id("a", self.1.fetch_add(1, SeqCst)), Kind::Failed, "x").await;
         }
         self.0.export_rows(table, after).await
     }
@@ -119,20 +121,20 @@ async fn a_source_that_changes_and_a_store_as_its_own_target_are_errors() {
 /// The source has finished and swept what a rehearsal has left in the target.
 #[tokio::test]
 async fn a_target_whose_own_rows_would_run_is_refused() {
-    use on_sqlite::Kind::{Doubt, Plain};
+    use Kind::{Doubt, Plain};
     let source = SqliteHarness::new().await.unwrap();
-    on_sqlite::order(&source.sqlite(), id("a", "m"), Plain, "x").await;
+    shop::order(&source.sqlite(), id("a", "m"), Plain, "x").await;
     // Before and behind the last row of the source.
     for (key, kind, row) in
         [("a", Doubt, "the record"), ("z", Doubt, "the record"), ("z", Plain, "the message")]
     {
         let target = SqliteHarness::new().await.unwrap();
         let (source, target) = (&source.sqlite(), &target.sqlite());
-        on_sqlite::order(target, id("a", key), kind, "x").await;
+        shop::order(target, id("a", key), kind, "x").await;
         let error = copy::run(source, target, |_, _, _| ()).await.unwrap_err().to_string();
         assert!(error.contains(&format!("only the target has {row}")), "{error}");
         assert_eq!(rows(target, Table::Records).await.len(), 1, "nothing was added");
-        if on_sqlite::publish(target).await.len() == 1 {
+        if shop::publish(target).await.len() == 1 {
             let copied = copy::run(source, target, |_, _, _| ()).await.unwrap();
             assert_eq!(copied.iter().map(|it| it.only_in_target).collect::<Vec<_>>(), [1, 0, 0, 1]);
         }
@@ -143,7 +145,7 @@ async fn a_target_whose_own_rows_would_run_is_refused() {
 async fn copied_decisions_are_listed_in_the_order_of_their_times() {
     let (source, target) = (SqliteHarness::new().await.unwrap(), SqliteHarness::new().await.unwrap());
     for key in ["c", "a", "b"] {
-        on_sqlite::order(&source.sqlite(), id("a", key), on_sqlite::Kind::Decided, "x").await;
+        shop::order(&source.sqlite(), id("a", key), Kind::Decided, "x").await;
     }
     copy::run(&source.sqlite(), &target.sqlite(), |_, _, _| ()).await.unwrap();
     let log = idem::admin::Search::latest_decisions(&target.sqlite()).await.unwrap();

@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use idem::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, StoredResponse,
-    admin::{Admin as _, Decided, Decision},
+    admin::{Decided, Decision},
     engine::{Answer, EffectName},
     outbox::{MemoryPublisher, Message, Relay},
     store::StoredRequest,
 };
-
-use super::Store;
+use idem_test_kit::{OperationTx as _, TestStore};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -25,7 +24,12 @@ pub(crate) enum Kind {
 }
 
 /// Each text is `marker` and the name of its field.
-pub(crate) async fn order(store: &Store, id: KeyId, kind: Kind, marker: &'static str) -> Option<Answer> {
+pub(crate) async fn order(
+    store: &impl TestStore,
+    id: KeyId,
+    kind: Kind,
+    marker: &'static str,
+) -> Option<Answer> {
     let (shop, text) = (store.clone(), move |field: &str| format!("{marker} {field}"));
     let work = async move |mut op: Operation| -> Result<_, BoxError> {
         if kind == Kind::Failed {
@@ -58,7 +62,7 @@ pub(crate) async fn order(store: &Store, id: KeyId, kind: Kind, marker: &'static
 }
 
 /// Publishes all messages, and returns their ids in that order.
-pub(crate) async fn publish(store: &Store) -> Vec<String> {
+pub(crate) async fn publish(store: &impl TestStore) -> Vec<String> {
     let (broker, mut messages) = MemoryPublisher::bounded(100_000);
     let relay = Relay::new(store.clone(), broker).keep(Duration::from_hours(1));
     while relay.pass().await.unwrap().published > 0 {}
@@ -66,9 +70,9 @@ pub(crate) async fn publish(store: &Store) -> Vec<String> {
 }
 
 /// Returns whether the event is new.
-pub(crate) async fn deliver(store: &Store, event: &str) -> bool {
+pub(crate) async fn deliver(store: &impl TestStore, event: &str) -> bool {
     let mut tx = store.pool().begin().await.unwrap();
-    let is_new = store.inbox().once(&mut tx, "shipping", event).await.unwrap();
+    let is_new = store.once(&mut tx, "shipping", event).await;
     store.commit(tx).await.unwrap();
     is_new
 }

@@ -4,7 +4,7 @@ use idem::{PostgresStore, admin::Admin as _};
 
 use crate::{
     id,
-    postgres::shop::{Kind, order, publish},
+    shop::{Kind, order, publish},
 };
 
 /// Counts the tables whose statistics have this text.
