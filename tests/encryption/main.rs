@@ -3,40 +3,15 @@
 #![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(
     clippy::unwrap_used,
+    clippy::indexing_slicing,
     clippy::disallowed_methods,
     reason = "a test's helpers fail like the test, and it owns its tasks"
 )]
-#![expect(clippy::duplicate_mod, reason = "the same service on two stores, which share no trait")]
 
 mod markers;
+mod shop;
+mod stories;
 mod suites;
-
-#[path = "."]
-mod postgres {
-    type Store = idem::PostgresStore;
-    pub(crate) mod shop;
-    mod stories;
-
-    pub(crate) async fn start() -> (idem::conformance::PostgresHarness, Store) {
-        let url = idem_test_support::postgres().url();
-        let harness = idem::conformance::PostgresHarness::connect(&url).await.unwrap();
-        let store = harness.postgres();
-        (harness, store)
-    }
-}
-
-#[path = "."]
-mod sqlite {
-    type Store = idem::SqliteStore;
-    pub(crate) mod shop;
-    mod stories;
-
-    pub(crate) async fn start() -> (idem::conformance::SqliteHarness, Store) {
-        let harness = idem::conformance::SqliteHarness::new().await.unwrap();
-        let store = harness.sqlite();
-        (harness, store)
-    }
-}
 
 use std::{
     io,

@@ -4,18 +4,19 @@ use std::{fs, path::Path, process::Command, time::Duration};
 
 use futures_util::StreamExt as _;
 use idem::{
-    BoxError, Effect, Engine, Fingerprint, Operation, Policy, PostgresStore,
+    BoxError, Effect, Engine, Fingerprint, Operation, Policy, PostgresStore, SqliteStore,
     engine::Answer,
     postgres::driver::TokioPostgres,
     redis_cache::{Hints, NegativeCache},
 };
+use idem_test_kit::TestStore as _;
 use idem_test_support::{Postgres, Redis, patient};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
 };
 
-use crate::{id, is_logged, keyring, postgres, sqlite};
+use crate::{id, is_logged, keyring, shop::Shop};
 
 const FIELDS: [&str; 14] = [
     "answer",
@@ -51,12 +52,12 @@ fn judge(place: &str, bytes: &[u8], [plain, sealed]: [&str; 2]) {
 async fn no_marker_is_in_the_files_of_sqlite() {
     let (markers, mut bytes) = (["plain-in-file", "sealed-in-file"], Vec::new());
     for marker in markers {
-        let (harness, store) = sqlite::start().await;
+        let (store, place) = SqliteStore::open().await;
         let store = if marker == markers[1] { store.encrypted(keyring(1)) } else { store };
         // An open read keeps every commit in SQLite's log.
         let mut reader = store.pool().begin().await.unwrap();
         sqlx::query("SELECT * FROM idempotency_key_meta").execute(&mut *reader).await.unwrap();
-        let shop = sqlite::shop::Shop::new(store, marker);
+        let shop = Shop::new(store, marker);
         shop.use_every_path(0).await;
         assert!(
             shop.publish()
@@ -64,7 +65,7 @@ async fn no_marker_is_in_the_files_of_sqlite() {
                 .iter()
                 .all(|it| has(it.payload(), marker) && has(&it.headers()[0].1, marker))
         );
-        let folder = Path::new(harness.url().strip_prefix("sqlite://").unwrap()).parent().unwrap();
+        let folder = Path::new(place.url().strip_prefix("sqlite://").unwrap()).parent().unwrap();
         // Closing a file in this process would end SQLite's locks on it.
         let files = fs::read_dir(folder).unwrap().map(|file| file.unwrap().path());
         bytes.extend(Command::new("cat").args(files).output().unwrap().stdout);
@@ -73,7 +74,7 @@ async fn no_marker_is_in_the_files_of_sqlite() {
 }
 
 /// A mark with the claim, a deferred result, a write set, and the transactions of another driver.
-async fn use_the_paths_of_postgres(shop: &postgres::shop::Shop, url: &str) {
+async fn use_the_paths_of_postgres(shop: &Shop<PostgresStore>, url: &str) {
     let url = url.split('?').next().unwrap().to_owned();
     let begin = move || {
         let url = url.clone();
@@ -126,7 +127,7 @@ async fn no_marker_is_in_a_dump_or_the_log_of_postgres_or_in_redis() {
         let store = PostgresStore::with(database.pool(8).await, patient()).await.unwrap();
         store.migrate().await.unwrap();
         let store = if marker == markers[1] { store.encrypted(keyring(1)) } else { store };
-        let mut shop = postgres::shop::Shop::new(store.clone(), marker);
+        let mut shop = Shop::new(store.clone(), marker);
         let hints = Hints::open(&redis.url()).unwrap().always_ask();
         hints.connect().await.unwrap();
         shop.engine = Engine::new(NegativeCache::new(store.clone(), hints));

@@ -10,14 +10,14 @@ use std::{
 
 use idem::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, StoredResponse,
-    admin::{Admin as _, Decided, Decision},
+    admin::{Decided, Decision},
     engine::{Answer, Completed, EffectName, RunError},
     outbox::{MemoryPublisher, Message, Outgoing, Relay},
     store::StoredRequest,
     worker::{Finding, Handler, Worker},
 };
+use idem_test_kit::{OperationTx as _, TestStore};
 
-use super::Store;
 use crate::id;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -33,20 +33,20 @@ pub(crate) enum Kind {
 }
 
 #[derive(Clone)]
-pub(crate) struct Shop {
-    pub(crate) store: Store,
+pub(crate) struct Shop<S> {
+    pub(crate) store: S,
     pub(crate) engine: Engine,
     pub(crate) calls: Arc<AtomicUsize>,
     marker: &'static str,
 }
 
-impl Shop {
-    pub(crate) fn new(store: Store, marker: &'static str) -> Self {
+impl<S: TestStore> Shop<S> {
+    pub(crate) fn new(store: S, marker: &'static str) -> Self {
         Self { engine: Engine::new(store.clone()), store, calls: Arc::default(), marker }
     }
 
     /// Another process of the same service.
-    pub(crate) fn with(&self, store: Store) -> Self {
+    pub(crate) fn with(&self, store: S) -> Self {
         Self { engine: Engine::new(store.clone()), store, ..self.clone() }
     }
 
@@ -79,13 +79,7 @@ impl Shop {
             }
         };
         op.effect(charge, Effect::at_most_once(), call).await?;
-        let (message, step) = (self.message("payload"), self.text("step"));
-        self.store
-            .step(&mut op, "reserve", async move |tx| {
-                tx.emit(message).await?;
-                Ok(step)
-            })
-            .await?;
+        self.store.emit_in_step(&mut op, "reserve", self.message("payload"), self.text("step")).await?;
         for number in 0..if kind == Kind::Long { 40 } else { 1 } {
             op.record(format!("value {number}"), self.text("value").repeat(20)).await?;
         }
@@ -93,7 +87,7 @@ impl Shop {
             return Err(self.text("failure").into());
         }
         let mut tx = self.store.begin(op).await?;
-        tx.emit_all([self.message("payload")]).await?;
+        tx.emit_all(vec![self.message("payload")]).await?;
         Ok(tx.complete(self.answer()).await?)
     }
 
@@ -131,8 +125,8 @@ impl Shop {
 
     pub(crate) async fn add(&self) {
         let mut tx = self.store.pool().begin().await.unwrap();
-        self.store.outbox().add(&mut tx, self.message("own payload")).await.unwrap();
-        self.store.outbox().add_all(&mut tx, [self.message("own payload")]).await.unwrap();
+        self.store.add(&mut tx, self.message("own payload")).await;
+        self.store.add_all(&mut tx, vec![self.message("own payload")]).await;
         tx.commit().await.unwrap();
     }
 

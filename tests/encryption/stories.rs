@@ -4,26 +4,37 @@ use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use axum::{Router, routing::post};
 use idem::{
-    Idempotency, KeyId, KeyStatus, Policy, Scope, StoredResponse,
-    admin::{Admin as _, Decision, Doubt, Notes, Search, Wanted, copy},
-    conformance::Harness as _,
+    Idempotency, KeyId, KeyStatus, Policy, PostgresStore, Scope, SqliteStore, StoredResponse,
+    admin::{Decision, Doubt, Notes, Search, Wanted, copy},
     encryption::{Encrypted, usage},
     engine::{Answer, RunError},
     error::{ErrorKind, StoreErrorKind},
     outbox::OutboxStore,
 };
+use idem_test_kit::{TestStore, on_both};
 use tower::ServiceExt as _;
 
-use super::{
-    Store,
-    shop::{Kind, Shop},
-    start,
-};
 use crate::{
-    id, is_logged, key_id, keyring, postgres::start as start_postgres, sqlite::start as start_sqlite,
+    id, is_logged, key_id, keyring,
+    shop::{Kind, Shop},
 };
 
-async fn is_refused(shop: &Shop, id: &KeyId, kind: Kind, why: &str) {
+on_both! {
+    without_its_key_nothing_runs_and_nothing_is_published_or_decided
+    a_client_gets_a_500_and_no_ciphertext
+    a_value_of_another_record_and_a_changed_byte_run_nothing
+    each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_write
+    a_key_that_did_nothing_can_be_cancelled_and_its_cause_is_logged
+    a_long_journal_says_whether_nothing_was_done
+    an_operator_searches_and_settles_with_the_key_and_can_only_answer_once_it_is_lost
+    a_copy_through_both_stores_needs_no_key
+    the_wrapper_alone_seals_what_a_transaction_writes
+    earlier_results_are_found_behind_the_doubts_of_an_outage
+    a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_its_key
+    a_strict_keyring_reads_the_tombstone_of_unfinished_work
+}
+
+async fn is_refused(shop: &Shop<impl TestStore>, id: &KeyId, kind: Kind, why: &str) {
     let calls = shop.calls.load(Relaxed);
     let answer = shop.order(id, kind).await;
     assert!(matches!(&answer, Err(RunError::Engine(it)) if it.kind() == ErrorKind::Corrupt), "{answer:?}");
@@ -31,7 +42,7 @@ async fn is_refused(shop: &Shop, id: &KeyId, kind: Kind, why: &str) {
     assert_eq!(shop.calls.load(Relaxed), calls);
 }
 
-async fn ends(shop: &Shop, id: &KeyId, kind: Kind) {
+async fn ends(shop: &Shop<impl TestStore>, id: &KeyId, kind: Kind) {
     let answer = shop.order(id, kind).await.unwrap();
     assert!(
         matches!(&answer, Answer::Executed(it) | Answer::Replayed(it) if *it == shop.answer()),
@@ -40,14 +51,13 @@ async fn ends(shop: &Shop, id: &KeyId, kind: Kind) {
 }
 
 /// Each key in use, with its records, the open ones of them, and its messages.
-async fn used(store: &Store) -> Vec<(Option<String>, [u64; 3])> {
+async fn used(store: &impl TestStore) -> Vec<(Option<String>, [u64; 3])> {
     let used = usage(store).await.unwrap().into_iter();
     used.map(|it| (it.key_id, [it.records, it.open, it.messages])).collect()
 }
 
-#[tokio::test]
-async fn without_its_key_nothing_runs_and_nothing_is_published_or_decided() {
-    let (harness, plain) = start().await;
+async fn without_its_key_nothing_runs_and_nothing_is_published_or_decided<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let shop = Shop::new(plain.clone().encrypted(keyring(1)), "lost");
     let missing = format!("sealed with the key {}, which this process does not have", key_id(1));
     for other in [shop.with(plain.clone()), shop.with(plain.clone().encrypted(keyring(2)))] {
@@ -87,13 +97,11 @@ async fn without_its_key_nothing_runs_and_nothing_is_published_or_decided() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
-    drop(harness);
 }
 
-#[tokio::test]
-async fn a_client_gets_a_500_and_no_ciphertext() {
-    let (_harness, plain) = start().await;
-    let send = async |store: Store| {
+async fn a_client_gets_a_500_and_no_ciphertext<S: TestStore>() {
+    let (plain, _place) = S::open().await;
+    let send = async |store: S| {
         let idem = Idempotency::new(idem::Engine::new(store), |_| Scope::new(42).ok());
         let app = Router::new().route("/", post(idem.at_most_once(async || "paid")));
         let request = http::Request::post("/").header("idempotency-key", "order-1").body(String::new());
@@ -109,18 +117,15 @@ async fn a_client_gets_a_500_and_no_ciphertext() {
     }
 }
 
-#[tokio::test]
-async fn a_value_of_another_record_and_a_changed_byte_run_nothing() {
-    let (_harness, plain) = start().await;
+async fn a_value_of_another_record_and_a_changed_byte_run_nothing<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let shop = Shop::new(plain.clone().encrypted(keyring(1)), "changed");
     let changed = format!("sealed with the key {}, but it was changed", key_id(1));
     let column = async |table: &str, name: &str, which: &str| -> Vec<u8> {
-        let sql = sqlx::AssertSqlSafe(format!("SELECT {name} FROM {table} WHERE {which}"));
-        sqlx::query_scalar(sql).fetch_one(plain.pool()).await.unwrap()
+        plain.bytes(&format!("SELECT {name} FROM {table} WHERE {which}")).await
     };
     let set = async |table: &str, name: &str, which: &str, value: Vec<u8>| {
-        let sql = sqlx::AssertSqlSafe(format!("UPDATE {table} SET {name} = $1 WHERE {which}"));
-        sqlx::query(sql).bind(value).execute(plain.pool()).await.unwrap();
+        plain.execute_with(&format!("UPDATE {table} SET {name} = $1 WHERE {which}"), value).await;
     };
     for (name, kind) in
         [("response_headers", Kind::Usual), ("recovery_data", Kind::Stopped), ("request_data", Kind::Stopped)]
@@ -148,9 +153,8 @@ async fn a_value_of_another_record_and_a_changed_byte_run_nothing() {
     assert!(dead.len() == 7 && dead.iter().all(|it| it.error.contains(&changed)), "{dead:?}");
 }
 
-#[tokio::test]
-async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_write() {
-    let (harness, plain) = start().await;
+async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_write<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let both = |first, second| keyring(first).also(&[second; 32]).unwrap();
     let first = Shop::new(plain.clone(), "rotated");
     let with = |keyring| first.with(plain.clone().encrypted(keyring));
@@ -184,15 +188,14 @@ async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_wri
     let mut expected = vec![(None, [5, 0, 9]), (Some(key_id(1)), [5, 1, 8]), (Some(key_id(2)), [2, 0, 3])];
     expected.sort();
     assert_eq!(used(&plain).await, expected);
-    harness.elapse(Duration::from_hours(100)).await;
-    sqlx::query("DELETE FROM idempotency_key_outbox").execute(plain.pool()).await.unwrap();
+    plain.elapse(Duration::from_hours(100)).await;
+    plain.execute("DELETE FROM idempotency_key_outbox").await;
     plain.sweep(1000).await.unwrap();
     assert_eq!(used(&plain).await, [(Some(key_id(1)), [1, 1, 0])], "a doubt never expires");
 }
 
-#[tokio::test]
-async fn a_key_that_did_nothing_can_be_cancelled_and_its_cause_is_logged() {
-    let (_harness, plain) = start().await;
+async fn a_key_that_did_nothing_can_be_cancelled_and_its_cause_is_logged<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let (shop, refused) = (Shop::new(plain.clone().encrypted(keyring(1)), "refused"), id());
     drop(shop.order(&refused, Kind::Refused).await);
     assert_eq!(plain.find(&refused).await.unwrap().unwrap().sealed().len(), 2);
@@ -201,9 +204,8 @@ async fn a_key_that_did_nothing_can_be_cancelled_and_its_cause_is_logged() {
     assert_eq!(shop.engine.cancel(&refused, &Policy::default()).await.unwrap(), KeyStatus::Cancelled);
 }
 
-#[tokio::test]
-async fn a_long_journal_says_whether_nothing_was_done() {
-    let (_harness, plain) = start().await;
+async fn a_long_journal_says_whether_nothing_was_done<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let engine = idem::Engine::new(plain.clone().encrypted(keyring(1)));
     // One large value, many small ones, and a reference after 1 KB each make a journal of several parts.
     for (values, bytes, has_reference) in [(1, 20_000, false), (40, 100, false), (1, 1200, true)] {
@@ -230,9 +232,8 @@ async fn a_long_journal_says_whether_nothing_was_done() {
     }
 }
 
-#[tokio::test]
-async fn an_operator_searches_and_settles_with_the_key_and_can_only_answer_once_it_is_lost() {
-    let (_harness, plain) = start().await;
+async fn an_operator_searches_and_settles_with_the_key_and_can_only_answer_once_it_is_lost<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let shop = Shop::new(plain.clone().encrypted(keyring(1)), "sought");
     let [done, doubt, lost] = [id(), id(), id()];
     for (id, kind) in [(&done, Kind::Long), (&doubt, Kind::Doubt), (&lost, Kind::Doubt)] {
@@ -258,11 +259,11 @@ async fn an_operator_searches_and_settles_with_the_key_and_can_only_answer_once_
     assert_eq!(shop.calls.load(Relaxed), 3);
 }
 
-#[tokio::test]
-async fn a_copy_through_both_stores_needs_no_key() {
-    let ((_from, plain), (_to, moved)) = (start().await, start().await);
-    let (_between, between) = start_postgres().await;
-    let (_file, file) = start_sqlite().await;
+async fn a_copy_through_both_stores_needs_no_key<S: TestStore>() {
+    let (plain, _from) = S::open().await;
+    let (moved, _to) = S::open().await;
+    let (between, _between) = PostgresStore::open().await;
+    let (file, _file) = SqliteStore::open().await;
     let shop = Shop::new(plain.clone().encrypted(keyring(1)), "copied");
     let [done, stopped] = [id(), id()];
     drop(shop.order(&done, Kind::Long).await);
@@ -277,9 +278,8 @@ async fn a_copy_through_both_stores_needs_no_key() {
     assert_eq!((shop.calls.load(Relaxed), shop.publish().await.len()), (2, 4));
 }
 
-#[tokio::test]
-async fn the_wrapper_alone_seals_what_a_transaction_writes() {
-    let (_harness, plain) = start().await;
+async fn the_wrapper_alone_seals_what_a_transaction_writes<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let (mut shop, done) = (Shop::new(plain.clone(), "wrapped"), id());
     shop.engine = idem::Engine::new(Encrypted::new(plain.clone(), keyring(1)));
     ends(&shop, &done, Kind::Long).await;
@@ -300,9 +300,8 @@ async fn the_wrapper_alone_seals_what_a_transaction_writes() {
     );
 }
 
-#[tokio::test]
-async fn earlier_results_are_found_behind_the_doubts_of_an_outage() {
-    let (_harness, plain) = start().await;
+async fn earlier_results_are_found_behind_the_doubts_of_an_outage<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let shop = Shop::new(plain.encrypted(keyring(1)), "outage");
     let ids: Vec<_> = (0..115).map(|_| id()).collect();
     for (number, id) in ids.iter().enumerate() {
@@ -321,12 +320,11 @@ async fn earlier_results_are_found_behind_the_doubts_of_an_outage() {
     assert_eq!(found().await, ids[..5]);
 }
 
-#[tokio::test]
-async fn a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_its_key() {
-    let (_from, source) = start().await;
+async fn a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_its_key<S: TestStore>() {
+    let (source, _from) = S::open().await;
     let source = Shop::new(source.encrypted(keyring(1)), "moved");
     ends(&source, &id(), Kind::Usual).await;
-    let (_to, plain) = start().await;
+    let (plain, _to) = S::open().await;
     let (target, open) = (Shop::new(plain.clone().encrypted(keyring(1)), "rehearsed"), id());
     for (kind, row) in [(Kind::Stopped, "the record"), (Kind::Usual, "the message")] {
         drop(target.order(&open, kind).await);
@@ -340,9 +338,8 @@ async fn a_sealed_target_whose_own_rows_would_run_is_refused_with_and_without_it
     assert_eq!(copied.iter().map(|it| it.added).collect::<Vec<_>>(), [1, 0, 0, 2]);
 }
 
-#[tokio::test]
-async fn a_strict_keyring_reads_the_tombstone_of_unfinished_work() {
-    let (_harness, plain) = start().await;
+async fn a_strict_keyring_reads_the_tombstone_of_unfinished_work<S: TestStore>() {
+    let (plain, _place) = S::open().await;
     let (shop, failed) = (Shop::new(plain.encrypted(keyring(1).strict()), "dropped"), id());
     let work = async |mut op: idem::Operation| -> Result<idem::engine::Completed, idem::BoxError> {
         let lost = async |_| Err::<(), _>(std::io::Error::other("lost").into());

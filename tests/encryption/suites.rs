@@ -7,14 +7,14 @@ use axum::{Router, extract::State, routing::post};
 use idem::{
     Effect, Idempotency, Operation, Problem, Reply, Scope, StoredResponse,
     admin::Admin,
-    conformance::{Harness, MemoryHarness},
+    conformance::{Harness, MemoryHarness, PostgresHarness, SqliteHarness},
     encryption::{Encrypted, usage},
     outbox::Message,
     testing::crash_test,
     worker::Worker,
 };
 
-use crate::{key_id, keyring, postgres, sqlite};
+use crate::{key_id, keyring};
 
 /// A store of one's own, in the wrapper.
 struct Wrapped(MemoryHarness);
@@ -41,10 +41,10 @@ impl Harness for Wrapped {
 idem::conformance::suite!(Wrapped);
 
 macro_rules! survives_each_crash {
-    ($name:ident, $kind:ident, $store:ty) => {
+    ($name:ident, $kind:ident, $store:ty, $harness:expr) => {
         #[tokio::test]
         async fn $name() {
-            let harness = $kind::start().await.0.encrypted(keyring(1).strict());
+            let harness = $harness.await.unwrap().encrypted(keyring(1).strict());
             let faults = crash_test(harness, async |trial| {
                 let (store, bank) = (trial.harness().$kind(), trial.provider("bank"));
                 sqlx::query("CREATE TABLE orders (charge text)").execute(store.pool()).await?;
@@ -82,5 +82,10 @@ macro_rules! survives_each_crash {
     };
 }
 
-survives_each_crash!(a_charge_survives_each_crash_on_postgres, postgres, idem::PostgresStore);
-survives_each_crash!(a_charge_survives_each_crash_on_sqlite, sqlite, idem::SqliteStore);
+survives_each_crash!(
+    a_charge_survives_each_crash_on_postgres,
+    postgres,
+    idem::PostgresStore,
+    PostgresHarness::connect(&idem_test_support::postgres().url())
+);
+survives_each_crash!(a_charge_survives_each_crash_on_sqlite, sqlite, idem::SqliteStore, SqliteHarness::new());
