@@ -12,15 +12,20 @@ use idem::{
     prelude::*,
     testing::{Harness as _, SqliteHarness},
 };
+use idem_test_kit::{Bank, Mood};
 use tokio::task::LocalSet;
 
-use super::app::{self, Account, App, TABLE, booked};
 use crate::{
-    bank::{Bank, BankClient, Response},
+    app::{self, Account, App, TABLE, booked},
+    bank::{self, BankClient},
     process::Release,
 };
 
-async fn join(op: Operation, app: web::Data<App>, account: web::ReqData<Account>) -> Result<Reply, Problem> {
+async fn join(
+    op: Operation,
+    app: web::Data<App<SqliteStore>>,
+    account: web::ReqData<Account>,
+) -> Result<Reply, Problem> {
     app::join(op, State(app.get_ref().clone()), Extension(account.into_inner())).await
 }
 
@@ -29,9 +34,10 @@ async fn a_worker_that_is_wired_by_hand_books_an_abandoned_charge() {
     let harness = SqliteHarness::start().await;
     let store = harness.sqlite();
     sqlx::query(TABLE).execute(store.pool()).await.unwrap();
-    let bank = Bank::start().await;
+    let bank = Bank::default();
+    let url = bank::serve(&bank).await;
     let engine = Engine::new(store.clone());
-    let app = App { store, engine, bank: BankClient::at(bank.url.clone()), release: Release::ByHand };
+    let app = App { store, engine, bank: BankClient::at(url), release: Release::ByHand };
 
     let idem = idem::actix::Idempotency::recommended(app.engine.clone(), |request| {
         Scope::new(&request.extensions().get::<Account>()?.0).ok()
@@ -55,9 +61,9 @@ async fn a_worker_that_is_wired_by_hand_books_an_abandoned_charge() {
         request.extensions_mut().insert(Account("ann".to_owned()));
         LocalSet::new().run_until(call_service(&server, request)).await.status()
     };
-    bank.respond_with(Response::Failure);
+    bank.books().mood = Mood::HidesPayment;
     assert_eq!(send().await, 503);
-    bank.respond_with(Response::Success);
+    bank.books().mood = Mood::Pays;
     harness.elapse(Duration::from_mins(10)).await;
     worker.pass().await.unwrap();
     assert_eq!(booked(&app.store).await, ["ann/0"]);

@@ -4,13 +4,14 @@ use std::time::{Duration, SystemTime};
 
 use axum::{Extension, extract::State};
 use idem::{error::Invalid, prelude::*};
+use idem_test_kit::{Execute as _, OperationTx as _, TestStore};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Store,
+use crate::{
+    bank::BankClient,
+    process::Release,
     wiring::{self, RENEWAL},
 };
-use crate::{bank::BankClient, process::Release};
 
 pub(super) const TABLE: &str = "CREATE TABLE payments (what text)";
 
@@ -21,8 +22,8 @@ pub(super) type Due = (String, u32);
 pub(super) struct Account(pub(super) String);
 
 #[derive(Clone)]
-pub(super) struct App {
-    pub(super) store: Store,
+pub(super) struct App<S> {
+    pub(super) store: S,
     pub(super) engine: Engine,
     pub(super) bank: BankClient,
     pub(super) release: Release,
@@ -32,7 +33,7 @@ pub(super) const fn days(days: u64) -> Duration {
     Duration::from_hours(24 * days)
 }
 
-impl App {
+impl<S: TestStore> App<S> {
     /// Returns the job of a release that is wired by hand.
     pub(super) fn job_by_hand(&self) -> Option<Job<Due, ()>> {
         match self.release {
@@ -62,33 +63,36 @@ impl App {
     }
 }
 
-pub(super) async fn join(
+pub(super) async fn join<S: TestStore>(
     mut op: Operation,
-    State(app): State<App>,
+    State(app): State<App<S>>,
     Extension(Account(member)): Extension<Account>,
 ) -> Result<Reply, Problem> {
     let what = format!("{member}/0");
     app.charge(&mut op, what.clone()).await?;
     let mut tx = app.store.begin(op).await?;
-    sqlx::query("INSERT INTO payments VALUES ($1)").bind(what).execute(&mut *tx).await?;
+    tx.execute_with("INSERT INTO payments VALUES ($1)", what).await?;
     tx.emit(app.message((member, 1), app.period())?).await?;
     // The response says which release has finished the request.
     Ok(tx.complete(StoredResponse::new(201, format!("{:?}", app.release))?).await?.into())
 }
 
-pub(super) async fn renew(mut op: Operation, app: App, (member, period): Due) -> Result<(), BoxError> {
+pub(super) async fn renew(
+    mut op: Operation,
+    app: App<impl TestStore>,
+    (member, period): Due,
+) -> Result<(), BoxError> {
     let what = format!("{member}/{period}");
     app.charge(&mut op, what.clone()).await?;
     let mut tx = app.store.begin(op).await?;
-    sqlx::query("INSERT INTO payments VALUES ($1)").bind(what).execute(&mut *tx).await?;
+    tx.execute_with("INSERT INTO payments VALUES ($1)", what).await?;
     tx.emit(app.message((member, period + 1), app.period())?).await?;
     Ok(tx.finish(()).await?)
 }
 
 /// Returns the rows, sorted.
-pub(super) async fn booked(store: &Store) -> Vec<String> {
-    let select = sqlx::query_scalar("SELECT what FROM payments");
-    let mut rows: Vec<String> = select.fetch_all(store.pool()).await.unwrap();
+pub(super) async fn booked(store: &impl TestStore) -> Vec<String> {
+    let mut rows = store.texts("SELECT what FROM payments").await;
     rows.sort();
     rows
 }

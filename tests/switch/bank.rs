@@ -1,10 +1,4 @@
-//! The provider. It runs in the test's process, so its ledger outlives each kill.
-
-use std::{
-    collections::BTreeMap,
-    future::pending,
-    sync::{Arc, Mutex, MutexGuard},
-};
+//! The provider, behind HTTP. It runs in the test's process, so its ledger outlives each kill.
 
 use axum::{
     Router,
@@ -13,68 +7,22 @@ use axum::{
     routing::post,
 };
 use idem::{Fault, testing::Provider};
+use idem_test_kit::Bank;
 use tokio::net::TcpListener;
 
-/// What a caller gets once the bank has charged.
-#[derive(Clone, Copy, Default)]
-pub(crate) enum Response {
-    #[default]
-    Success,
-    Failure,
-    Nothing,
-}
-
-#[derive(Default)]
-struct Books {
-    response: Response,
-    /// By provider key.
-    charges: BTreeMap<String, String>,
-}
-
-#[derive(Clone)]
-pub(crate) struct Bank {
-    pub(crate) url: String,
-    books: Arc<Mutex<Books>>,
-}
-
-impl Bank {
-    pub(crate) async fn start() -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let bank = Self { url: format!("http://{}", listener.local_addr().unwrap()), books: Arc::default() };
-        let router = Router::new().route("/{key}", post(charge)).with_state(bank.clone());
-        tokio::spawn(axum::serve(listener, router).into_future());
-        bank
-    }
-
-    pub(crate) fn respond_with(&self, response: Response) {
-        self.books().response = response;
-    }
-
-    /// Returns what was charged, sorted.
-    pub(crate) fn ledger(&self) -> Vec<String> {
-        let mut ledger: Vec<_> = self.books().charges.values().cloned().collect();
-        ledger.sort();
-        ledger
-    }
-
-    /// From now on, a repeat of an earlier call is a new charge, as it is after a real provider's window.
-    pub(crate) fn forget_keys(&self) {
-        let charges = self.ledger().into_iter().enumerate();
-        self.books().charges = charges.map(|(number, what)| (format!("forgotten {number}"), what)).collect();
-    }
-
-    fn books(&self) -> MutexGuard<'_, Books> {
-        self.books.lock().unwrap()
-    }
+/// Serves the bank, and returns its URL.
+pub(crate) async fn serve(bank: &Bank) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let router = Router::new().route("/{key}", post(charge)).with_state(bank.clone());
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
 }
 
 async fn charge(State(bank): State<Bank>, Path(key): Path<String>, what: String) -> StatusCode {
-    bank.books().charges.entry(key).or_insert(what);
-    let response = bank.books().response;
-    match response {
-        Response::Success => StatusCode::CREATED,
-        Response::Failure => StatusCode::INTERNAL_SERVER_ERROR,
-        Response::Nothing => pending().await,
+    match bank.pay(key, what).await {
+        Ok(()) => StatusCode::CREATED,
+        Err(_) => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

@@ -9,27 +9,41 @@ use axum::{
     routing::post,
 };
 use idem::{encryption::Keyring, prelude::*};
+use idem_test_kit::{Dialect, TestStore, on_both};
 use tokio::{io::AsyncReadExt as _, net::TcpListener};
 
-use super::{
-    Store,
-    app::{Account, App, Due},
-    wiring::{self, RENEWAL},
-};
 use crate::{
+    app::{Account, App, Due},
     bank::BankClient,
     process::{LISTENING, Release, SETTINGS, Settings},
+    wiring::{self, RENEWAL},
 };
+
+on_both! {
+    #[ignore = "the process that is killed"]
+    serve
+}
 
 /// So long that the worker takes an operation only once the test has moved the time.
 pub(super) const GRACE: Duration = Duration::from_hours(1);
 
-#[tokio::test]
-#[ignore = "the process that is killed"]
-async fn serve() -> Result<(), BoxError> {
+/// The name of the test that is the server.
+pub(super) fn test_name(dialect: Dialect) -> &'static str {
+    match dialect {
+        Dialect::Sqlite => "server::serve::on_sqlite",
+        Dialect::Postgres => "server::serve::on_postgres",
+    }
+}
+
+async fn serve<S: TestStore>() {
+    try_to_serve::<S>().await.unwrap();
+}
+
+#[expect(clippy::print_stdout, reason = "the test reads the address")]
+async fn try_to_serve<S: TestStore>() -> Result<(), BoxError> {
     tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_writer(io::stderr).init();
     let (release, settings): (Release, Settings) = serde_json::from_str(&env::var(SETTINGS)?)?;
-    let mut store = Store::connect(&settings.database).await?;
+    let mut store = S::connect(&settings.database).await?;
     if settings.is_encrypted {
         store = store.encrypted(Keyring::new(&[7; 32])?);
     }
@@ -59,10 +73,10 @@ async fn serve() -> Result<(), BoxError> {
 }
 
 /// Adds authentication, and the routes with which the test acts on a member's first renewal.
-fn with_controls(router: Router, app: &App, renewal: &Job<Due, ()>) -> Router {
+fn with_controls<S: TestStore>(router: Router, app: &App<S>, renewal: &Job<Due, ()>) -> Router {
     let controls = Router::new()
-        .route("/cancel", post(cancel))
-        .route("/queue", post(queue))
+        .route("/cancel", post(cancel::<S>))
+        .route("/queue", post(queue::<S>))
         .route("/run", post(run).with_state(renewal.clone()));
     router.merge(controls.with_state(app.clone())).layer(map_request(authenticate))
 }
@@ -73,7 +87,10 @@ async fn authenticate(mut request: Request) -> Request {
     request
 }
 
-async fn cancel(State(app): State<App>, Extension(Account(member)): Extension<Account>) -> &'static str {
+async fn cancel<S: TestStore>(
+    State(app): State<App<S>>,
+    Extension(Account(member)): Extension<Account>,
+) -> &'static str {
     let status = match app.job_by_hand() {
         Some(job) => job.cancel((member, 1)).await,
         None => RENEWAL.cancel(&app.engine, (member, 1)).await,
@@ -81,9 +98,9 @@ async fn cancel(State(app): State<App>, Extension(Account(member)): Extension<Ac
     status.unwrap().name()
 }
 
-async fn queue(State(app): State<App>, Extension(Account(member)): Extension<Account>) {
+async fn queue<S: TestStore>(State(app): State<App<S>>, Extension(Account(member)): Extension<Account>) {
     let mut tx = app.store.pool().begin().await.unwrap();
-    app.store.outbox().add(&mut tx, app.message((member, 1), Duration::ZERO).unwrap()).await.unwrap();
+    app.store.add(&mut tx, app.message((member, 1), Duration::ZERO).unwrap()).await;
     app.store.commit(tx).await.unwrap();
 }
 

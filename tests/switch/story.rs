@@ -7,18 +7,20 @@ use std::{
     time::Duration,
 };
 
+use idem_test_kit::{Bank, Mood, TestStore, on_both};
 use tokio::time::{sleep, timeout};
 
-use super::{
-    SERVER, Store,
-    app::{TABLE, booked, days},
-    database, elapse,
-    server::GRACE,
-};
 use crate::{
-    bank::{Bank, Response},
+    app::{TABLE, booked, days},
+    bank,
     process::{Process, Release, Settings},
+    server::{GRACE, test_name},
 };
+
+on_both! {
+    each_key_is_charged_and_booked_once_through_every_switch
+    each_key_is_charged_and_booked_once_with_encryption_under_a_nested_router
+}
 
 const SWITCHES: [(Release, Release); 4] = [
     (Release::ByHand, Release::Service),
@@ -27,23 +29,20 @@ const SWITCHES: [(Release, Release); 4] = [
     (Release::Service, Release::BackWithoutName),
 ];
 
-#[tokio::test]
-async fn each_key_is_charged_and_booked_once_through_every_switch() {
-    switch_and_go_back("/members", false).await;
+async fn each_key_is_charged_and_booked_once_through_every_switch<S: TestStore>() {
+    switch_and_go_back::<S>("/members", false).await;
 }
 
-#[tokio::test]
-async fn each_key_is_charged_and_booked_once_with_encryption_under_a_nested_router() {
-    switch_and_go_back("/v1/members", true).await;
+async fn each_key_is_charged_and_booked_once_with_encryption_under_a_nested_router<S: TestStore>() {
+    switch_and_go_back::<S>("/v1/members", true).await;
 }
 
-async fn switch_and_go_back(path: &'static str, is_encrypted: bool) {
-    let (url, _database) = database().await;
-    let store = Store::connect(&url).await.unwrap();
-    store.migrate().await.unwrap();
-    sqlx::query(TABLE).execute(store.pool()).await.unwrap();
-    let bank = Bank::start().await;
-    let settings = Settings { database: url, bank: bank.url.clone(), is_encrypted };
+async fn switch_and_go_back<S: TestStore>(path: &'static str, is_encrypted: bool) {
+    let (store, place) = S::open().await;
+    store.execute(TABLE).await;
+    let bank = Bank::default();
+    let settings =
+        Settings { database: place.url().to_owned(), bank: bank::serve(&bank).await, is_encrypted };
     let mut club = Story { store, bank, settings, path, paid: BTreeMap::new(), cancelled: BTreeSet::new() };
     for (old, new) in SWITCHES {
         let members = Members::of(old, new);
@@ -84,8 +83,8 @@ impl Members {
     }
 }
 
-struct Story {
-    store: Store,
+struct Story<S> {
+    store: S,
     bank: Bank,
     settings: Settings,
     path: &'static str,
@@ -94,7 +93,7 @@ struct Story {
     cancelled: BTreeSet<String>,
 }
 
-impl Story {
+impl<S: TestStore> Story<S> {
     async fn kill_after_the_charges(&mut self, old: Release, members: &Members) {
         let server = self.start(old).await;
         for (path, member) in [
@@ -111,7 +110,7 @@ impl Story {
         }
         self.cancel(&server, &members.cancelled_before).await;
 
-        self.bank.respond_with(Response::Nothing);
+        self.bank.books().mood = Mood::Hangs;
         let open = [
             (self.path, &members.retried_request),
             (self.path, &members.abandoned_request),
@@ -124,13 +123,13 @@ impl Story {
         }
         until("the bank has charged", async || self.bank.ledger().len() >= self.payments(&[]).len()).await;
         server.kill().await;
-        self.bank.respond_with(Response::Success);
+        self.bank.books().mood = Mood::Pays;
         self.audit(&open.map(|(_, member)| member)).await;
     }
 
     /// The leases end, and the worker's grace does not. So only the client and the relay try again.
     async fn finish_by_retries(&mut self, old: Release, new: Release, members: &Members) {
-        elapse(&self.store, GRACE / 4).await;
+        self.store.elapse(GRACE / 4).await;
         let server = self.start(new).await;
         assert_eq!(server.post(self.path, &members.retried_request).await, format!("{new:?}"));
         assert_eq!(server.post(self.path, &members.waiting).await, format!("{old:?}"), "it is no replay");
@@ -142,7 +141,7 @@ impl Story {
     }
 
     async fn finish_by_worker(&self, new: Release, members: &Members) {
-        elapse(&self.store, GRACE).await;
+        self.store.elapse(GRACE).await;
         let server = self.start(new).await;
         until("the worker has finished the rest", async || self.has_booked_all_but(&[]).await).await;
         assert_eq!(server.post(self.path, &members.abandoned_request).await, format!("{new:?}"));
@@ -153,7 +152,7 @@ impl Story {
     /// Every waiting message becomes due, including those whose jobs were cancelled or have run early.
     async fn pass_a_period(&mut self, release: Release) {
         let due = self.waiting_messages().await;
-        elapse(&self.store, days(60)).await;
+        self.store.elapse(days(60)).await;
         self.bank.forget_keys();
         let server = self.start(release).await;
         until("the due jobs have ended", async || self.waiting_messages().await.is_disjoint(&due)).await;
@@ -167,7 +166,7 @@ impl Story {
     }
 
     async fn start(&self, release: Release) -> Process {
-        Process::start(SERVER, release, &self.settings).await
+        Process::start(test_name(S::DIALECT), release, &self.settings).await
     }
 
     async fn cancel(&mut self, server: &Process, member: &str) {
@@ -201,8 +200,7 @@ impl Story {
 
     async fn waiting_messages(&self) -> BTreeSet<String> {
         let select = "SELECT CAST(id AS text) FROM idempotency_key_outbox WHERE published_at IS NULL";
-        let ids: Vec<String> = sqlx::query_scalar(select).fetch_all(self.store.pool()).await.unwrap();
-        ids.into_iter().collect()
+        self.store.texts(select).await.into_iter().collect()
     }
 }
 

@@ -6,11 +6,12 @@ use idem::{
     testing::{Harness as _, SqliteHarness, Trial, crash_test},
 };
 
-use super::{
+use crate::{
     app::{Account, App, TABLE, booked},
+    bank::BankClient,
+    process::Release,
     wiring::{by_hand, renewal},
 };
-use crate::{bank::BankClient, process::Release};
 
 async fn join(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
     let store = trial.harness().sqlite();

@@ -2,16 +2,17 @@
 
 use axum::{Router, routing::post};
 use idem::{Delayed, prelude::*, service::Service};
+use idem_test_kit::TestStore;
 
-use super::app::{Account, App, Due, days, join, renew};
+use crate::app::{Account, App, Due, days, join, renew};
 
-pub(super) fn renewal(app: &App) -> Job<Due, ()> {
+pub(super) fn renewal(app: &App<impl TestStore>) -> Job<Due, ()> {
     let state = app.clone();
     let job = Job::new(&app.engine, "renewal", move |op, due| renew(op, state, due));
     job.policy(Policy::default().retention(days(90)))
 }
 
-pub(super) fn by_hand(app: &App, renewal: &Job<Due, ()>) -> (Router, Worker) {
+pub(super) fn by_hand(app: &App<impl TestStore>, renewal: &Job<Due, ()>) -> (Router, Worker) {
     let idem = Idempotency::recommended(app.engine.clone(), |request| {
         Scope::new(&request.extensions.get::<Account>()?.0).ok()
     });
@@ -32,7 +33,7 @@ pub(super) fn by_hand(app: &App, renewal: &Job<Due, ()>) -> (Router, Worker) {
 
 pub(super) const RENEWAL: JobName<Due, (), Delayed> = JobName::new("renewal").longest_delay(days(60));
 
-pub(super) fn service(app: &App) -> (Router, Service<App>) {
+pub(super) fn service<S: TestStore>(app: &App<S>) -> (Router, Service<App<S>>) {
     let mut service = Service::new(&app.engine, &app.store, app.clone());
     service.job(RENEWAL, renew);
     let idem = Idempotency::for_account::<Account>(app.engine.clone());
@@ -42,10 +43,10 @@ pub(super) fn service(app: &App) -> (Router, Service<App>) {
     (router, service)
 }
 
-pub(super) fn renewal_with_name(app: &App) -> Job<Due, ()> {
+pub(super) fn renewal_with_name(app: &App<impl TestStore>) -> Job<Due, ()> {
     RENEWAL.job(&app.engine, app.clone(), renew)
 }
 
-pub(super) fn renewal_without_name(app: &App) -> Job<Due, ()> {
+pub(super) fn renewal_without_name(app: &App<impl TestStore>) -> Job<Due, ()> {
     renewal(app).policy(Policy::default().retention(days(120)))
 }
