@@ -234,7 +234,8 @@ pub(crate) async fn serve(url: &str, provider: Provider, retention: Duration) ->
         // The plain handler charges on each call, so the ledger shows if a worker has reached it.
         Router::new().route("/charges", post(pay_out))
     } else if crate::has_first_effect() {
-        service.route("POST /charges", idem.resumable(charge).first_effect(CHARGE, Effect::keyed(retention)))
+        service
+            .route("POST /charges", idem.resumable(charge).first_effect("charge", Effect::keyed(retention)))
     } else {
         service.route("POST /charges", idem.resumable(charge))
     };
