@@ -61,9 +61,10 @@ impl Settings {
     /// Commits the start record of a keyed [`first_effect`](idem_core::engine::Prepared::first_effect) with the
     /// claim, which saves a commit and a sync. By default the store ignores `first_effect`.
     ///
-    /// After a crash that effect counts as begun. If the handler was about to refuse the request, or to do
-    /// something else first, the operation can then be blocked. So check every route that names a first effect
-    /// before you set this. Work that runs at most once keeps its own commit.
+    /// After a crash that effect counts as begun, and it is in doubt unless a run resumes it within its window.
+    /// If the handler was about to refuse the request, or to do something else first, the operation can be
+    /// blocked. So read every route that names a first effect before you set this. Work that runs at most once
+    /// keeps its own commit.
     ///
     /// Processes with and without this setting resume each other's operations.
     #[must_use]

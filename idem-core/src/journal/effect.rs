@@ -65,7 +65,7 @@ impl Effect {
     /// After a crash the call is made again, and a keyed one with the same key. So show the result to nobody
     /// before the operation has ended. It gets a commit of its own before a further effect or step, if the
     /// run ends without a response, and wherever the store cannot commit it with the response. SQLite cannot,
-    /// and there this costs a sync.
+    /// and there this costs a keyed effect a sync.
     ///
     /// The result of an effect that runs [at most once](Self::at_most_once) is still committed at once.
     #[must_use]
