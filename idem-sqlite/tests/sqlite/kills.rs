@@ -49,6 +49,7 @@ pub(crate) async fn buy(mut op: Operation, store: SqliteStore) -> Result<Complet
 }
 
 /// Returns the store of a process that stops before or after a write, where [`kill_at`] wants it.
+#[expect(clippy::print_stdout, reason = "the test that kills it reads this")]
 pub(crate) fn stopping(store: &SqliteStore) -> Hooked<Watched> {
     let left = AtomicU32::new(env::var("IDEM_TEST_POINT").unwrap().parse().unwrap());
     let hook = move |write: &str, is_done| {
