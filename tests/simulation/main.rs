@@ -89,6 +89,11 @@ fn a_relay_that_is_killed_with_its_claim_on_a_delayed_job_has_not_tried_it_early
     survey(Backend::Sqlite, [27_810], 1);
 }
 
+#[test]
+fn a_handler_that_dies_before_it_withdraws_its_first_effect_may_be_blocked() {
+    survey(Backend::Sqlite, [5753, 9849], 1);
+}
+
 /// For plants/run, which has switched a fault on.
 #[test]
 #[ignore = "tests/verification/run plants"]

@@ -7,6 +7,7 @@ use crate::{
     process::Release,
     program::{Action, Kind, calls},
     provider::WINDOW,
+    service::first_effect,
     story::{DAY, Entry, Routes},
 };
 
@@ -74,11 +75,17 @@ impl Judge {
         // After a keyed or at-most-once call that stands, the worker finishes a request of any age.
         let has_charge = Deeds::of(facts, &[], key).charges.iter().any(|charge| !charge.is_voided);
         let is_too_old = facts.now.saturating_sub(history.first_sent) > DAY && !has_charge;
+        // It names a first effect and begins with a value, and may have died before the withdrawal:
+        // docs/guides/commits.md.
+        let purchase = &self.story.purchases[key.purchase];
+        let has_died = history.met.has(F::Kills) || history.met.has(F::Freezes);
+        let keeps_start_record = first_effect(purchase).is_some() && purchase.is_large && has_died;
         fails_for_good.iter().any(|it| history.met.has(*it))
+            || keeps_start_record
             || history.is_stopped
             || history.deaths >= super::DEATHS
             || is_too_old
-            || may_take_another_path(&self.story.purchases[key.purchase].program)
+            || may_take_another_path(&purchase.program)
     }
 
     /// Only the broker continues a consumer's operation, and only if a run can end: docs/guides/jobs.md.
