@@ -15,7 +15,7 @@ pub struct Reading {
     pub effect: Option<String>,
     /// Whether a meaning that no row needs is reported. A page keeps those of the column that it showed before.
     pub needs_each_meaning: bool,
-    /// As for [`Desk::settle`].
+    /// As for [`Desk::settle`](crate::Desk::settle).
     pub any_shape: bool,
     /// Whether the open keyed calls of blocked and stopped operations are settled too.
     pub blocked: bool,
