@@ -202,7 +202,7 @@ async fn a_store_with_the_setting_resumes_after_a_kill_at_any_write() {
 }
 
 #[tokio::test]
-async fn a_takeover_does_not_extend_the_window_of_the_start_record() {
+async fn a_kill_after_the_claim_ends_in_doubt_once_the_window_has_passed() {
     let (rig, store) = stores().await;
     assert_eq!(kill_at(&mut rig.process("first_effect::buyer"), 1).await.unwrap(), "at claim true");
     assert_eq!(commits(&rig).await, [(1, true)]);
