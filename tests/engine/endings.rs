@@ -8,8 +8,7 @@ use std::{collections::BTreeMap, fmt::Write as _};
 use case::Case;
 use cases::{Caller, Does, Earlier, Returns};
 use expect_test::expect_file;
-
-use crate::cores;
+use idem_test_kit::cores;
 
 const HEAD: &str = "\
 # How each run ends. A heading names the record before the run, and what the work does. An indented line has

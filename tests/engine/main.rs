@@ -11,7 +11,6 @@ mod at_most_once;
 mod batches;
 mod blocked;
 mod bounds;
-mod cores;
 mod doubts;
 mod draining;
 mod dropped;

@@ -13,9 +13,8 @@ mod fakes;
 mod kills;
 mod rules;
 mod schedule;
-mod shop;
 mod tries;
 mod ways;
 mod windows;
 
-use idem_test_kit::on_postgres as on_this_store;
+use idem_test_kit::{on_postgres as on_this_store, shop};

@@ -12,7 +12,6 @@ mod delays;
 mod fakes;
 mod rules;
 mod schedule;
-mod shop;
 mod tries;
 
-use idem_test_kit::on_sqlite as on_this_store;
+use idem_test_kit::{on_sqlite as on_this_store, shop};

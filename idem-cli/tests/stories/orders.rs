@@ -10,7 +10,6 @@ use std::{
 use axum::{body::Body, http::Request};
 use idem::{
     BoxError, Effect, Engine, Fault, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse,
-    admin::Admin,
     encryption::Keyring,
     engine::Completed,
     store::{ClaimOutcome, ClaimRequest, StoredRequest},
@@ -18,6 +17,7 @@ use idem::{
 };
 use idem_console::{Console, ConsoleStore, Desk, Person};
 use idem_sqlite::SqliteStore;
+use idem_test_kit::TestStore;
 use serde_json::{Value, json};
 use tower::ServiceExt as _;
 
@@ -31,7 +31,6 @@ struct Shop<S> {
     url: String,
     /// The options of every command.
     options: Vec<String>,
-    elapse: Box<dyn Fn(u64) -> futures_util::future::LocalBoxFuture<'static, ()>>,
     /// The keys for which the provider has charged.
     charges: Arc<Mutex<Vec<String>>>,
 }
@@ -56,7 +55,15 @@ async fn handle(mut op: Operation, charges: Option<Arc<Mutex<Vec<String>>>>) -> 
     Ok(op.complete(StoredResponse::json(201, &charge)?).await?)
 }
 
-impl<S: Admin + ConsoleStore + Clone> Shop<S> {
+impl<S: TestStore + ConsoleStore> Shop<S> {
+    fn new(store: S, url: String) -> Self {
+        Self { store, url, options: Vec::new(), charges: Arc::default() }
+    }
+
+    async fn elapse(&self, minutes: u64) {
+        self.store.elapse(Duration::from_mins(minutes)).await;
+    }
+
     async fn send(&self, id: KeyId, is_stored: bool, works: bool) {
         let (engine, charges) = (Engine::new(self.store.clone()), works.then(|| Arc::clone(&self.charges)));
         let request = is_stored.then(|| StoredRequest::new("buy", "{}").expect("valid"));
@@ -70,7 +77,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
 
     /// Lets a worker make a pass after so many minutes, and returns the charges since the last one.
     async fn pass(&self, minutes: u64) -> Vec<String> {
-        (self.elapse)(minutes).await;
+        self.elapse(minutes).await;
         let charges = Arc::clone(&self.charges);
         let work = move |op, _| handle(op, Some(Arc::clone(&charges)));
         let handler = Handler::new(&Engine::new(self.store.clone()), Policy::default(), Ok, work);
@@ -138,7 +145,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         for key in ["once", "keyed-1", "keyed-2"] {
             self.abandon("b", key).await;
         }
-        (self.elapse)(20 * 60).await;
+        self.elapse(20 * 60).await;
         self.says("stop --scope=b --why=fraud --yes", 0, &["Stopped (3)"]).await;
         assert!(self.pass(10).await.is_empty());
         let fields = ["/0/state", "/0/stopped", "/0/point", "/0/order"];
@@ -147,7 +154,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         self.says("retry keyed-1 --why=cleared --yes", 0, &[]).await;
         assert_eq!(self.pass(10).await, ["keyed-1"]);
 
-        (self.elapse)(5 * 60).await;
+        self.elapse(5 * 60).await;
         self.says("retry --scope=b --why=cleared --yes", 0, &["Given back to the worker (2)"]).await;
         assert!(self.pass(10).await.is_empty());
         for key in ["once", "keyed-2"] {
@@ -160,7 +167,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         let before = version().await;
         self.says("stop once --why=fraud --yes", 0, &[]).await;
         assert_eq!(version().await, before + 1, "no retry can come between two writes");
-        (self.elapse)(10).await;
+        self.elapse(10).await;
         let shown = self.says("show once", 0, &["is in doubt", "also stopped", " settle "]).await;
         let seen = shown.split(' ').next().expect("a version");
         self.says(&format!("settle {seen} --not-done=charge --why=unlisted --yes"), 0, &[]).await;
@@ -184,7 +191,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         let (stop, second) = ("stop --scope=c --why=fraud --yes", id("c", "second").name());
         let running = format!("Running, and not changed (1): {second}");
         self.says(stop, 5, &["Stopped (1)", &running, "run it again"]).await;
-        (self.elapse)(10).await;
+        self.elapse(10).await;
         let fields = ["/changed", "/skipped", "/without_request", "/running"];
         assert_eq!(self.json(stop, 0, &fields).await, json!([[second], 1, 1, []]));
         assert_eq!(self.pass(10).await, ["other"]);
@@ -213,19 +220,19 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
     /// No worker has the route of these requests, as after a renamed parameter.
     async fn a_stored_request_that_waits_too_long_fails_the_check(&self) {
         self.send(id("a", "keyed-unstored"), false, false).await;
-        (self.elapse)(120).await;
+        self.elapse(120).await;
         self.says("--check --waiting=1h", 0, &["1 abandoned request waits for its client"]).await;
         self.says("show keyed-unstored", 0, &["is abandoned. The next request"]).await;
 
         self.abandon("a", "keyed-stored").await;
-        (self.elapse)(50).await;
+        self.elapse(50).await;
         self.says(
             "--check --waiting=1h",
             0,
             &["  1 abandoned request waits for the worker", "1 abandoned request waits for its client"],
         )
         .await;
-        (self.elapse)(11).await;
+        self.elapse(11).await;
         self.says("--check --waiting=1h", 5, &["! 1 abandoned request waits for the worker"]).await;
         self.says("--check --waiting=1h --json", 5, &[]).await;
         self.says("--check", 0, &[]).await;
@@ -236,7 +243,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         self.says("list --route=POST", 0, &["recorded no effect, step or value"]).await;
 
         self.says("stop keyed-stored --why=fraud --yes", 0, &[]).await;
-        (self.elapse)(2).await;
+        self.elapse(2).await;
         let shown = self.says("show keyed-stored", 0, &[]).await;
         let seen = shown.split(' ').next().expect("a version");
         self.says(&format!("settle {seen} --not-done=charge --why=x --yes"), 0, &["stays stopped"]).await;
@@ -249,9 +256,9 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
     async fn any_abandoned_operation_is_overdue_until_it_has_ended(&self) {
         let check = "--check --overdue=1h";
         self.send(id("o", "large-upload"), false, false).await;
-        (self.elapse)(50).await;
+        self.elapse(50).await;
         self.says(check, 0, &["  1 abandoned request waits for its client"]).await;
-        (self.elapse)(11).await;
+        self.elapse(11).await;
         self.says(check, 5, &["! 1 abandoned request waits for its client", "answer NAME@VERSION"]).await;
         self.says("--check --overdue=1h --waiting=1d --json", 5, &[]).await;
         self.says("--overdue=1h", 2, &["--check"]).await;
@@ -261,7 +268,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         self.says(check, 0, &[]).await;
 
         self.abandon("o", "keyed-small").await;
-        (self.elapse)(61).await;
+        self.elapse(61).await;
         let text =
             self.says(check, 5, &["! 1 abandoned request waits for the worker", "IdemAbandoned"]).await;
         assert!(!text.contains("by hand"), "{text}");
@@ -269,7 +276,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
         let request =
             ClaimRequest::new(id("o", "keyed-small"), same, Duration::from_hours(2), Policy::RETENTION);
         assert!(matches!(self.store.claim(&request.expect("valid")).await, Ok(ClaimOutcome::Claimed(_))));
-        (self.elapse)(119).await;
+        self.elapse(119).await;
         self.says(check, 0, &[]).await;
         assert_eq!(self.pass(10).await, ["keyed-small"]);
         self.says(check, 0, &[]).await;
@@ -287,19 +294,7 @@ impl<S: Admin + ConsoleStore + Clone> Shop<S> {
 }
 
 fn on_postgres(world: &World) -> Shop<idem::PostgresStore> {
-    let pool = world.pool.clone();
-    Shop {
-        store: world.store.clone(),
-        url: world.database.url(),
-        options: Vec::new(),
-        elapse: Box::new(move |minutes| {
-            let pool = pool.clone();
-            Box::pin(
-                async move { crate::elapse(&pool, "idempotency_key", Duration::from_mins(minutes)).await },
-            )
-        }),
-        charges: Arc::default(),
-    }
+    Shop::new(world.store.clone(), world.database.url())
 }
 
 #[tokio::test]
@@ -310,22 +305,8 @@ async fn orders_hold_on_postgres() {
 
 #[tokio::test]
 async fn orders_hold_on_sqlite() {
-    let folder = tempfile::tempdir().unwrap();
-    let url = format!("sqlite://{}/shop.db", folder.path().display());
-    let store = SqliteStore::connect(&url).await.unwrap();
-    store.migrate().await.unwrap();
-    let clock = store.clone();
-    let shop = Shop {
-        store,
-        url,
-        options: Vec::new(),
-        elapse: Box::new(move |minutes| {
-            let clock = clock.clone();
-            Box::pin(async move { clock.__elapse(Duration::from_mins(minutes)).await.unwrap() })
-        }),
-        charges: Arc::default(),
-    };
-    shop.tell().await;
+    let (store, place) = SqliteStore::open().await;
+    Shop::new(store, place.url().to_owned()).tell().await;
 }
 
 #[tokio::test]

@@ -9,8 +9,6 @@
 mod backlog;
 mod breakers;
 mod contract;
-#[path = "../cores.rs"]
-mod cores;
 mod crashed;
 mod fairness;
 mod fixture;

@@ -229,7 +229,7 @@ fn assert_no_name_starves(plan: &Plan, runs: &[Run]) {
 fn limits_hold_and_each_claim_ends_once_and_no_name_starves() {
     let chosen = env::var("IDEM_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
     let seeds: Vec<_> = chosen.map_or(0..rounds(100, 500), |seed| seed..seed + 1).collect();
-    crate::cores::map(&seeds, async |&seed| {
+    idem_test_kit::cores::map(&seeds, async |&seed| {
         let plan = Plan::draw(&mut Rng::with_seed(seed));
         if chosen.is_some() {
             println!("{plan:?}");

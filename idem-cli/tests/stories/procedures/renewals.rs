@@ -3,11 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "a renewal needs a time of day")]
 
 use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -16,6 +12,7 @@ use idem::{
     BoxError, Engine, Fault,
     prelude::{Finding, ProviderKey},
 };
+use idem_test_kit::{Bank, Mood};
 use subscriptions::{
     Store,
     app::App,
@@ -34,21 +31,15 @@ const STOP: &str = "A customer stops a subscription";
 const HOUR: Duration = Duration::from_hours(1);
 const DAY: Duration = Duration::from_hours(24);
 
-#[derive(Default)]
-struct Bank {
-    loses_next_reply: AtomicBool,
-    /// The account and the cents of each charge, by its provider key.
-    charges: Mutex<BTreeMap<String, String>>,
-}
+/// Its ledger has the account and the cents of each charge. A mood lasts for one call.
+struct Gateway(Bank);
 
 #[async_trait]
-impl Provider for Bank {
+impl Provider for Gateway {
     async fn charge(&self, key: &ProviderKey, bill: &Bill) -> Result<Outcome, Fault> {
-        self.charges.lock().expect("no panic").insert(key.hex(), format!("{} {}", bill.account, bill.cents));
-        if self.loses_next_reply.swap(false, Ordering::Relaxed) {
-            return Err(Fault::unknown("timed out"));
-        }
-        Ok(Some(key.hex()))
+        let paid = self.0.pay(key.hex(), format!("{} {}", bill.account, bill.cents)).await;
+        self.0.books().mood = Mood::Pays;
+        paid.map(|()| Some(key.hex()))
     }
 
     async fn find(&self, _: &ProviderKey) -> Result<Finding<Outcome>, BoxError> {
@@ -58,7 +49,7 @@ impl Provider for Bank {
 
 struct Billing {
     app: App,
-    bank: Arc<Bank>,
+    bank: Bank,
     folder: tempfile::TempDir,
 }
 
@@ -80,8 +71,9 @@ impl Billing {
             store.outbox().add(&mut tx, renewal).await.expect("queued");
         }
         tx.commit().await.expect("committed");
-        let bank = Arc::new(Bank::default());
-        let app = App { engine: Engine::new(store.clone()), store, provider: Arc::<Bank>::clone(&bank) };
+        let bank = Bank::default();
+        let app =
+            App { engine: Engine::new(store.clone()), store, provider: Arc::new(Gateway(bank.clone())) };
         Self { app, bank, folder }
     }
 
@@ -94,7 +86,7 @@ impl Billing {
     }
 
     async fn lose_next_reply_after(&self, time: Duration) {
-        self.bank.loses_next_reply.store(true, Ordering::Relaxed);
+        self.bank.books().mood = Mood::HidesPayment;
         self.wait(time).await;
     }
 
@@ -115,8 +107,7 @@ impl Billing {
     async fn paid(&self) -> Vec<String> {
         let invoices =
             sqlx::query("SELECT 1 FROM invoices").fetch_all(self.app.store.pool()).await.expect("rows");
-        let mut charges: Vec<_> = self.bank.charges.lock().expect("no panic").values().cloned().collect();
-        charges.sort();
+        let charges = self.bank.ledger();
         assert_eq!(invoices.len(), charges.len(), "{charges:?}");
         charges
     }

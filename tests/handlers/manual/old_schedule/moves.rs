@@ -1,10 +1,11 @@
 //! Each fault of the released move, beside the result of the corrected one.
 
+use idem_test_kit::Mood::{HidesPayment, Pays, Refuses};
+
 use super::{
     released::{move_without_cancel, now},
     shop::{
         DAY, HOUR,
-        Mode::{Declines, LosesReplies, Works},
         Recipe::{Corrected, Released},
         Shop, due,
     },
@@ -15,10 +16,10 @@ async fn two_moves_that_have_read_the_same_row_charge_once() {
     for (recipe, charges) in [(Released, 2), (Corrected, 1)] {
         let shop = Shop::open(recipe).await;
         assert!(shop.move_renewal(0, 0).await.unwrap());
-        shop.wait(HOUR, LosesReplies).await;
+        shop.wait(HOUR, HidesPayment).await;
         assert_eq!(shop.move_renewal(0, 0).await.unwrap(), recipe == Released);
-        shop.wait(HOUR, LosesReplies).await;
-        shop.wait(HOUR, Works).await;
+        shop.wait(HOUR, HidesPayment).await;
+        shop.wait(HOUR, Pays).await;
         assert_eq!(shop.charges_and_invoices().await, (charges, charges));
     }
 }
@@ -28,7 +29,7 @@ async fn a_move_that_is_too_far_keeps_the_renewal() {
     for (recipe, charges) in [(Released, 0), (Corrected, 1)] {
         let shop = Shop::open(recipe).await;
         shop.move_renewal(0, 50).await.unwrap_err();
-        shop.wait(20 * DAY, Works).await;
+        shop.wait(20 * DAY, Pays).await;
         assert_eq!(shop.charges_and_invoices().await, (charges, charges));
     }
 }
@@ -40,11 +41,11 @@ async fn the_repair_restores_a_renewal_whose_move_has_failed_after_its_cancel() 
         shop.query("ALTER TABLE subscriptions RENAME TO away").await;
         shop.move_renewal(0, 5).await.unwrap_err();
         shop.query("ALTER TABLE away RENAME TO subscriptions").await;
-        shop.wait(20 * DAY, Works).await;
+        shop.wait(20 * DAY, Pays).await;
         assert_eq!(shop.charges_and_invoices().await, (0, 0));
-        for mode in [LosesReplies, Works, Works] {
+        for mood in [HidesPayment, Pays, Pays] {
             tokio::join!(shop.repair(), shop.repair());
-            shop.wait(HOUR, mode).await;
+            shop.wait(HOUR, mood).await;
         }
         assert_eq!(shop.charges_and_invoices().await, (charges, charges));
     }
@@ -58,7 +59,7 @@ async fn moves_use_up_no_declines() {
             assert!(shop.move_renewal(attempt, 3).await.unwrap());
         }
         for decline in 1..=declines {
-            shop.wait(3 * DAY, Declines).await;
+            shop.wait(3 * DAY, Refuses).await;
             let is_active = shop.query("SELECT 1 FROM subscriptions WHERE active").await == 1;
             assert_eq!(is_active, decline < declines);
         }
@@ -69,14 +70,14 @@ async fn moves_use_up_no_declines() {
 async fn only_the_cancel_refuses_a_move_during_an_open_charge() {
     for (keeps_cancel, charges) in [(false, 2), (true, 1)] {
         let shop = Shop::open(Corrected).await;
-        shop.wait(20 * DAY, LosesReplies).await;
+        shop.wait(20 * DAY, HidesPayment).await;
         if keeps_cancel {
             assert!(!shop.move_renewal(0, 0).await.unwrap());
         } else {
             move_without_cancel(&shop.billing, &due(0), now()).await.unwrap();
         }
-        shop.wait(HOUR, LosesReplies).await;
-        shop.wait(HOUR, Works).await;
+        shop.wait(HOUR, HidesPayment).await;
+        shop.wait(HOUR, Pays).await;
         assert_eq!(shop.charges_and_invoices().await, (charges, charges));
     }
 }

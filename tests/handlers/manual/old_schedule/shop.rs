@@ -1,12 +1,9 @@
 //! A service with one subscription, whose first renewal the released schedule has queued for day 20.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use idem::{prelude::*, testing::Harness as _};
+use idem_test_kit::{Bank, Mood};
 use subscriptions::{
     provider::{Bill, Outcome, Provider},
     renewal::Renewal,
@@ -27,34 +24,20 @@ pub(super) enum Recipe {
     Corrected,
 }
 
-#[derive(Clone, Copy, Default, PartialEq)]
-pub(super) enum Mode {
-    #[default]
-    Works,
-    Declines,
-    LosesReplies,
-}
-
-#[derive(Default)]
-struct Bank {
-    mode: Mutex<Mode>,
-    charges: Mutex<HashSet<String>>,
-}
+struct Gateway(Bank);
 
 #[async_trait::async_trait]
-impl Provider for Bank {
+impl Provider for Gateway {
     async fn charge(&self, key: &ProviderKey, _: &Bill) -> Result<Outcome, Fault> {
-        let mode = *self.mode.lock().unwrap();
-        if mode == Mode::Declines {
-            return Ok(None);
+        match self.0.pay(key.hex(), key.hex()).await {
+            Err(Fault::NotDone(_)) => Ok(None),
+            paid => paid.map(|()| Some(key.hex())),
         }
-        self.charges.lock().unwrap().insert(key.hex());
-        if mode == Mode::LosesReplies { Err(Fault::unknown("timed out")) } else { Ok(Some(key.hex())) }
     }
 
     async fn find(&self, key: &ProviderKey) -> Result<Finding<Outcome>, BoxError> {
-        let charges = self.charges.lock().unwrap();
-        Ok(charges.get(&key.hex()).map_or(Finding::DidNotHappen, |id| Finding::Happened(Some(id.clone()))))
+        let charge = self.0.books().paid.get(&key.hex()).cloned();
+        Ok(charge.map_or(Finding::DidNotHappen, |id| Finding::Happened(Some(id))))
     }
 }
 
@@ -63,7 +46,7 @@ pub(super) struct Shop {
     /// The job that the relay runs.
     pub(super) deployed: Job<Due, Renewal>,
     recipe: Recipe,
-    bank: Arc<Bank>,
+    bank: Bank,
     harness: StoreHarness,
 }
 
@@ -78,11 +61,11 @@ impl Shop {
         sqlx::raw_sql(released::TABLES).execute(store.pool()).await.unwrap();
         let insert = sqlx::query("INSERT INTO subscriptions VALUES ('sub', 900, true, 1, 0, $1)");
         insert.bind(now() + 20 * DAY).execute(store.pool()).await.unwrap();
-        let bank = Arc::<Bank>::default();
+        let bank = Bank::default();
         let mut billing = Billing {
             engine: Engine::new(store.clone()),
             store,
-            provider: Arc::<Bank>::clone(&bank),
+            provider: Arc::new(Gateway(bank.clone())),
             paid: released::PAID,
             declined: released::DECLINED,
         };
@@ -109,9 +92,9 @@ impl Shop {
         }
     }
 
-    /// Lets time pass, and runs the jobs that are due, with the provider in this mode.
-    pub(super) async fn wait(&self, seconds: i64, mode: Mode) {
-        *self.bank.mode.lock().unwrap() = mode;
+    /// Lets time pass, and runs the jobs that are due, with the provider in this mood.
+    pub(super) async fn wait(&self, seconds: i64, mood: Mood) {
+        self.bank.books().mood = mood;
         self.harness.elapse(Duration::from_secs(seconds.unsigned_abs())).await;
         let shift = sqlx::query("UPDATE subscriptions SET due_at = due_at - $1").bind(seconds);
         shift.execute(self.billing.store.pool()).await.unwrap();
@@ -126,6 +109,6 @@ impl Shop {
 
     pub(super) async fn charges_and_invoices(&self) -> (usize, usize) {
         let invoices = self.query("SELECT 1 FROM invoices").await;
-        (self.bank.charges.lock().unwrap().len(), invoices)
+        (self.bank.ledger().len(), invoices)
     }
 }

@@ -11,7 +11,7 @@ use tokio::runtime::Builder;
 
 /// Calls `work` with each item on a paused clock of its own, and returns the results in order.
 #[expect(clippy::expect_used, reason = "it fails like the test")]
-pub(crate) fn map<T: Debug + Sync, R: Send>(items: &[T], work: impl AsyncFn(&T) -> R + Sync) -> Vec<R> {
+pub fn map<T: Debug + Sync, R: Send>(items: &[T], work: impl AsyncFn(&T) -> R + Sync) -> Vec<R> {
     let one = |item| {
         let runtime =
             Builder::new_current_thread().enable_all().start_paused(true).build().expect("a runtime");
