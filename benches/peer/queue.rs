@@ -3,7 +3,6 @@
 //!
 //! Each queue runs 16 jobs at once on one Postgres, with a pool of 32. A job waits for its time, and inserts a row.
 
-#[path = "queues.rs"]
 mod queues;
 
 use std::{env, ops::Range, time::Duration};

@@ -1,7 +1,8 @@
 //! The tutorial's service with a provider and a receiver whose responses the test chooses.
 
-#[path = "earlier_copy/deadline.rs"]
-mod earlier_deadline;
+mod earlier_copy {
+    pub(crate) mod deadline;
+}
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -300,7 +301,7 @@ async fn the_recorded_cancellations_of_an_earlier_copy_keep_their_meaning_with_i
     ] {
         let shop = shop_with_recorded_cancellation(recorded).await;
         let engine = Engine::new(shop.store.clone());
-        let job = deadline::CANCEL.job(&engine, shop.app.clone(), earlier_deadline::cancel);
+        let job = deadline::CANCEL.job(&engine, shop.app.clone(), earlier_copy::deadline::cancel);
         job.run("ch_1", "ch_1".to_owned()).await.unwrap();
         assert_eq!(shop.booked().await, booked);
     }

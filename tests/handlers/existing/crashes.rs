@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    App, Bank, Keys, SqliteStore, keys,
+    App, Bank, Keys, Store, keys,
     mishaps::{Mishap, WAITS_FOR_KILL},
     repository_at,
     rig::{Rig, Tables, checkout, failing_app, payment, refund, restock, router, send},
@@ -157,7 +157,7 @@ async fn killed_checkout() {
     let Ok(orders) = env::var("IDEM_KILLED_CHECKOUT") else { return };
     let (keys_url, tables_url, folder, point, victim): (String, String, String, String, Victim) =
         serde_json::from_str(&orders).unwrap();
-    let store = SqliteStore::connect(&keys_url).await.unwrap();
+    let store = Store::connect(&keys_url).await.unwrap();
     let (app, bank) = failing_app(store.clone(), &tables_url, Path::new(&folder)).await;
     bank.plan.add(&point, Mishap::WaitForKill);
     let request = match victim {

@@ -16,21 +16,18 @@ macro_rules! shop_and_tests {
     () => {
         include!(concat!(env!("OUT_DIR"), "/existing_app.rs"));
 
-        #[path = "access.rs"]
         mod access;
-        #[path = "crashes.rs"]
         mod crashes;
-        #[path = "mishaps.rs"]
         mod mishaps;
-        #[path = "old_clients.rs"]
         mod old_clients;
-        #[path = "rig.rs"]
         mod rig;
-        #[path = "rules.rs"]
         mod rules;
     };
 }
 
 mod actix;
+// With a path, each of these finds its children in this folder.
+#[path = "on_postgres.rs"]
 mod on_postgres;
+#[path = "on_sqlite.rs"]
 mod on_sqlite;

@@ -2,21 +2,22 @@
 
 #![allow(dead_code, reason = "the example's own repository is for SQLite")]
 
-use idem::{PostgresStore as SqliteStore, testing::PostgresHarness as Keys};
+use idem::{PostgresStore as Store, testing::PostgresHarness as Keys};
 use idem_test_support::postgres;
 
 shop_and_tests!();
 
-#[path = "postgres_repository.rs"]
-mod repository;
+mod postgres_repository;
 
+/// The one change that the example needs for Postgres.
+type SqliteStore = Store;
 type Pool = sqlx::PgPool;
 
 async fn keys() -> Keys {
     Keys::connect(&postgres().url()).await.unwrap()
 }
 
-fn store_of(keys: &Keys) -> SqliteStore {
+fn store_of(keys: &Keys) -> Store {
     keys.postgres()
 }
 
@@ -32,5 +33,5 @@ async fn urls(keys: &Keys, _folder: &std::path::Path) -> (String, String) {
 }
 
 async fn repository_at(url: &str) -> Arc<dyn Repository> {
-    Arc::new(repository::PostgresRepository(url.to_owned()))
+    Arc::new(postgres_repository::PostgresRepository(url.to_owned()))
 }

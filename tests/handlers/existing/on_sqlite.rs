@@ -1,6 +1,6 @@
 //! The keys are in one SQLite file, and the tables in another.
 
-use idem::testing::SqliteHarness as Keys;
+use idem::{SqliteStore as Store, testing::SqliteHarness as Keys};
 
 shop_and_tests!();
 
@@ -12,7 +12,7 @@ async fn keys() -> Keys {
     Keys::new().await.unwrap()
 }
 
-fn store_of(keys: &Keys) -> SqliteStore {
+fn store_of(keys: &Keys) -> Store {
     keys.sqlite()
 }
 

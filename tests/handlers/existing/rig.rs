@@ -10,7 +10,7 @@ use tokio::sync::Barrier;
 use tower::ServiceExt as _;
 
 use super::{
-    App, Keys, Pool, SqliteStore, TABLES, keys,
+    App, Keys, Pool, Store, TABLES, keys,
     mishaps::{FailingRepository, FileBank, Mishap, Plan},
     repository_at, store_of, urls, wire,
 };
@@ -83,7 +83,7 @@ impl Tables {
     }
 }
 
-pub(super) async fn failing_app(store: SqliteStore, tables_url: &str, folder: &Path) -> (App, Arc<FileBank>) {
+pub(super) async fn failing_app(store: Store, tables_url: &str, folder: &Path) -> (App, Arc<FileBank>) {
     let plan = Arc::new(Plan::default());
     let bank = Arc::new(FileBank { ledger: folder.join("ledger"), plan: Arc::clone(&plan) });
     let repository = Arc::new(FailingRepository(repository_at(tables_url).await, Arc::clone(&plan)));

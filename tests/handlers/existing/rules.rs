@@ -14,7 +14,7 @@ use idem::{
 use idem_test_helpers::{Hook, Hooked};
 
 use super::{
-    HOLD, MUST_FINISH, SqliteStore,
+    HOLD, MUST_FINISH, Store,
     mishaps::Mishap,
     rig::{DAY, FILL_CART, Rig, checkout, post, refund, restock, router, send},
     write_once,
@@ -184,7 +184,7 @@ async fn a_decline_gives_the_unit_back_once() {
 
 /// Loses each write that does not wait for the disk, as a power failure may.
 #[derive(Debug)]
-struct LosesUnsynced(SqliteStore);
+struct LosesUnsynced(Store);
 
 #[async_trait]
 impl Hook for LosesUnsynced {
