@@ -3,6 +3,7 @@
 #![expect(deprecated, reason = "deprecated methods have to keep working")]
 #![expect(clippy::expect_used, clippy::print_stdout, reason = "a test's helpers fail like the test itself")]
 
+mod alerts;
 mod audit;
 mod bench;
 mod chores;

@@ -7,6 +7,7 @@
 
 mod bytes;
 mod defect;
+mod fault;
 #[cfg(test)]
 #[expect(clippy::wildcard_enum_match_arm, reason = "the enum of rows is open")]
 mod lifecycle;
@@ -17,6 +18,7 @@ mod rules;
 #[cfg(test)]
 mod storage;
 mod store;
+mod transactions;
 mod trial;
 mod two_steps;
 mod writes;

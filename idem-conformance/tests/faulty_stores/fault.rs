@@ -1,5 +1,4 @@
 //! Planned faults happen as planned.
-#![expect(clippy::expect_used, clippy::wildcard_enum_match_arm, reason = "a test fails by panicking")]
 
 use std::{sync::Arc, time::Duration};
 

@@ -1,9 +1,9 @@
 //! The alert rules and the dashboard name metrics that exist, and each alert has its runbook.
 
-const RULES: &str = include_str!("../src/alerts.yml");
-const DASHBOARD: &str = include_str!("../src/dashboard.json");
-const RUNBOOKS: &str = include_str!("../../docs/guides/alerts.md");
-const METRICS: &str = include_str!("../../docs/reference/metrics.md");
+const RULES: &str = include_str!("../../src/alerts.yml");
+const DASHBOARD: &str = include_str!("../../src/dashboard.json");
+const RUNBOOKS: &str = include_str!("../../../docs/guides/alerts.md");
+const METRICS: &str = include_str!("../../../docs/reference/metrics.md");
 
 #[test]
 fn every_metric_of_a_rule_or_a_panel_is_documented() {
@@ -33,5 +33,5 @@ fn the_panel_of_the_worker_has_the_query_that_promtool_tests() {
     let panels = dashboard["panels"].as_array().unwrap();
     let panel = panels.iter().find(|it| it["title"] == "Settled by the worker").unwrap();
     let query = panel["targets"][0]["expr"].as_str().unwrap().replace("$__rate_interval", "5m");
-    assert!(include_str!("../../tests/verification/alerts.yml").contains(&query), "{query}");
+    assert!(include_str!("../../../tests/verification/alerts.yml").contains(&query), "{query}");
 }
