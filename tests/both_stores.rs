@@ -7,7 +7,7 @@ use std::time::Duration;
 use idem_test_kit::{Mood, TestStore, on_both, shop::Shop};
 
 on_both! {
-    a_payout_whose_reply_is_lost_is_paid_and_booked_once
+    a_payout_whose_reply_is_lost_is_paid_and_booked_once,
 }
 
 async fn a_payout_whose_reply_is_lost_is_paid_and_booked_once<S: TestStore>() {

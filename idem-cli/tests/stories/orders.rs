@@ -1,5 +1,4 @@
 //! A person stops the worker or lets it retry, on both stores.
-#![expect(clippy::future_not_send, reason = "each story runs on its test's thread")]
 
 use std::{
     fs,

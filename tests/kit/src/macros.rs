@@ -6,7 +6,7 @@
 #[cfg(feature = "postgres")]
 #[macro_export]
 macro_rules! on_both {
-    ($($(#[$attribute:meta])* $name:ident)+) => {$(
+    ($($(#[$attribute:meta])* $name:ident $(,)?)+) => {$(
         mod $name {
             $crate::__test!($(#[$attribute])* on_sqlite: $name on SqliteStore);
             $crate::__test!($(#[$attribute])* on_postgres: $name on PostgresStore);
@@ -17,7 +17,7 @@ macro_rules! on_both {
 /// The half of `on_both!` that needs no server.
 #[macro_export]
 macro_rules! on_sqlite {
-    ($($(#[$attribute:meta])* $name:ident)+) => {$(
+    ($($(#[$attribute:meta])* $name:ident $(,)?)+) => {$(
         mod $name {
             $crate::__test!($(#[$attribute])* on_sqlite: $name on SqliteStore);
         }
@@ -28,7 +28,7 @@ macro_rules! on_sqlite {
 #[cfg(feature = "postgres")]
 #[macro_export]
 macro_rules! on_postgres {
-    ($($(#[$attribute:meta])* $name:ident)+) => {$(
+    ($($(#[$attribute:meta])* $name:ident $(,)?)+) => {$(
         mod $name {
             $crate::__test!($(#[$attribute])* on_postgres: $name on PostgresStore);
         }

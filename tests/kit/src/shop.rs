@@ -127,6 +127,7 @@ pub fn patient(relay: Relay) -> Relay {
 }
 
 /// Waits until the condition holds. The limit only ends a test that hangs.
+#[expect(clippy::disallowed_methods, reason = "it waits for other tasks, not for a time")]
 pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
     let waiting = async {
         while !holds().await {

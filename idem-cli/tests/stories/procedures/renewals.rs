@@ -37,7 +37,9 @@ struct Gateway(Bank);
 #[async_trait]
 impl Provider for Gateway {
     async fn charge(&self, key: &ProviderKey, bill: &Bill) -> Result<Outcome, Fault> {
-        let paid = self.0.pay(key.hex(), format!("{} {}", bill.account, bill.cents)).await;
+        let what = format!("{} {}", bill.account, bill.cents);
+        let paid = self.0.pay(key.hex(), what.clone()).await;
+        assert_eq!(self.0.books().paid.get(&key.hex()), Some(&what), "a repeat has another bill");
         self.0.books().mood = Mood::Pays;
         paid.map(|()| Some(key.hex()))
     }
