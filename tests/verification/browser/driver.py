@@ -59,7 +59,13 @@ class Browser:
         return self.send("/element", {"using": "xpath", "value": xpath})[ELEMENT]
 
     def press(self, xpath: str) -> None:
-        self.send(f"/element/{self.find(xpath)}/click")
+        try:
+            self.send(f"/element/{self.find(xpath)}/click")
+        except RuntimeError as error:
+            if "stale element" not in str(error):
+                raise
+            # The first page replaces its content every ten seconds. Nothing was clicked.
+            self.press(xpath)
 
     def click(self, text: str) -> None:
         named = f'[normalize-space()="{text}"]'
