@@ -2016,3 +2016,21 @@ const _: () = { struct User<X>(X); impl<X> idem_core::admin::Search for User<X> 
     fn find_messages<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 [uuid::Uuid]) -> std::pin::Pin<Box<dyn std::future::Future<Output = Result<Vec<idem_core::admin::copy::StoredMessage>, idem_core::error::StoreError>> + Send + 'async_trait>> where Self: Sync + 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} }
     fn failing_events<'life0, 'async_trait>(self: &'life0 Self, _: u32) -> std::pin::Pin<Box<dyn std::future::Future<Output = Result<Vec<idem_core::admin::copy::StoredMessage>, idem_core::error::StoreError>> + Send + 'async_trait>> where Self: Sync + 'async_trait, 'life0: 'async_trait { loop {} }
 } };
+const _: () = { struct User<X>(X); impl<X> idem_conformance::Harness for User<X> where Self: Send + Sync + Sized + 'static {
+    fn start<'async_trait>() -> std::pin::Pin<Box<dyn std::future::Future<Output = Self> + Send + 'async_trait>> where Self: 'async_trait { loop {} }
+    fn store(self: &Self) -> std::sync::Arc<dyn idem_core::admin::Admin> { loop {} }
+    fn second<'life0, 'async_trait>(self: &'life0 Self) -> std::pin::Pin<Box<dyn std::future::Future<Output = std::sync::Arc<dyn idem_core::admin::Admin>> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} }
+    fn emptied<'async_trait>(self: Self) -> std::pin::Pin<Box<dyn std::future::Future<Output = Self> + Send + 'async_trait>> where Self: 'async_trait { loop {} }
+    fn understatement(self: &Self) -> std::time::Duration { loop {} }
+    fn has_real_clock(self: &Self) -> bool { loop {} }
+    fn corrupt_record<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 idem_core::KeyId) -> std::pin::Pin<Box<dyn std::future::Future<Output = bool> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} }
+    fn job_store(self: &Self) -> Option<std::sync::Arc<dyn idem_core::admin::Search>> { loop {} }
+    fn has_tables(self: &Self) -> bool { loop {} }
+    fn tables(self: &Self) -> Option<idem_conformance::Tables> { loop {} }
+    fn fail_writes<'life0, 'life1, 'async_trait>(self: &'life0 Self, _: &'life1 str, _: bool) -> std::pin::Pin<Box<dyn std::future::Future<Output = bool> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait, 'life1: 'async_trait { loop {} }
+    fn elapse<'life0, 'async_trait>(self: &'life0 Self, _: std::time::Duration) -> std::pin::Pin<Box<dyn std::future::Future<Output = ()> + Send + 'async_trait>> where Self: 'async_trait, 'life0: 'async_trait { loop {} }
+} };
+const _: () = { fn f<H, Args, Others>(a0: idem_http::actix::Resumable<H, Args>, a1: impl actix_web::Handler<Others, Output: actix_web::Responder> + Send + Sync) -> idem_http::actix::Resumable<H, Args> where Others: actix_web::FromRequest + 'static { <idem_http::actix::Resumable<H, Args>>::without_key::<Others>(a0, a1) } };
+const _: () = { fn f<H, T, S, U>(a0: idem_http::Resumable<H, T, S>, a1: impl axum::handler::Handler<U, S>) -> idem_http::Resumable<H, T, S> where U: 'static, S: 'static { <idem_http::Resumable<H, T, S>>::without_key::<U>(a0, a1) } };
+const _: () = { fn f(a0: idem_http::Idempotency) -> idem_http::Idempotency { <idem_http::Idempotency>::optional(a0) } };
+const _: () = { fn f(a0: idem_sqlite::Settings) -> idem_sqlite::Settings { <idem_sqlite::Settings>::first_effect_with_claim(a0) } };
