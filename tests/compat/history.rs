@@ -20,7 +20,10 @@ use crate::{
     shop::{Shop, Trouble, id},
 };
 
-const REQUESTS: [(&str, Trouble); 45] = [
+const REQUESTS: [(&str, Trouble); 48] = [
+    ("repeatable-completed", Trouble::None),
+    ("repeatable-failed", Trouble::Timeout("pay")),
+    ("repeatable-crashed", Trouble::Crash("pay")),
     ("order-completed", Trouble::None),
     ("order-failed", Trouble::Refusal("start")),
     ("order-claimed", Trouble::Crash("start")),
@@ -80,6 +83,7 @@ async fn the_same_requests_write_the_same_bytes() {
     let columns = r#"SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
         ('status', status),
+        ('point', CASE WHEN key LIKE 'repeatable%' THEN recovery_point END),
         ('repeat', CASE WHEN isfinite(repeat_until) THEN 'window' ELSE repeat_until::text END),
         ('journal', CASE WHEN key LIKE '%-long' THEN NULL
             WHEN key LIKE 'sealed-queued%' THEN split_part(encode(recovery_data, 'hex'), '7d0a', 1)
@@ -88,6 +92,7 @@ async fn the_same_requests_write_the_same_bytes() {
             ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('request', request_route || ' ' || CASE WHEN key LIKE 'nested%' THEN '' ELSE encode(request_data, 'hex') END),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
+        WHERE c <> 'point' OR v IS NOT NULL
         UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox
         WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();

@@ -264,6 +264,7 @@ impl<S: Backend> Shop<S> {
             .route("/payout", post(self.revised().completable("payout").resumable(payout::<S>)))
             .route("/missed", post(self.idem().completable("missed").resumable(order::<S>)))
             .route("/refund", post(self.idem().at_most_once(refund::<S>)))
+            .route("/repeatable", post(self.idem().repeatable(pay::<S>)))
             .route("/charge", post(self.recommended().resumable(order::<S>)))
             .route("/sealed", post(self.recommended().resumable(payout::<S>)))
             .route("/void", post(self.recommended().resumable(void::<S>)))
@@ -367,4 +368,10 @@ async fn refund<S: Backend>(State(shop): State<Shop<S>>) -> (StatusCode, &'stati
         Ok(()) => (StatusCode::OK, b"\x00\xffno text"),
         Err(_) => (StatusCode::PAYMENT_REQUIRED, b"declined"),
     }
+}
+
+/// Has the recovery point `idem:repeatable`.
+async fn pay<S: Backend>(State(shop): State<Shop<S>>) -> StatusCode {
+    shop.calls.lock().unwrap().push("pay".to_owned());
+    shop.reach("pay").await.map_or(StatusCode::BAD_GATEWAY, |()| StatusCode::CREATED)
 }

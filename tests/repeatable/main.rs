@@ -1,0 +1,18 @@
+//! What `docs/guides/first-step.md` says about a handler that is wrapped with `repeatable`.
+//!
+//! A test that takes [`Keys`](keys::Keys) runs on each store, and tries axum, actix-web and the layer in turn.
+
+#![expect(
+    clippy::unwrap_used,
+    clippy::disallowed_methods,
+    reason = "a test's helpers fail like the test, and it owns its tasks"
+)]
+
+mod expiry;
+mod handler;
+mod keys;
+mod kills;
+mod mishaps;
+mod moves;
+mod responses;
+mod server;
