@@ -20,6 +20,7 @@ mod mistakes;
 mod orders;
 mod pasted;
 mod procedures;
+mod repeatable;
 mod replication;
 mod sqlite;
 mod urls;

@@ -1,0 +1,70 @@
+//! What `docs/guides/first-step.md` says about the command.
+
+use std::{future::pending, time::Duration};
+
+use idem::{
+    BoxError, Engine, Fingerprint, KeyId, Operation, Policy, Scope, engine::Completed, worker::Worker,
+};
+use idem_sqlite::SqliteStore;
+use tempfile::TempDir;
+use tokio::sync::oneshot;
+
+use crate::idem;
+
+const CHECK: [&str; 3] = ["--check", "--overdue", "1h"];
+
+/// Returns a store with a run that has died two hours ago, after or before its handler has started.
+async fn crashed(folder: &TempDir, has_started: bool) -> (SqliteStore, String) {
+    let url = format!("sqlite://{}/keys.db", folder.path().display());
+    let store = SqliteStore::connect(&url).await.expect("a store");
+    store.migrate().await.expect("tables");
+    let engine = Engine::new(store.clone());
+    let id = KeyId::new(Scope::new(7).expect("a scope"), "order-1".parse().expect("a key"));
+    let (hang, hangs) = oneshot::channel();
+    let work = async move |mut op: Operation| -> Result<Completed, BoxError> {
+        if has_started {
+            op.repeatable().await?;
+        }
+        _ = hang.send(());
+        pending().await
+    };
+    let policy = Policy::default();
+    let stop = async {
+        hangs.await.expect("the work runs");
+        engine.drain(Duration::ZERO).await;
+    };
+    let (ended, ()) = tokio::join!(engine.run(id, Fingerprint::of("x").finish(), &policy, work), stop);
+    assert!(ended.is_err());
+    store.__elapse(Duration::from_hours(2)).await.expect("time passes");
+    (store, url)
+}
+
+#[tokio::test]
+async fn a_crash_of_the_handler_raises_no_lasting_alarm_and_may_have_called() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, url) = crashed(&folder, true).await;
+    let shown = idem(&url, &["show", "order-1"]).await.text;
+    assert!(shown.contains("is abandoned") && !shown.contains("nothing"), "{shown}");
+
+    Worker::new(&store).pass().await.unwrap();
+    let shown = idem(&url, &["show", "order-1"]).await.text;
+    assert!(shown.contains("may have been made") && !shown.contains("nothing"), "{shown}");
+    store.__elapse(Duration::from_hours(2)).await.unwrap();
+    assert_eq!(idem(&url, &CHECK).await.code, 0);
+}
+
+#[tokio::test]
+async fn a_crash_before_the_handler_is_listed_until_it_is_answered() {
+    let folder = tempfile::tempdir().unwrap();
+    let (store, url) = crashed(&folder, false).await;
+    Worker::new(&store).pass().await.unwrap();
+    assert_eq!(idem(&url, &CHECK).await.code, 5);
+
+    let name = KeyId::new(Scope::new(7).unwrap(), "order-1".parse().unwrap()).name();
+    assert!(idem(&url, &["doubts", "--all"]).await.text.contains(&name));
+    let shown = idem(&url, &["show", &name]).await.text;
+    let seen = shown.split_whitespace().find(|word| word.contains('@')).expect("a version");
+    let said = idem(&url, &["answer", seen, "410", "--why", "never retried", "--by=me", "--yes"]).await;
+    assert_eq!(said.code, 0, "{said:?}");
+    assert_eq!(idem(&url, &CHECK).await.code, 0);
+}
