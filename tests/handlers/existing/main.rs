@@ -18,8 +18,10 @@ macro_rules! shop_and_tests {
 
         mod access;
         mod crashes;
+        mod from_repeatable;
         mod mishaps;
         mod old_clients;
+        mod other_routes;
         mod rig;
         mod rules;
     };

@@ -18,7 +18,7 @@ const OLD: Option<&str> = None;
 const NEW: Option<&str> = Some("payment-1");
 const ANOTHER_NEW: Option<&str> = Some("payment-2");
 
-async fn with_invoice() -> Rig {
+pub(super) async fn with_invoice() -> Rig {
     let rig = Rig::new().await;
     rig.tables.add_invoice().await;
     rig
@@ -29,11 +29,11 @@ async fn pay(rig: &Rig, key: Option<&str>) -> u16 {
 }
 
 /// Returns the number of charges at the bank, the invoice's holder, and the number of bookings.
-async fn state(rig: &Rig) -> String {
+pub(super) async fn state(rig: &Rig) -> String {
     format!("{} charged, {}", rig.books().await.0.len(), rig.tables.invoice().await)
 }
 
-async fn operator_settles(rig: &Rig) {
+pub(super) async fn operator_settles(rig: &Rig) {
     settle_old_holds(&rig.app, async |_, key| Ok(rig.bank.find(&key))).await.unwrap();
 }
 
@@ -208,6 +208,10 @@ async fn original_release_charges(rig: &Rig) {
 /// `$1` is the invoice, and `$2` the time of its charge in seconds.
 const RESERVE_CHARGED: &str = "UPDATE invoices SET holder = 'old', held_since = $2 WHERE id = $1 AND NOT is_paid";
 
+pub(super) async fn reserve_charged(rig: &Rig) {
+    rig.tables.run(&RESERVE_CHARGED.replace("$1", "'i1'").replace("$2", "0")).await;
+}
+
 /// The first deploy has the old handlers with their reservations, and no idem.
 fn reserving_release(rig: &Rig) -> Router {
     Router::new()
@@ -241,7 +245,7 @@ async fn the_deploys_in_their_order_charge_once() {
     // Before that, an operator reserves what the original release has left. Later the same operator books it.
     let rig = with_invoice().await;
     original_release_charges(&rig).await;
-    rig.tables.run(&RESERVE_CHARGED.replace("$1", "'i1'").replace("$2", "0")).await;
+    reserve_charged(&rig).await;
     assert_eq!(pay(&rig, NEW).await, 422);
     rig.elapse(DAY).await;
     operator_settles(&rig).await;

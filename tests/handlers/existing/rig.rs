@@ -22,7 +22,7 @@ const PAST_LEASE: Duration = Duration::from_mins(5);
 pub(super) const FILL_CART: &str = "INSERT INTO carts VALUES (42, 'a book')";
 
 pub(super) struct Tables {
-    pool: Pool,
+    pub(super) pool: Pool,
     pub(super) url: String,
     pub(super) keys_url: String,
     pub(super) folder: TempDir,
