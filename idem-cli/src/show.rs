@@ -185,7 +185,8 @@ fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
     let name = case.record.point.as_ref().map_or("settled", |point| point.name());
     let name = name.strip_prefix("idem:blocked ").unwrap_or(name);
     let name = name.strip_prefix("idem:stopped ").unwrap_or(name);
-    if name == "settled" {
+    // A repeatable handler sends a provider key of its own.
+    if name == "settled" || name == "idem:repeatable" {
         return writeln!(
             text,
             "  Its effects are not known. Some may be done, so search by order, amount and time."

@@ -10,7 +10,7 @@ use crate::{
     Error,
     error::ErrorKind,
     fingerprint::Fingerprints,
-    journal::{Journal, Open, OperatorCommand},
+    journal::{Journal, Open, OperatorCommand, REPEATABLE},
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, RepeatUntil, State},
 };
 
@@ -128,6 +128,9 @@ async fn write_command(
     journal.tries = journal.tries.after(command);
     let repeat =
         if is_in_doubt || journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
-    store.checkpoint(claim, &journal.point(&journal.last_name())?, repeat).await?;
+    // The record of a repeatable handler expires only under its name.
+    let is_repeatable = claim.point().is_some_and(|point| point.name().ends_with(REPEATABLE));
+    let name = if is_repeatable { REPEATABLE.to_owned() } else { journal.last_name() };
+    store.checkpoint(claim, &journal.point(&name)?, repeat).await?;
     Ok(store.renew(claim, Duration::ZERO).await?)
 }
