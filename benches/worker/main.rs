@@ -1,17 +1,20 @@
 //! How fast a worker catches up: `cargo bench -p idem-benches --bench worker`.
 //!
 //! Clients have abandoned their requests, and the work itself takes no time. Two workers stand for two processes: each has a store
-//! with connections of its own. Then a broker comes back after a night.
+//! with connections of its own. Then a broker comes back after a night. The argument `backlog` measures only what
+//! failing operations cost the live charges.
 
 #![expect(clippy::expect_used, reason = "a bench that cannot measure ends with the reason")]
 #![expect(clippy::print_stdout, reason = "it prints its figures")]
 
-use std::{fs, time::Duration};
+mod backlog;
+
+use std::{env, fs, time::Duration};
 
 use async_trait::async_trait;
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, KeyStore as _, Operation, Policy, PostgresStore, Scope,
-    StoredResponse,
+    SqliteStore, StoredResponse,
     postgres::{Message, Outgoing, Publisher, Relay},
     store::{ClaimOutcome, ClaimRequest, StoredRequest},
     worker::{Handler, Worker},
@@ -28,11 +31,24 @@ struct Plan {
     abandoned: usize,
     put_off: usize,
     messages: usize,
+    backlog: backlog::Plan,
 }
 
 impl Plan {
-    const FULL: Self = Self { fsync: "on", abandoned: 10_000, put_off: 2_500, messages: 100_000 };
-    const TINY: Self = Self { fsync: "off", abandoned: 20, put_off: 5, messages: 200 };
+    const FULL: Self = Self {
+        fsync: "on",
+        abandoned: 10_000,
+        put_off: 2_500,
+        messages: 100_000,
+        backlog: backlog::Plan { failing: 20_000, rounds: 7, each: Worker::EVERY },
+    };
+    const TINY: Self = Self {
+        fsync: "off",
+        abandoned: 20,
+        put_off: 5,
+        messages: 200,
+        backlog: backlog::Plan { failing: 32, rounds: 1, each: Duration::ZERO },
+    };
 }
 
 fn main() {
@@ -41,6 +57,10 @@ fn main() {
 
 async fn measure(plan: Plan) {
     let server = Postgres::builder().setting("fsync", plan.fsync).start().await;
+    beside_a_backlog(&plan.backlog, &server).await;
+    if env::args().any(|argument| argument == "backlog") {
+        return;
+    }
     for workers in [1, 2] {
         let database = server.database().await;
         let store = open(&database).await;
@@ -99,6 +119,20 @@ async fn measure(plan: Plan) {
     if let [without, with] = &*times {
         println!("  with a snapshot / without: {:.2}, promised 2", with / without);
     }
+}
+
+async fn beside_a_backlog(plan: &backlog::Plan, server: &Postgres) {
+    let [empty, backlogged] = [server.database().await, server.database().await];
+    backlog::measure("Postgres", plan, open(&empty).await, open(&backlogged).await).await;
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let open = async |name| {
+        let store = SqliteStore::connect(&format!("sqlite://{}/{name}", folder.path().display())).await;
+        let store = store.expect("a store");
+        store.migrate().await.expect("tables");
+        store
+    };
+    backlog::measure("SQLite", plan, open("empty.db").await, open("backlogged.db").await).await;
 }
 
 /// Publishes this number of messages that have waited for their broker. Returns the time in seconds.

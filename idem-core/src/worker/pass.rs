@@ -9,11 +9,16 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep_until};
 use tracing::warn;
 
-use super::{Lane, Report, WaitsFor, Worker, deadline::Deadline};
+use super::{Lane, Report, WaitsFor, Worker, deadline::Deadline, lane::Bounds};
 use crate::{admin::Stuck, error::StoreError, event};
 
 /// The number of stuck operations of one kind that a pass lists. Only their names are read.
 const LISTED: u32 = 1000;
+/// The list grows by at most so many operations to reach the newest ones of a backlog.
+const MAX_GROWTH: u32 = 30_000;
+/// In the background, a lane takes a new list after so many tries, so that a new finding does not wait for the
+/// end of a long one.
+const TRIES_PER_LIST: usize = 1000;
 
 impl Worker {
     /// Deletes expired records, and takes up each stuck operation whose turn has come. Does not run the tasks
@@ -34,7 +39,8 @@ impl Worker {
     /// waits for each handler that it has started.
     pub(crate) async fn take_up(&self, deadline: Option<&Deadline>) -> Result<Report, StoreError> {
         let mut report = Report::default();
-        let mut lanes: FuturesUnordered<_> = self.due(deadline).await?.collect();
+        let mut lanes: FuturesUnordered<_> =
+            self.due(Bounds { tries: usize::MAX, deadline }).await?.collect();
         while let Some(lane) = lanes.next().await {
             report.settled += lane.settled;
             report.unsettled += lane.unsettled;
@@ -50,7 +56,7 @@ impl Worker {
         for mut backoff in
             self.lanes.values().chain(fallback_lanes.values()).flat_map(|lane| lane.backoff.try_lock())
         {
-            *backoff = super::lane::Backoff::default();
+            *backoff = super::backoff::Backoff::default();
         }
     }
 
@@ -58,7 +64,7 @@ impl Worker {
         let mut lanes = FuturesUnordered::new();
         loop {
             let next = Instant::now() + self.every;
-            let listing = self.due(None);
+            let listing = self.due(Bounds { tries: TRIES_PER_LIST, deadline: None });
             tokio::pin!(listing);
             let due = loop {
                 tokio::select! {
@@ -90,17 +96,9 @@ impl Worker {
     /// busy with its last list gets no other.
     async fn due(
         &self,
-        deadline: Option<&Deadline>,
+        bounds: Bounds<'_>,
     ) -> Result<impl Iterator<Item = impl Future<Output = Report>>, StoreError> {
-        let postponed = {
-            let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
-            self.lanes
-                .values()
-                .chain(fallback_lanes.values())
-                .map(|lane| lane.postponed.load(Ordering::Relaxed))
-                .max()
-        };
-        let stuck = self.store.stuck(LISTED.saturating_add(postponed.unwrap_or_default())).await?;
+        let stuck = self.store.stuck(self.list_limit()).await?;
         event::stuck(&stuck);
         self.findings.keep_listed(&stuck);
         self.history.note_list(&stuck);
@@ -123,14 +121,27 @@ impl Worker {
                 by_lane.entry(name).or_insert((lane, Vec::new())).1.push(stuck);
             }
         }
+        let longest = by_lane.values().map(|(_, stuck)| stuck.len()).max().unwrap_or_default();
+        self.longest_lane.store(u32::try_from(longest).unwrap_or(u32::MAX), Ordering::Relaxed);
         let lanes = by_lane.into_iter().filter_map(move |(waits_for, (lane, stuck))| {
             let mut backoff = Arc::clone(&lane.backoff).try_lock_owned().ok()?;
             if lane.work.running() >= self.at_once {
                 warn!(?waits_for, "handlers that hang hold all permits; the other operations wait");
                 return None;
             }
-            Some(async move { lane.work(self, &mut backoff, stuck, deadline).await })
+            Some(async move { lane.work(self, &mut backoff, stuck, bounds).await })
         });
         Ok(lanes)
+    }
+
+    /// Returns the limit of the next list. The store cuts a list at its new end, and neither a backlog nor the
+    /// operations in backoff may hide the newest operations.
+    fn list_limit(&self) -> u32 {
+        let longest = self.longest_lane.load(Ordering::Relaxed);
+        let growth = if longest < LISTED { 0 } else { longest.saturating_mul(2).min(MAX_GROWTH) };
+        let fallback_lanes = self.fallback_lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let lanes = self.lanes.values().chain(fallback_lanes.values());
+        let postponed = lanes.map(|lane| lane.postponed.load(Ordering::Relaxed)).max().unwrap_or_default();
+        LISTED.saturating_add(growth.max(postponed))
     }
 }

@@ -20,7 +20,7 @@ use crate::{
     engine::ProviderKey,
     error::StoreErrorKind,
     event,
-    journal::{HANDLER, value::round_trip},
+    journal::{HANDLER, SETTLED, value::round_trip},
     store::{OperationId, Record},
 };
 
@@ -235,7 +235,7 @@ impl Worker {
                 let error = journal.failure.take().or(journal.error.take());
                 journal.settle(HANDLER, None);
                 journal.count_not_done_finding(error);
-                Decision::Resume(journal.point("settled")?)
+                Decision::Resume(journal.point(SETTLED)?)
             }
             None => Decision::NotDone,
         };

@@ -97,11 +97,11 @@ forward! {
     key_status(id: &KeyId) -> KeyStatus,
     cancel_key(id: &KeyId, retention: Duration) -> KeyStatus,
     ;
-    stuck(limit: u32) -> Vec<Stuck>,
     find(id: &KeyId) -> Option<Record>,
     resolve(seen: &Record, decision: &Decision, decided: &Decided, retention: Duration) -> (),
     decisions(id: &KeyId) -> Vec<LoggedDecision>,
     ;
+    stuck(limit: u32) -> Vec<Stuck>,
     sweep(limit: u32) -> u64,
     drop_answers(older_than: Duration, limit: u32) -> u64,
     sweep_decisions(older_than: Duration, limit: u32) -> u64,
