@@ -418,8 +418,8 @@ pub(crate) struct Reconcile {
     /// Also settle the open keyed calls of blocked and stopped operations
     ///
     /// Such a call is settled only as happened, and only by its current provider key. An operator's stop stays.
-    /// The command names each matching operation that stays stopped, is running or has changed, and then exits
-    /// with 5. The worker keeps calling, so take a new export for each pass.
+    /// The command names each matching operation that is not blocked yet, stays stopped, is running or has
+    /// changed, and then exits with 5. The worker keeps calling, so take a new export for each pass.
     #[arg(long)]
     pub(crate) blocked: bool,
     #[command(flatten)]
@@ -496,8 +496,8 @@ pub(crate) struct Audit {
     pub(crate) expect: Option<PathBuf>,
     /// Report a finding if fewer ids are paid
     ///
-    /// Unlike `--expect`, it also finds a renamed status that your service has not booked either. Use it for
-    /// charges if every period has some, and never for refunds.
+    /// Unlike `--expect`, it also finds a renamed status that your service has not booked either, but only if
+    /// too few rows are still paid. Use it for charges if every period has some, and never for refunds.
     #[arg(long, value_name = "N")]
     pub(crate) min_paid: Option<usize>,
 }

@@ -88,7 +88,7 @@ impl Desk {
         plan.warnings.extend(results_without_brackets(&columns, reading));
         plan.warnings.extend(blocked::warning(columns.rows, &blocked));
         if reading.blocked {
-            plan.problems = self.running_with_rows(columns.rows, &cases).await?;
+            plan.problems = self.passed_over(columns.rows, &cases).await?;
             plan.has_matches = !plan.problems.is_empty();
         }
         let chosen = calls.chosen_effect().map(label);
@@ -97,7 +97,7 @@ impl Desk {
             return Ok(plan);
         }
         let Some(key) = columns.key else {
-            plan.problems.push(columns.without_key(&calls));
+            plan.problems.extend((!plan.has_matches).then(|| columns.without_key(&calls)));
             return Ok(plan);
         };
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
@@ -118,7 +118,7 @@ impl Desk {
             }
         }
         plan.problems.extend(unusable.sentences());
-        if said.is_empty() && plan.left_out == 0 {
+        if !plan.has_matches && plan.left_out == 0 {
             plan.problems.push(columns.without_key(&calls));
         }
         if !unmatched.is_empty() {

@@ -27,29 +27,45 @@ impl Desk {
         Ok(cases)
     }
 
-    /// Returns a sentence for each operation of these rows that is not among the `cases`, because of a run.
-    pub(super) async fn running_with_rows(
-        &self,
-        rows: &[Row],
-        cases: &[Case],
-    ) -> Result<Vec<String>, Refused> {
+    /// Returns sentences about the operations of these rows that are not among the `cases`: they are running, or
+    /// have not failed often enough to be blocked.
+    pub(super) async fn passed_over(&self, rows: &[Row], cases: &[Case]) -> Result<Vec<String>, Refused> {
         let (_, now) = self.store.place().await?;
         let known: HashSet<_> = cases.iter().map(|case| case.record.operation).collect();
-        let mut others = Vec::new();
+        let mut running = Vec::new();
+        let mut not_blocked = Vec::new();
         let visiting = self.visit_open(now + Duration::from_secs(1), now, |case| {
-            let has_run = case.condition() == Condition::Running || case.is_blocked();
-            if has_run && !known.contains(&case.record.operation) {
-                others.push(case);
+            if known.contains(&case.record.operation) {
+                return;
+            }
+            if case.condition() == Condition::Running || case.is_blocked() {
+                running.push(case);
+            } else if case.condition() == Condition::Abandoned {
+                not_blocked.push(case);
             }
         });
         let is_whole = visiting.await == Coverage::Whole;
         let sentence = |name| format!("{name} is running, or has just run; take a new export, and try again");
-        let mut sentences: Vec<_> = matched(rows, &others).into_iter().map(sentence).collect();
+        let mut sentences: Vec<_> = matched(rows, &running).into_iter().map(sentence).collect();
+        sentences.extend(not_blocked_yet(matched(rows, &not_blocked)));
         if !is_whole {
-            sentences.push("Not all running operations could be compared with the rows".to_owned());
+            sentences.push("Not all open operations could be compared with the rows".to_owned());
         }
         Ok(sentences)
     }
+}
+
+/// Counts these operations in one sentence, and names each in another.
+fn not_blocked_yet(names: Vec<String>) -> Vec<String> {
+    if names.is_empty() {
+        return Vec::new();
+    }
+    let count = counted(names.len(), "operation that is", "operations that are");
+    let total = format!(
+        "Rows have the provider keys of {count} not blocked yet, which a file does not settle. Wait until the worker \
+        has run them, and try again with a new export, or use `idem settle`"
+    );
+    [total].into_iter().chain(names.into_iter().map(|name| format!("{name}: not blocked yet"))).collect()
 }
 
 impl Plan {

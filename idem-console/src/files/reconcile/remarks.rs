@@ -60,7 +60,14 @@ fn merged(group: &[(&str, &str)]) -> Option<String> {
         if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
     };
     Some(if first.is_empty() {
-        (*why).to_owned()
+        // Such a sentence has its operation as its first word, if it has one.
+        let differing = others.iter().filter(|(_, other)| other != why);
+        let names: Vec<_> = differing.filter_map(|(_, other)| other.split_once(' ')).collect();
+        if names.is_empty() {
+            (*why).to_owned()
+        } else {
+            format!("{why}. The same holds for {}", subjects(&names))
+        }
     } else if others.iter().all(|(_, other)| other == why) {
         format!("{}: {why}", subjects(group))
     } else {
