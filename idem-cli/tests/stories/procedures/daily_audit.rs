@@ -14,7 +14,7 @@ use crate::Said;
     clippy::indexing_slicing,
     reason = "an application, of which only the routes are used"
 )]
-mod mock;
+pub(super) mod mock;
 
 pub(super) const PAGE: &str = include_str!("../../../../docs/guides/audit.md");
 
@@ -145,4 +145,57 @@ async fn an_export_or_a_query_that_fails_ends_the_script_with_an_error() {
     sqlx::raw_sql("DROP TABLE refunds").execute(service.store.pool()).await.unwrap();
     let said = audit(folder.path(), url).await;
     assert!(said.code != 0 && said.error.contains("no such table"), "{said:?}");
+}
+
+/// Runs the script, and this statement as soon as its first audit has ended, as a webhook in a busy shop would.
+async fn audit_beside(folder: &Path, provider: &str, statement: &str) -> Said {
+    let program = format!(
+        "#!/bin/sh\n{} \"$@\"; code=$?\nsqlite3 -cmd '.timeout 60000' payments.db \"{statement}\"\nexit $code\n",
+        env!("CARGO_BIN_EXE_idem")
+    );
+    fs::write(folder.join("idem.txt"), program).expect("written");
+    // A file that this process has open for writing could not be run.
+    let install = "mkdir -p bin && cp idem.txt bin/idem && chmod +x bin/idem";
+    paste(
+        folder,
+        &format!("{install} && PATH=$PWD/bin:$PATH no_proxy=127.0.0.1 PROVIDER_URL={provider} sh audit.sh"),
+    )
+    .await
+}
+
+#[tokio::test]
+async fn a_payment_that_is_booked_during_the_audit_is_no_finding_and_a_loss_beside_it_is() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    let url = &service.app.provider.url;
+    let sql = async |sql: &'static str| sqlx::raw_sql(sql).execute(service.store.pool()).await.unwrap();
+    for order in ["late", "lost"] {
+        assert_eq!(service.pay(order, order).await, 201);
+    }
+    let body = json!({ "order": "pending", "card": "abandoned", "cents": 500 });
+    assert_eq!(service.post("/v1/payments", "pending", body).await, 202);
+
+    // The payment that succeeds after the export is a finding of the second audit only.
+    let webhooks = "UPDATE payments SET state = 'paid' WHERE order_id IN ('late', 'pending')";
+    sql("UPDATE payments SET state = 'pending' WHERE order_id = 'late'").await;
+    let said = audit_beside(folder.path(), url, webhooks).await;
+    assert!(said.code == 0 && said.text.starts_with("unbooked: "), "{said:?}");
+
+    sql("UPDATE payments SET state = 'pending'").await;
+    let said = audit_beside(folder.path(), url, webhooks).await;
+    let lost = sqlx::query_scalar("SELECT id FROM payments WHERE order_id = 'lost'");
+    let lost: String = lost.fetch_one(service.store.pool()).await.unwrap();
+    assert!(said.code == 5 && said.text.contains(&format!("Still found: \"{lost}\"")), "{said:?}");
+    assert_eq!(said.text.matches("Still found").count(), 1, "{said:?}");
+}
+
+#[tokio::test]
+async fn a_record_that_cannot_be_read_fails_the_script_without_a_finding() {
+    let folder = tempfile::tempdir().unwrap();
+    let service = start(folder.path()).await;
+    assert_eq!(service.pay("paid", "paid").await, 201);
+    let damage = "UPDATE idempotency_key SET response_headers = x'ff' WHERE key = 'paid'";
+    sqlx::raw_sql(damage).execute(service.store.pool()).await.unwrap();
+    let said = audit(folder.path(), &service.app.provider.url).await;
+    assert!(said.code == 5 && !said.text.contains("unbooked"), "{said:?}");
 }

@@ -225,6 +225,20 @@ async fn an_open_payment_is_judged_again_without_the_rest_of_its_file() {
     assert_eq!(shop.audit("2026-12-05", &quiet_day).await.code, 0);
 }
 
+#[tokio::test]
+async fn an_empty_refetch_of_a_day_does_not_forget_its_open_payments() {
+    let shop = StripeShop::open().await;
+    let quiet_day = rows_with(BALANCE, "no row");
+    shop.sql("DELETE FROM payments WHERE id = 'pi_3paid'").await;
+    assert_eq!(shop.audit("2026-12-01", BALANCE).await.code, 0);
+    assert_eq!(shop.audit("2026-12-01", &quiet_day).await.code, 5);
+    shop.world.elapse(10).await;
+    let seen = shop.paste("idem show order-1").await;
+    shop.paste(&format!("idem answer {} 200 --body null --yes --why x", version(&seen))).await;
+    let said = shop.audit("2026-12-02", &quiet_day).await;
+    assert!(said.code == 5 && said.text.contains("\"pi_3paid\""), "{said:?}");
+}
+
 const PAID: &str = "PAID000000000001,2600,JPY\nOLDER00000000002,9.00,EUR\nWON0000000000004,5.00,EUR\n";
 const REFUNDED: &str = "REFUND0000000001,2.00,EUR\n";
 
