@@ -15,7 +15,7 @@ use crate::{
     confirm, exit, input,
     look::{counted, json_lines, none},
     progress::Progress,
-    shell::quote,
+    shell::{blank, quote},
     table::{line, table},
 };
 
@@ -48,7 +48,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     for proposal in &plan.proposals {
         proposal.signed(&decided.by, &decided.why)?;
     }
-    let (mut text, all) = (preview(&plan, &desk.place().await?)?, plan.proposals.len());
+    let (mut text, all) = (preview(&plan, blocked, &desk.place().await?)?, plan.proposals.len());
     let (mut written, ask) = (0, &decided.ask);
     let may_write = all > 0 && !ask.dry_run;
     let writes = may_write && confirm(&format!("{text}Reason: {}\nDecide this?", decided.why), ask.yes)?;
@@ -86,7 +86,7 @@ pub(crate) async fn run(desk: &Desk, arguments: Reconcile, json: bool) -> Output
     Ok((text, code))
 }
 
-fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
+fn preview(plan: &Plan, with_blocked: bool, place: &str) -> Result<String, fmt::Error> {
     let mut text = String::new();
     for warning in &plan.warnings {
         writeln!(text, "Warning: {warning}.")?;
@@ -123,13 +123,7 @@ fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
     }
     let unknown = plan.statuses.iter().find(|(.., meaning)| *meaning == Meaning::Unknown);
     if let Some((status, ..)) = unknown.filter(|_| !plan.problems.is_empty()) {
-        let ignore =
-            if plan.status.is_some() { format!("--ignore {}, ", quote(status)) } else { String::new() };
-        writeln!(
-            text,
-            "A status gets its meaning from {ignore}--happened {0} or --not-done {0}.",
-            quote(status)
-        )?;
+        writeln!(text, "{}", hint_for_status(status, plan.status.is_some(), with_blocked))?;
     }
     let [key, status] =
         [&plan.key, &plan.status].map(|it| it.as_ref().map_or("none".to_owned(), |it| format!("{it:?}")));
@@ -138,4 +132,17 @@ fn preview(plan: &Plan, place: &str) -> Result<String, fmt::Error> {
     let kinds = if plan.blocked > 0 { "in doubt or blocked" } else { "in doubt" };
     writeln!(text, "{place}: the file decides {} of {waiting} {kinds}.", plan.proposals.len())?;
     Ok(text)
+}
+
+/// Without a result, `--happened` would record the row's id, and so book a decline as paid.
+fn hint_for_status(status: &str, has_column: bool, with_blocked: bool) -> String {
+    let status = quote(status);
+    let happened = format!("--happened {status}={}", blank("RESULT"));
+    let flags = match (has_column, with_blocked) {
+        (true, true) => format!("--ignore {status} or {happened}"),
+        (true, false) => format!("--ignore {status}, {happened} or --not-done {status}"),
+        (false, true) => happened,
+        (false, false) => format!("{happened} or --not-done {status}"),
+    };
+    format!("A status gets its meaning from {flags}. A decline needs another result than a payment.")
 }

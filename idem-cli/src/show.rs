@@ -5,7 +5,10 @@ use std::{
     slice,
 };
 
-use idem_console::{__command::JobLine, Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc};
+use idem_console::{
+    __command::{BLOCKED_ADVICE, JobLine},
+    Case, Choice, Condition, Desk, Details, Note, Refused, Report, utc,
+};
 use serde::Serialize;
 
 use crate::{
@@ -251,10 +254,7 @@ fn next_step(text: &mut String, case: &Case, report: &Report, idem: &str, seen: 
             writeln!(text, "Or {BY_HAND}:\n{answer}")?;
         }
     } else if report.blocked {
-        writeln!(
-            text,
-            "Remove the cause of its last failure, in the handler or at the provider. A retry with the same key then resumes it."
-        )?;
+        writeln!(text, "{BLOCKED_ADVICE}")?;
     }
     match case.choice() {
         Choice::Nothing => return Ok(()),

@@ -68,6 +68,7 @@ pub mod __command {
             dead_letters::LetterGroup,
         },
         lists::operations::{Line, Query},
+        operation::report::BLOCKED_ADVICE,
         search::account::JOBS_APART,
         text::escape::escape_directions,
     };

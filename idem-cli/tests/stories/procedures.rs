@@ -1,5 +1,6 @@
 //! The manual's procedures for operators, with the commands that its pages print.
 
+mod blocked_tutorial;
 mod by_hand;
 mod daily_audit;
 mod incidents;

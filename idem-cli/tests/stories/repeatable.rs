@@ -57,6 +57,7 @@ async fn a_crash_of_the_handler_raises_no_lasting_alarm_and_may_have_called() {
     Worker::new(&store).pass().await.unwrap();
     let shown = idem(&url, &["show", "order-1"]).await.text;
     assert!(shown.contains("may have been made") && !shown.contains("nothing"), "{shown}");
+    assert!(idem(&url, &["list", "--state", "needs_retry"]).await.text.contains(&id().name()));
     store.__elapse(Duration::from_hours(2)).await.unwrap();
     assert_eq!(idem(&url, &CHECK).await.code, 0);
 }

@@ -29,6 +29,8 @@ const SHOWN: usize = 4096;
 
 const NEW_KEY: &str = " with a NEW provider key, so the provider cannot recognise it as a repeat";
 const NOT_KEYED: &str = " (it is not keyed: a missing key proves nothing unless your code sent it)";
+/// After a finding that does not decode, the record no longer says whether the effect is keyed.
+const MAYBE_KEYED: &str = " (a missing key proves nothing unless your code sent it)";
 
 /// A decision that has passed all checks, and is not written yet.
 #[derive(Clone)]
@@ -213,6 +215,7 @@ impl Desk {
                 let caveat = match (notes.is_keyed(effect), has_new_keys) {
                     (_, true) => NEW_KEY,
                     (true, false) => " with the same provider key",
+                    (false, false) if notes.expected(effect).is_some() => MAYBE_KEYED,
                     (false, false) => NOT_KEYED,
                 };
                 facts.push(format!("{label} did not happen{}", if has_new_keys { " (new key)" } else { "" }));

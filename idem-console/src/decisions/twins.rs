@@ -221,8 +221,10 @@ impl<'a> Call<'a> {
             Others::Completed => "has completed",
             Others::Open => "is still open",
         };
-        let same =
-            if self.reference.is_some() { "the same effect and reference" } else { "the same request" };
+        let same = match &self.reference {
+            Some(reference) => format!("the same effect and reference, {}", label(reference)),
+            None => "the same request".to_owned(),
+        };
         let advice = match (self.step, others) {
             (Step::NotDone, Others::Completed) => {
                 format!("If that has paid the order, give {name} a response with `idem answer` instead")

@@ -140,6 +140,10 @@ impl Desk {
     }
 }
 
+/// What the command and the console advise for a blocked operation.
+pub const BLOCKED_ADVICE: &str = "Remove the cause of its last failure, in the handler or at the provider. A retry \
+    with the same key then resumes it.";
+
 impl Report {
     /// Returns the effects with their notes. Without `all`, a list of more than 20 is cut down to the first
     /// five, the last five, and those that are open or have a finding.
@@ -165,6 +169,9 @@ impl Note {
             "The call succeeded, and only its result is missing."
         } else if self.is_keyed {
             "The provider knows the idempotency key only if your code sent it, and may have forgotten it."
+        } else if self.expected_type.is_some() {
+            // A finding that does not decode has replaced the start record, which said whether it is keyed.
+            "Unless your code sent the key, a missing key proves nothing: search by order, amount and time."
         } else {
             "This effect is not keyed. Unless your code sent the key, a missing key proves nothing: search by \
              order, amount and time."

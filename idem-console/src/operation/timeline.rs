@@ -83,7 +83,7 @@ impl Desk {
                 } else if has_failed {
                     (" after a run had failed", "the lease ended after a run had failed")
                 } else {
-                    (": the owner has gone", "the lease ended, and no process works on the operation")
+                    (": the owner has gone", "the lease ended, and no process holds the lease")
                 };
                 events.push(event(record.lease_until, &format!("the lease was over{why}")).worded(words));
             }

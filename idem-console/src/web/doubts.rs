@@ -101,7 +101,8 @@ struct Call {
     reference: Option<String>,
     /// A whole handler has none.
     key: Option<(String, String)>,
-    is_keyed: bool,
+    /// After a finding that does not decode, the record no longer says that.
+    is_known_unkeyed: bool,
 }
 
 /// Asks for a finding for each open effect of the selected operations.
@@ -113,7 +114,7 @@ pub(super) async fn findings(Extension(frame): Extension<Frame>, Form(fields): F
         let call = |effect: String| Call {
             reference: notes.reference(&effect).map(ToOwned::to_owned),
             key: case.provider_key(&effect).as_ref().map(both_forms),
-            is_keyed: notes.is_keyed(&effect),
+            is_known_unkeyed: !notes.is_keyed(&effect) && notes.expected(&effect).is_none(),
             label: label(&effect),
         };
         (Line::of(case), case.open().into_iter().map(call).collect())

@@ -99,6 +99,8 @@ impl Outage {
             let running = shop.worker().spawn();
             sleep(self.restart_every.unwrap_or(2 * self.end) * MINUTE).await;
             running.stop(Duration::from_secs(10)).await;
+            // Its last runs end before the next process starts.
+            sleep(Duration::from_secs(1)).await;
         }
     }
 

@@ -92,7 +92,8 @@ async fn what_a_file_does_not_say_clearly_stays_in_doubt(incident: Incident) {
 
     let unexplained = incident.reconcile(&file, &["--yes"]).await;
     assert!(
-        unexplained.code == 3 && unexplained.text.contains("--happened paid or --not-done paid"),
+        unexplained.code == 3
+            && unexplained.text.contains(r#"--happened paid="${RESULT:?}" or --not-done paid"#),
         "{unexplained:?}"
     );
     let misshapen = incident.reconcile(&file, &["--happened=paid", "--yes"]).await;

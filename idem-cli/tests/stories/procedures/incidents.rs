@@ -237,6 +237,7 @@ async fn blocked_keyed_charges_are_settled_from_a_file() {
     assert!(said.code == 5 && said.text.contains("2 decisions are written"), "{said:?}");
     let twin = format!("but {} (response 200) has completed", shop.name("again").await);
     assert!(said.text.contains(&twin) && said.text.contains("refund one"), "{said:?}");
+    assert!(said.text.contains("the same effect and reference, order-1."), "{said:?}");
     assert!(said.text.contains(&format!("{} stays stopped", shop.name("k2").await)), "{said:?}");
     assert!(shop.paste("idem show k2").await.text.contains("stopped"));
 
@@ -248,6 +249,39 @@ async fn blocked_keyed_charges_are_settled_from_a_file() {
         shop.charge(key, order, Provider::Answers).await;
     }
     shop.assert_audit_passes(4).await;
+}
+
+#[tokio::test]
+async fn a_blocked_batch_with_a_decline_needs_both_statuses_in_one_pass() {
+    let shop = Shop::open().await;
+    shop.charge("earlier", "order-0", Provider::Answers).await;
+    let pay_all = async || {
+        let provider = shop.clone();
+        let all_begun = Barrier::new(4);
+        let work = async move |mut op: Operation| {
+            let list = (0..4).map(|it| (EffectName::from(format!("pay {it}")), it));
+            let call = async |item: u32, key: ProviderKey| {
+                all_begun.wait().await;
+                provider.call(&key, if item == 0 { Provider::Pays } else { Provider::Declines })
+            };
+            let ids = op.effects(list, KEYED, 4, call).await?;
+            Ok((op, ids))
+        };
+        shop.run("payouts", work).await;
+    };
+    for _ in 0..3 {
+        pay_all().await;
+    }
+    shop.wait(10).await;
+    shop.export(false);
+    let said = shop.follow("Settle the paid calls").await;
+    assert!(said.code == 5 && said.text.contains("decides 0 of 1"), "{said:?}");
+    assert_eq!(said.text.matches(&shop.name("payouts").await).count(), 1, "{said:?}");
+
+    let said = shop.follow("Settle a blocked batch").await;
+    assert!(said.code == 0 && said.text.contains("4 happened and 0 did not"), "{said:?}");
+    pay_all().await;
+    shop.assert_audit_passes(2).await;
 }
 
 #[tokio::test]

@@ -27,8 +27,12 @@ pub(super) fn findings(
         let mut numbers: Vec<_> = rows().map(|it| it.row.number).collect();
         numbers.sort_unstable();
         let (source, mut findings) = (spans(&numbers), Vec::new());
+        let mut named_problems = BTreeSet::new();
         let mut problem = |why: &str| {
-            problems.push(format!("{}: {why}", named(case, &source)));
+            // Several calls of a batch can have the same problem.
+            if named_problems.insert(why.to_owned()) {
+                problems.push(format!("{}: {why}", named(case, &source)));
+            }
             reasons.insert(case.record.operation, format!("{source}: {why}"));
         };
         // The problems name each row of this operation already.
