@@ -102,5 +102,5 @@ async fn charge(engine: &Engine) {
         Ok::<_, BoxError>(op.complete(StoredResponse::new(201, "done")?).await?)
     };
     let prepared = engine.prepare(new_id(), Fingerprint::of("bench").finish(), &Policy::default());
-    prepared.store_request(request()).run(work).await.expect("a charge");
+    drop(prepared.store_request(request()).run(work).await.expect("a charge"));
 }
