@@ -91,13 +91,15 @@ impl Desk {
             plan.problems = self.passed_over(columns.rows, &cases).await?;
             plan.has_matches = !plan.problems.is_empty();
         }
+        // With nothing to settle, the operations that were passed over explain why no row has a match.
+        let is_explained = plan.has_matches && cases.is_empty();
         let chosen = calls.chosen_effect().map(label);
         if let Some(absent) = chosen.as_ref().filter(|it| !plan.effects.contains(it)) {
             plan.problems.push(absent_effect(absent, &plan.effects));
             return Ok(plan);
         }
         let Some(key) = columns.key else {
-            plan.problems.extend((!plan.has_matches).then(|| columns.without_key(&calls)));
+            plan.problems.extend((!is_explained).then(|| columns.without_key(&calls)));
             return Ok(plan);
         };
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
@@ -118,7 +120,7 @@ impl Desk {
             }
         }
         plan.problems.extend(unusable.sentences());
-        if !plan.has_matches && plan.left_out == 0 {
+        if said.is_empty() && !is_explained && plan.left_out == 0 {
             plan.problems.push(columns.without_key(&calls));
         }
         if !unmatched.is_empty() {

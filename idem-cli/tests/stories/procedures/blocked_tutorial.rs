@@ -287,17 +287,19 @@ async fn a_call_that_hangs_is_stopped_before_the_worker_pays_its_twins_order_aga
         let found = shop.paste(&inline(RUNBOOK, "idem find REFERENCE").replace("REFERENCE", "o1")).await.text;
         assert!(found.contains(&name) && found.contains(&shop.name("again").await), "{found}");
 
-        let stop = block(RUNBOOK, "Stop a hanging call that has a twin", "sh").replace("NAME", &name);
+        let commands = block(RUNBOOK, "Stop a hanging call that has a twin", "sh").replace("NAME", &name);
         let restart = async {
+            // The window stays open, so only the stop keeps the worker from repeating the call.
+            store.__elapse(Duration::from_hours(1)).await.unwrap();
             loop {
-                store.__elapse(Duration::from_hours(1)).await.unwrap();
+                store.__elapse(Duration::from_secs(10)).await.unwrap();
                 let stopped = shop.paste("idem show hanging --json").await.text;
                 if serde_json::from_str::<Value>(&stopped).unwrap()["stopped"] == true {
                     break;
                 }
             }
         };
-        assert_eq!(tokio::join!(paste(shop.folder.path(), &stop), restart).0.code, 0);
+        assert_eq!(tokio::join!(paste(shop.folder.path(), &commands), restart).0.code, 0);
     };
     tokio::select! {
         status = shop.service.pay("hanging", "o1") => panic!("the call has ended with {status}"),
@@ -311,7 +313,7 @@ async fn a_call_that_hangs_is_stopped_before_the_worker_pays_its_twins_order_aga
 async fn the_end_of_a_lease_does_not_say_that_the_process_has_gone() {
     let shop = Shop::open().await;
     shop.trouble.hangs.store(true, SeqCst);
-    let show = async {
+    let lease_ended = async {
         shop.trouble.has_hung.notified().await;
         loop {
             shop.service.wait().await;
@@ -324,6 +326,6 @@ async fn the_end_of_a_lease_does_not_say_that_the_process_has_gone() {
     };
     tokio::select! {
         status = shop.service.pay("hanging", "o1") => panic!("the call has ended with {status}"),
-        shown = show => assert!(shown.contains("no process holds the lease"), "{shown}"),
+        shown = lease_ended => assert!(shown.contains("no process holds the lease"), "{shown}"),
     }
 }
