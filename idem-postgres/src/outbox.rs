@@ -75,8 +75,8 @@ impl Outbox {
     /// Adds a message in this transaction, and returns its id.
     ///
     /// # Errors
-    /// `Unavailable` if the statement failed. The transaction can no longer be committed, and nothing of it
-    /// was done.
+    /// `Unavailable` if the statement failed, or the transaction has ended. The transaction can no longer be
+    /// committed, and nothing of it was done.
     ///
     /// # Cancel safety
     /// A dropped call may have added the message. Roll the transaction back.

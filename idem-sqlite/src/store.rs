@@ -161,6 +161,9 @@ impl SqliteStore {
     /// Commits a transaction of yours, such as a consumer's. Unlike sqlx's own `commit`, it fails if the file
     /// was deleted meanwhile. If this task has added a job, it wakes the store's relays.
     ///
+    /// Do not go on after a timeout around a savepoint, or after an error that rolls back, such as a full
+    /// disk or `RAISE(ROLLBACK)`. The transaction may have ended, so later statements would commit alone.
+    ///
     /// # Errors
     /// `Unknown` if the transaction may be committed: do not acknowledge its event. `Unavailable` if the disk
     /// is full. `Invalid` if the transaction has ended, or a savepoint is still open.
@@ -170,6 +173,9 @@ impl SqliteStore {
     pub async fn commit(&self, mut tx: Transaction<'static, Sqlite>) -> Result<(), StoreError> {
         named("commit", async {
             self.database.pools.release(tokio::task::try_id());
+            // A commit that is sent to a dying thread would never end, and keep the write lock. This also
+            // waits for the rollbacks of dropped savepoints, which change the depth.
+            thread::verify(&mut tx).await.map_err(|error| Failure::from(error).at_commit())?;
             let depth = SqliteTransactionManager::get_transaction_depth(&tx);
             if depth != 1 {
                 // Dropping the transaction ends only one level, and the pooled connection would keep the
@@ -177,8 +183,6 @@ impl SqliteStore {
                 (1..depth).for_each(|_| SqliteTransactionManager::start_rollback(&mut tx));
                 return Err(Failure::invalid("the transaction has ended, or a savepoint is still open"));
             }
-            // A commit that is sent to a dying thread would never end, and keep the write lock.
-            thread::verify(&mut tx).await.map_err(|error| Failure::from(error).at_commit())?;
             let committed = tx.commit().await.map_err(Failure::from);
             committed.and_then(|()| self.database.files.verify()).map_err(Failure::at_commit)?;
             self.database.job_commits.wake_if_added();

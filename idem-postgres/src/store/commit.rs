@@ -19,9 +19,13 @@ impl PostgresStore {
     /// `synchronous_commit = off`. It costs one more round trip, and two with such a standby. If this task
     /// has added a job, it wakes the store's relays.
     ///
+    /// Do not go on if the `begin` of a savepoint fails, or after a timeout around a savepoint. sqlx may have
+    /// ended the transaction, so later statements would commit alone, which this call cannot undo.
+    ///
     /// # Errors
     /// `Unknown` if the transaction may be committed: do not acknowledge its event. After any other error
-    /// nothing was done. `Invalid` if a savepoint is still open.
+    /// the transaction is rolled back, but statements that you sent after its end stay committed. `Invalid`
+    /// if a savepoint is still open.
     ///
     /// # Cancel safety
     /// A dropped call may have committed.

@@ -5,6 +5,7 @@ mod dropped;
 mod fences;
 mod halt;
 mod messages;
+mod savepoints;
 pub(crate) mod shop;
 mod steps;
 mod suite;

@@ -17,6 +17,7 @@ mod locks;
 mod neighbours;
 mod remote;
 mod rig;
+mod savepoints;
 mod statements;
 mod stored;
 mod suite;

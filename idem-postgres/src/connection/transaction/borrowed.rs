@@ -26,6 +26,10 @@ impl Connections {
         statement: Statement,
         bind: impl Fn(Bound<'q>) -> Bound<'q> + Send + Sync,
     ) -> Result<Vec<PgRow>, Failure> {
+        // Without its transaction, a message or a marker would be committed alone.
+        if !connection.is_in_transaction() {
+            return Err(Failure::unsent(sqlx::Error::Protocol("the transaction has ended".to_owned())));
+        }
         let sent = tokio::select! {
             biased;
             rows = self.fetch_as_store(connection, statement, bind, self.roles().may_differ()) => rows.map_err(after_sending),

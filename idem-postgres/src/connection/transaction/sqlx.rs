@@ -196,6 +196,17 @@ impl Tx {
         Arc::clone(&self.server).lost(self.backend)
     }
 
+    /// Returns the connection for the handler's statements.
+    ///
+    /// If the `begin` of a savepoint fails or is dropped, sqlx rolls back two levels, and so may end the whole
+    /// transaction. The session is then ended, since each later statement would be committed alone.
+    pub(crate) fn lend(&mut self) -> &mut PgConnection {
+        if !self.is_in_transaction() {
+            end_session(self);
+        }
+        self
+    }
+
     /// With an open savepoint, the driver would release the savepoint instead of committing.
     pub(crate) fn has_savepoint(&self) -> bool {
         Manager::get_transaction_depth(self) != 1
