@@ -27,6 +27,7 @@ use crate::{
     Error, KeyId, KeyStore, Operation, Policy, Scope, StoredResponse,
     admission::{Admission, share::Shares},
     fingerprint::Fingerprints,
+    run::first_effect::WarnedHandlers,
 };
 pub use crate::{
     journal::{MAX_EFFECTS, MAX_RESULT, effect::EffectName},
@@ -76,6 +77,7 @@ pub struct Engine {
     /// the ids of other engines.
     id: u32,
     is_restored: bool,
+    warned_handlers: WarnedHandlers,
 }
 
 impl Engine {
@@ -94,6 +96,7 @@ impl Engine {
             waiting: WaitingRequests::new(),
             id: uuid::Uuid::new_v4().as_fields().0 | 1 << 31,
             is_restored: false,
+            warned_handlers: WarnedHandlers::default(),
         }
     }
 

@@ -63,8 +63,8 @@ impl Settings {
     ///
     /// After a crash that effect counts as begun, and it is in doubt unless a run resumes it within its window.
     /// If the handler was about to refuse the request, or to do something else first, the operation can be
-    /// blocked. So read every route that names a first effect before you set this. Work that runs at most once
-    /// keeps its own commit.
+    /// blocked. An effect with an input, a reference or a shorter window can then be paid twice. So read every
+    /// route that names a first effect before you set this. Work that runs at most once keeps its own commit.
     ///
     /// Processes with and without this setting resume each other's operations.
     #[must_use]

@@ -88,7 +88,18 @@ const RENEWAL: &str = "a renewal";
 impl KeyStore for Faulty {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         let _work = Arc::clone(&self.host.work);
-        let outcome = self.write(&request.id, "the claim", self.store.claim(request)).await?;
+        let claiming = async {
+            let outcome = self.store.claim(request).await?;
+            // This is noted before a fault strikes, since the process may die without the reply.
+            if let (ClaimOutcome::Claimed(claim), Some(_)) = (&outcome, &request.mark)
+                && claim.fence().token == 1
+                && claim.point().is_some()
+            {
+                self.host.outside.facts().of(self.key(&request.id)).has_claimed_start_record = true;
+            }
+            Ok(outcome)
+        };
+        let outcome = self.write(&request.id, "the claim", Box::pin(claiming)).await?;
         let ClaimOutcome::Claimed(claim) = outcome else { return Ok(outcome) };
         let run = Run { store: self.clone(), key: self.key(&request.id), _work: Arc::clone(&self.host.work) };
         Ok(ClaimOutcome::Claimed(claim.probed(Arc::new(run))))

@@ -140,6 +140,8 @@ impl Rest {
 pub(crate) struct Judge {
     story: Arc<Story>,
     pub(crate) breaches: Vec<Breach>,
+    /// The keys that the start record of their claim has left blocked.
+    pub(crate) blocked_by_claim: Vec<Key>,
 }
 
 /// What has happened under one key.
@@ -194,7 +196,7 @@ fn has_duplicate<T: Ord>(list: &[T]) -> bool {
 
 impl Judge {
     pub(crate) fn new(story: Arc<Story>) -> Self {
-        Self { story, breaches: Vec::new() }
+        Self { story, breaches: Vec::new(), blocked_by_claim: Vec::new() }
     }
 
     fn record(&mut self, facts: &mut Facts, key: Key, verdicts: Verdicts) {

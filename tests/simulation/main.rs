@@ -91,7 +91,11 @@ fn a_relay_that_is_killed_with_its_claim_on_a_delayed_job_has_not_tried_it_early
 
 #[test]
 fn a_handler_that_dies_before_it_withdraws_its_first_effect_may_be_blocked() {
-    survey(Backend::Sqlite, [5753, 9849], 1);
+    for seed in [5753, 9849] {
+        let played = play(&Lab::new(Backend::Sqlite), &Story::of(seed));
+        assert!(played.failures().is_empty(), "{seed}: {:?}", played.failures());
+        assert!(!played.blocked_by_claim.is_empty(), "the story of {seed} no longer blocks an operation");
+    }
 }
 
 /// For plants/run, which has switched a fault on.

@@ -26,6 +26,8 @@ pub(crate) struct Played {
     /// What has acted on each key.
     pub(crate) met: Vec<(Key, Features)>,
     pub(crate) lines: Vec<String>,
+    /// The keys that the start record of their claim has left blocked.
+    pub(crate) blocked_by_claim: Vec<Key>,
 }
 
 pub(crate) struct World<'a> {
@@ -68,7 +70,12 @@ pub(crate) fn play(lab: &Lab, story: &Story) -> Played {
     world.processes = [const { None }; PROCESSES];
     let mut facts = world.outside.facts();
     let met = facts.keys.iter().map(|(key, history)| (*key, history.met)).collect();
-    Played { breaches: world.judge.breaches, met, lines: std::mem::take(&mut facts.lines) }
+    Played {
+        breaches: world.judge.breaches,
+        blocked_by_claim: world.judge.blocked_by_claim,
+        met,
+        lines: std::mem::take(&mut facts.lines),
+    }
 }
 
 impl World<'_> {

@@ -79,7 +79,8 @@ impl Shop {
         let engine = Engine::new(store.clone());
         let mut service = Service::without_outbox(&engine, &store, Arc::clone(&desk));
         service.reconcile(CHARGE, async |open, desk: SharedBooks| {
-            let is_charged = open.reference.is_some_and(|order| desk.borrow().charges.contains(&order));
+            let order = open.reference.ok_or("the call has no reference, so it cannot be looked up")?;
+            let is_charged = desk.borrow().charges.contains(&order);
             Ok(if is_charged { Finding::Happened(()) } else { Finding::DidNotHappen })
         });
         let idem = Idempotency::for_account::<Account>(engine)

@@ -27,6 +27,7 @@ use crate::{
         Claimed, ListedOperation, Run,
         cancel_safety::shield,
         claimed_start_record::ClaimedStartRecord,
+        first_effect::FirstEffect,
         store_wait::Stall,
         thaw::Moment,
         write_retry::{catch_panic, claim_until_known},
@@ -43,6 +44,7 @@ pub(super) struct Unclaimed<E> {
     pub(super) policy: Policy,
     pub(super) request: ClaimRequest,
     pub(super) route: Option<String>,
+    pub(super) first_effect: Option<FirstEffect>,
     /// The only operation that may run, for a worker that finishes it without its client.
     pub(super) listed: Option<ListedOperation>,
     /// The lock under which jobs that have crashed run one at a time. `None` unless the caller is a relay.
@@ -163,6 +165,7 @@ impl<E: Send + 'static> Unclaimed<E> {
             policy,
             mut request,
             route,
+            first_effect,
             engine_id,
             listed,
             crash_lock,
@@ -178,8 +181,9 @@ impl<E: Send + 'static> Unclaimed<E> {
         if let Some(crashed_runs) = listed.as_ref().and_then(|listed| listed.crashed_runs) {
             journal.tries.crashed_runs = journal.tries.crashed_runs.min(crashed_runs);
         }
-        let claimed =
-            Claimed { store, policy, request, claim, sent, permit, is_queued: crash_lock.is_some() };
+        let is_queued = crash_lock.is_some();
+        let first_effect = first_effect.filter(|_| start_record.is_some());
+        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued, first_effect };
         let run = Run::new(claimed, journal, start_record, engine_id, listed);
         let task = RunTask { run, admission, read, resent, is_restored, crash_lock, work };
         Ok(ClaimResult::Running(RunHandle::spawn(task, group)))

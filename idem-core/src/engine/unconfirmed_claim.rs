@@ -48,7 +48,8 @@ pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, poli
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let is_claim_late = read.is_ok();
         let journal = read.unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
-        let claimed = Claimed { store, policy, request, claim, sent, permit, is_queued: false };
+        let claimed =
+            Claimed { store, policy, request, claim, sent, permit, is_queued: false, first_effect: None };
         let run = Run::new(claimed, journal, start_record, 0, None);
         let mut progress = run.lock().await;
         let end = end_without_work(&Facts { is_claim_late, ..run.facts(&progress) });

@@ -10,6 +10,7 @@
 mod accounts;
 mod actix;
 mod club;
+mod first_effect;
 mod log;
 mod mistakes;
 mod names;
