@@ -1,5 +1,7 @@
 //! Writes the journal of a run to its store, as a checkpoint.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::{Progress, Run};
 use crate::{
     Error,
@@ -62,11 +64,20 @@ impl Run {
         point: &RecoveryPoint,
         repeat: Repeat,
     ) -> Result<(), Error> {
-        let send = || self.store.checkpoint(&self.claim, point, repeat);
+        let not_refused = AtomicUsize::new(0);
+        let send = || async {
+            not_refused.fetch_add(1, Ordering::Relaxed);
+            self.store.checkpoint(&self.claim, point, repeat).await.inspect_err(|error| {
+                if error.kind() != StoreErrorKind::Unknown {
+                    not_refused.fetch_sub(1, Ordering::Relaxed);
+                }
+            })
+        };
         let written = match self.withdraw_claimed_start_record(progress, false).await {
             Ok(()) => self.write(progress.must_commit(), "checkpoint", send).await,
             failed => failed,
         };
+        progress.may_have_checkpoint = not_refused.into_inner() > 0;
         match written {
             Ok(()) => Ok(()),
             Err(error) if error.kind() == StoreErrorKind::ClaimLost => {

@@ -11,6 +11,7 @@ mod accounts;
 mod actix;
 mod club;
 mod first_effect;
+mod late_results;
 mod log;
 mod mistakes;
 mod names;

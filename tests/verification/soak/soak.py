@@ -400,8 +400,10 @@ class Soak:
     async def check_quiet(self) -> None:
         """No process was frozen, and the worker has caught up."""
         for server in self.servers:
-            if "is held back" in server.log.read_text():
-                raise RuntimeError(f"{server.log.stem} has held back a call")
+            said: str = server.log.read_text()
+            for alarm in ("is held back", "`first_effect`", "has returned a result"):
+                if alarm in said:
+                    raise RuntimeError(f"{server.log.stem} has logged a false alarm: {alarm}")
         check: list[object] = [self.store.idem, "--database", self.store.url, "--check", "--overdue=0s"]
         await run(*check, env=self.servers[0].environment)
 
