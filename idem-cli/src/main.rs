@@ -37,7 +37,7 @@ use std::{
 
 use clap::CommandFactory as _;
 use idem_console::{
-    __command::{JobAction, escape_directions},
+    __command::{HiddenRows, JobAction, escape_directions},
     Demo, Desk, Refused,
 };
 use idem_core::{BoxError, admin::Search, error::Invalid};
@@ -128,7 +128,16 @@ async fn run(arguments: Arguments) -> Output {
         return Err(Invalid::new("--check", "used without a command").into());
     }
     let is_sqlite = sqlite::is_chosen(&database);
-    let desk = async || open_desk(&database).await;
+    let needs_rows = check || matches!(command, Some(Command::Audit(_) | Command::Find { .. }));
+    let desk = async || {
+        let desk = open_desk(&database).await?;
+        match HiddenRows::of(&desk).await {
+            Some(HiddenRows::All(cause)) if needs_rows => return Err(cause.into()),
+            Some(HiddenRows::All(cause) | HiddenRows::ByPolicy(cause)) => tracing::warn!("{cause}"),
+            None => {}
+        }
+        Ok::<_, BoxError>(desk)
+    };
     let deciding = async || {
         if !database.demo {
             keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await?;
@@ -253,6 +262,10 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
     let store = connect(database, Settings::new()).await?;
     if !store.needs_migration().await? {
         return Ok(store);
+    }
+    // A log of migrations whose rows are hidden looks like that of a new store.
+    if let Some(HiddenRows::All(cause)) = HiddenRows::of(&Desk::new(store.clone())).await {
+        return Err(cause.into());
     }
     let (place, _) = store.place().await?;
     let table = database.table.as_deref().unwrap_or("idempotency_key");

@@ -3,6 +3,7 @@
 //! The command and the web console share it. Each higher floor adds the methods for its own job.
 
 pub(crate) mod case;
+pub(crate) mod hidden_rows;
 pub(crate) mod job_names;
 pub(crate) mod open;
 pub(crate) mod search_result;

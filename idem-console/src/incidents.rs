@@ -23,7 +23,7 @@ pub(crate) use trouble::Trouble;
 
 use crate::{
     Case, Desk, Refused,
-    desk::{STUCK, store::optional},
+    desk::{STUCK, hidden_rows::HiddenRows, store::optional},
     jobs::JobState,
     text::format::counted,
 };
@@ -56,6 +56,7 @@ pub(crate) struct Incidents {
     /// The number of failing events that were read, if the store can tell.
     failing_events: Option<usize>,
     long_runs: LongRuns,
+    hidden_rows: Option<HiddenRows>,
 }
 
 impl Incidents {
@@ -95,6 +96,7 @@ impl Incidents {
             has_more_operations: stuck.len() >= STUCK as usize,
             failing_events: events.map(|events| events.len()),
             long_runs: LongRuns::of(desk, now).await,
+            hidden_rows: HiddenRows::of(desk).await,
         })
     }
 
@@ -123,10 +125,17 @@ impl Incidents {
         self.long_runs.has_requests()
     }
 
+    /// Whether this role certainly sees nothing of the keys or of the outbox.
+    pub(crate) fn is_hidden(&self) -> bool {
+        matches!(self.hidden_rows, Some(HiddenRows::All(_)))
+    }
+
     /// Returns sentences on what was not checked and, if there is no incident, on what was.
     pub(crate) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
-        if self.states.is_empty() && !self.has_long_requests() {
+        if let Some(HiddenRows::All(cause)) = &self.hidden_rows {
+            notes.push(cause.clone());
+        } else if self.states.is_empty() && !self.has_long_requests() {
             notes.push(
                 "No operation is in doubt, stopped or blocked, and there are no dead letters.".to_owned(),
             );

@@ -56,7 +56,7 @@ pub mod __command {
             batch::Proposal,
             stops::{Given, Orders},
         },
-        desk::search_result::Found,
+        desk::{hidden_rows::HiddenRows, search_result::Found},
         files::{
             audit::{Audit, AuditFile, AuditFiles, AuditFinding, AuditFlags, AuditSum},
             reconcile::{Meaning, Plan, Reading, merge_equal},

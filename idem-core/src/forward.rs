@@ -44,7 +44,8 @@ macro_rules! __forward {
     (@Admin ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => sweep stuck find resolve decisions
         drop_answers sweep_decisions erase_scope export_rows import_rows); };
     (@Search ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => search latest_decisions place
-        list_records count_begun count_states messages_of list_jobs find_messages failing_events); };
+        list_records count_begun count_states messages_of list_jobs find_messages failing_events
+        tables_with_row_security); };
     (@OutboxStore ($this:ident, $to:expr)) => { $crate::__forward!($this, $to => claim_messages mark_published
         mark_failed release_messages wait_for_messages wait_for_jobs is_in_progress outbox_depth dead_letters
         emit_again retry_dead_letters discard_dead_letters discard_messages); };
@@ -96,6 +97,8 @@ macro_rules! __forward {
     (@find_messages $to:tt) => { $crate::__forward!($to
         find_messages<'a>(ids: &'a [Uuid]) -> Vec<StoredMessage>); };
     (@failing_events $to:tt) => { $crate::__forward!($to failing_events<>(limit: u32) -> Vec<StoredMessage>); };
+    (@tables_with_row_security $to:tt) => { $crate::__forward!($to
+        tables_with_row_security<>() -> Vec<(String, bool)>); };
 
     (@claim_messages $to:tt) => { $crate::__forward!($to
         claim_messages<'a, 'b>(request: &'a BatchRequest, cursor: &'b mut Cursor) -> Option<Vec<ClaimedMessage>>); };

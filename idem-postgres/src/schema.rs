@@ -3,6 +3,7 @@
 mod check;
 mod migrate;
 mod replication;
+pub(crate) mod row_security;
 mod tls;
 mod warning;
 

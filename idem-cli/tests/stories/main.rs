@@ -22,6 +22,7 @@ mod pasted;
 mod procedures;
 mod repeatable;
 mod replication;
+mod row_security;
 mod sqlite;
 mod urls;
 mod world;

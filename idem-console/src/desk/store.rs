@@ -87,6 +87,12 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
         Err(unsupported("failing_events"))
     }
 
+    /// As `Search::tables_with_row_security`. Not a stable interface.
+    #[doc(hidden)]
+    async fn tables_with_row_security(&self) -> Result<Vec<(String, bool)>, StoreError> {
+        Ok(Vec::new())
+    }
+
     /// As [`OutboxStore::emit_again`]. It has another name, since a store has both traits.
     async fn retry_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
         Err(unsupported("retry_messages"))
@@ -118,7 +124,7 @@ impl<S: Search + OutboxStore> ConsoleStore for S {
 
     // Without the casts, each name would also mean the method of this trait.
     idem_core::__forward!(self, self as &dyn Search => place search latest_decisions list_records count_begun
-        count_states messages_of list_jobs find_messages failing_events);
+        count_states messages_of list_jobs find_messages failing_events tables_with_row_security);
     idem_core::__forward!(self, self as &dyn OutboxStore => outbox_depth dead_letters retry_dead_letters
         discard_dead_letters discard_messages);
 

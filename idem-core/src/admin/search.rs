@@ -78,6 +78,13 @@ pub trait Search: Admin {
     async fn failing_events(&self, _limit: u32) -> Result<Vec<StoredMessage>, StoreError> {
         Err(StoreError::unsupported("failing_events"))
     }
+
+    /// Returns those of the table of keys and the outbox to which row-level security applies for this role,
+    /// each with whether a policy lets the role read any row. Not a stable interface.
+    #[doc(hidden)]
+    async fn tables_with_row_security(&self) -> Result<Vec<(String, bool)>, StoreError> {
+        Ok(Vec::new())
+    }
 }
 
 /// The records that a person looks for. At most 100 are returned, the newest first.

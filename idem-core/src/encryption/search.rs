@@ -121,5 +121,5 @@ impl<S: Search> Search for Encrypted<S> {
     }
 
     crate::__forward!(self, self.store => latest_decisions place count_begun count_states messages_of list_jobs
-        failing_events);
+        failing_events tables_with_row_security);
 }

@@ -20,6 +20,7 @@ use uuid::Uuid;
 use crate::{
     connection::{Bound, Columns, Kind, counted, micros, stamp},
     keys::copy,
+    schema::row_security,
     sql::Statement,
     store::{PostgresStore, Unencrypted},
 };
@@ -112,6 +113,10 @@ impl Search for Unencrypted {
         let bind = |query: Bound<'static>| query.bind(i64::from(JobFilter::WINDOW)).bind(i64::from(limit));
         let rows = self.call(Kind::Search).fetch(Statement::FailingEvents, bind).await?;
         rows.iter().map(|row| copy::message(&Columns::of(row, "search"))).collect()
+    }
+
+    async fn tables_with_row_security(&self) -> Result<Vec<(String, bool)>, StoreError> {
+        row_security::tables(self).await
     }
 }
 
