@@ -265,3 +265,49 @@ async fn a_deploy_that_changes_the_type_of_a_result() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_repeat_beside_two_equal_refunds_of_an_order_with_a_random_id() {
+    for repeated in ["refund 2", "fee"] {
+        exhibit(memory, "…twice: the second call had another key", async |trial, is_wrong| {
+            let order = OperationId::random();
+            let app = app(trial, &trial.provider("bank"), move |mut op, bank| async move {
+                for (name, cents) in [("refund 1", 500), ("refund 2", 500), ("fee", 30)] {
+                    op.effect(name, A_DAY, async |key| {
+                        let has_new_key = is_wrong && name == repeated;
+                        let key = if has_new_key { OperationId::random().to_string() } else { key.hex() };
+                        Ok(bank.call(key, format!("{cents} for {order}")).await?)
+                    })
+                    .await?;
+                }
+                end(op, 201).await
+            });
+            assert_eq!(trial.send(&app, &request("{}")).await.status(), 201);
+            Ok(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_second_refund_of_an_order_with_a_random_id_after_an_equal_one() {
+    exhibit(memory, "…twice: the second call had another key", async |trial, is_wrong| {
+        let order = OperationId::random();
+        let refund = |has_new_key: bool| {
+            app(trial, &trial.provider("bank"), move |mut op, bank| async move {
+                op.effect("refund", A_DAY, async |key| {
+                    let key = if has_new_key { OperationId::random().to_string() } else { key.hex() };
+                    Ok(bank.call(key, format!("500 for {order}")).await?)
+                })
+                .await?;
+                end(op, 201).await
+            })
+        };
+        let mut first = request("{}");
+        first.headers_mut().insert("idempotency-key", "first-refund".parse()?);
+        assert_eq!(tower::ServiceExt::oneshot(refund(false), first).await?.status(), 201);
+        assert_eq!(trial.send(&refund(is_wrong), &request("{}")).await.status(), 201);
+        Ok(())
+    })
+    .await;
+}

@@ -1,5 +1,6 @@
 //! A fake of another system, which keeps a ledger of what it has done.
 
+use std::collections::HashSet;
 use std::fmt::{self, Display};
 
 use super::{
@@ -277,12 +278,12 @@ impl Provider {
         if !is_judged || self.allows_repeats {
             return None;
         }
-        let same = |ledger| self.own(ledger).filter(|entry| entry.input == input && !entry.is_apart);
-        let earlier = same(&state.seen.ledger).last()?;
+        let same = || self.counted(&state.seen.ledger).filter(|entry| entry.input == input);
+        let earlier = same().last()?;
         if state.turn == Some(Turn::Replay) {
             return Some("the call is outside the operation, so a replay makes it too".to_owned());
         }
-        if state.plan.is_none() || same(&state.seen.ledger).count() < same(&state.usual.ledger).count() {
+        if state.plan.is_none() || same().count() < self.usual_count(state, input) {
             return None;
         }
         if let Some(effect) = &state.denied {
@@ -302,6 +303,31 @@ impl Provider {
             }
         };
         Some(why.to_owned())
+    }
+
+    /// Returns how often the trial without a fault has carried out this input. An input with a random id
+    /// differs in each trial, so the one that came at the same place among the inputs stands for it.
+    fn usual_count(&self, state: &State, input: &str) -> usize {
+        let seen = self.inputs(&state.seen.ledger);
+        let usual = self.inputs(&state.usual.ledger);
+        let counterpart = if usual.contains(&input) {
+            Some(input)
+        } else {
+            let place = seen.iter().position(|it| *it == input);
+            place.and_then(|place| usual.get(place).copied()).filter(|it| !seen.contains(it))
+        };
+        self.counted(&state.usual.ledger).filter(|entry| Some(&*entry.input) == counterpart).count()
+    }
+
+    /// Returns the different inputs, in the order of their first entries.
+    fn inputs<'a>(&self, ledger: &'a [Entry]) -> Vec<&'a str> {
+        let mut known = HashSet::new();
+        self.counted(ledger).map(|entry| entry.input.as_str()).filter(|input| known.insert(*input)).collect()
+    }
+
+    /// Returns the entries among which a repeat is looked for.
+    fn counted<'a>(&self, ledger: &'a [Entry]) -> impl Iterator<Item = &'a Entry> {
+        self.own(ledger).filter(|entry| !entry.is_apart)
     }
 }
 
