@@ -103,7 +103,15 @@ impl Bench {
 
     /// The numbers of polls after which a call is paused or dropped.
     pub(crate) fn polls(&self) -> impl Iterator<Item = usize> + use<> {
-        self.in_time(1..MOST_POLLS + 1)
+        let mut in_time = self.in_time(1..MOST_POLLS + 1);
+        let trail = Trail::current();
+        (1..=MOST_POLLS).map_while(move |_| {
+            // Unlike the rounds of a race, each number tries something else.
+            in_time.next().or_else(|| {
+                trail.say_cut_short();
+                None
+            })
+        })
     }
 
     /// Ends after half of the time limit, so that a slow store gets fewer rounds instead of a failure. The

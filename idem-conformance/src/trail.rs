@@ -5,7 +5,10 @@ use std::{
     error::Error,
     io::{self, Write as _},
     iter::successors,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 use idem_core::error::StoreError;
@@ -20,6 +23,7 @@ pub(crate) struct Trail {
     input: Mutex<String>,
     /// The last one of each kind, so that an expected refusal does not hide a failure.
     errors: Mutex<BTreeMap<&'static str, String>>,
+    is_cut_short: AtomicBool,
 }
 
 impl Trail {
@@ -52,6 +56,15 @@ impl Trail {
     /// Not `eprintln!`, whose output the test runner shows only after a failure.
     pub(crate) fn say(&self, what: &str) {
         let _ = writeln!(io::stderr(), "{}: {what}", self.case);
+    }
+
+    /// Says once for each case that it has not tried every poll point.
+    pub(crate) fn say_cut_short(&self) {
+        if !self.is_cut_short.swap(true, Ordering::Relaxed) {
+            self.say(
+                "left out poll points for lack of time, so some paused or dropped calls are not checked",
+            );
+        }
     }
 }
 

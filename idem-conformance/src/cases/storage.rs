@@ -94,16 +94,19 @@ async fn stuck(bench: &Bench, limit: u32) -> Vec<Stuck> {
 /// Sweeps until 20 sweeps in a row delete nothing, and returns the count. The contract allows short batches,
 /// and a store that keeps a cursor may meet pages without an expired record.
 async fn sweep_all(bench: &Bench) -> u64 {
+    try_sweep_all(bench).await.expect("`sweep` fails")
+}
+
+async fn try_sweep_all(bench: &Bench) -> Result<u64, StoreError> {
     let mut swept = 0;
     let mut empty = 0;
     for _ in 0..LIMIT {
-        let count = bench.store.sweep(LIMIT).await;
-        let count = count.expect("`sweep` fails: does it exceed the database's largest batch?");
+        let count = bench.store.sweep(LIMIT).await?;
         swept += count;
         empty = if count == 0 { empty + 1 } else { 0 };
         if empty == 20 {
             break;
         }
     }
-    swept
+    Ok(swept)
 }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use idem_core::KeyId;
 
-use super::{LIMIT, complete, find_all, several, stuck, sweep_all, take};
+use super::{LIMIT, complete, find_all, several, stuck, take, try_sweep_all};
 use crate::bench::{Bench, LEASE, MARGIN, RETENTION, answer, asked, key, request_for, request_with};
 
 /// Of these, 1,200 stay open, which exceeds a page of 1,000 rows or 1 MB. The other 200 exceed a batch of 128.
@@ -44,7 +44,8 @@ pub(in crate::cases) async fn admin_reaches_beyond_one_page(bench: &Bench) {
         "many stuck operations hide one of another kind: is the list cut before `Stuck::longest` sees it?"
     );
     // The database's TTL may have taken some of the expired records meanwhile.
-    let swept = sweep_all(bench).await;
+    let swept =
+        try_sweep_all(bench).await.expect("`sweep` fails: does it exceed the database's largest batch?");
     assert!(swept <= 200, "the sweeps count {swept} of 200 expired records");
     let expired: Vec<_> = (ENDS_EVERY..=RECORDS).step_by(ENDS_EVERY).map(id).collect();
     let left = find_all(bench, &expired).await.iter().flatten().count();
