@@ -80,7 +80,12 @@ impl Pool {
             Ok(Err(Failure::Driver(error))) if number(&error) == Some(LOCK_WAIT_TIMEOUT) => {
                 return Err(unavailable.because("a lock was held for too long").with_source(error));
             }
-            Ok(Err(Failure::Driver(error))) => return Err(unknown.with_source(error)),
+            Ok(Err(Failure::Driver(error))) => {
+                // The log has the reason but not the source, whose text may quote a key.
+                let reason = number(&error)
+                    .map_or("the connection failed".to_owned(), |it| format!("the server's error {it}"));
+                return Err(unknown.because(reason).with_source(error));
+            }
             Err(_) => return Err(unknown.because("the server does not answer")),
         };
         guard.has_ended = true;

@@ -89,6 +89,8 @@ impl Running {
     ///   service that stays open remembers their backoffs, and reaches the others in later calls. A program that exits
     ///   after each call does not, so older doubts that stay unknown can keep it from ever asking about a newer one.
     /// * Such a program also forgets the failures of a topic, so a lone failing event never becomes a dead letter.
+    /// * A run that waits for its store for longer than the policy's `settle_within` outlasts the call, and may not be
+    ///   counted in the result.
     ///
     /// # Errors
     /// `Invalid` after [`start`](super::Service::start) or a stop. An error of the store ends the call once the other parts
