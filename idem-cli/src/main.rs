@@ -129,15 +129,7 @@ async fn run(arguments: Arguments) -> Output {
     }
     let is_sqlite = sqlite::is_chosen(&database);
     let needs_rows = check || matches!(command, Some(Command::Audit(_) | Command::Find { .. }));
-    let desk = async || {
-        let desk = open_desk(&database).await?;
-        match HiddenRows::of(&desk).await {
-            Some(HiddenRows::All(cause)) if needs_rows => return Err(cause.into()),
-            Some(HiddenRows::All(cause) | HiddenRows::ByPolicy(cause)) => tracing::warn!("{cause}"),
-            None => {}
-        }
-        Ok::<_, BoxError>(desk)
-    };
+    let desk = async || open_desk(&database, needs_rows).await;
     let deciding = async || {
         if !database.demo {
             keyring::may_decide(&*open(&database).await?, keyring::of(&database)?.as_ref()).await?;
@@ -236,7 +228,8 @@ fn only_postgres() -> BoxError {
     Invalid::new("--distribute", "used with a Postgres that has Citus").into()
 }
 
-async fn open_desk(database: &Database) -> Result<Desk, BoxError> {
+/// A command that `needs_rows` fails if the role can see none, since it would report that nothing is wrong.
+async fn open_desk(database: &Database, needs_rows: bool) -> Result<Desk, BoxError> {
     let desk = if database.demo {
         Desk::new(Demo::start().await?)
     } else if sqlite::is_chosen(database) {
@@ -246,6 +239,11 @@ async fn open_desk(database: &Database) -> Result<Desk, BoxError> {
         let (keys, store) = (keyring::of(database)?, store(database).await?);
         Desk::new(keys.into_iter().fold(store, PostgresStore::encrypted))
     };
+    match HiddenRows::of(&desk).await {
+        Some(HiddenRows::All(cause)) if needs_rows => return Err(cause.into()),
+        Some(HiddenRows::All(cause) | HiddenRows::ByPolicy(cause)) => tracing::warn!("{cause}"),
+        None => {}
+    }
     Ok(desk.longest_call(database.longest_call.into()))
 }
 
@@ -264,14 +262,18 @@ async fn store(database: &Database) -> Result<PostgresStore, BoxError> {
         return Ok(store);
     }
     // A log of migrations whose rows are hidden looks like that of a new store.
-    if let Some(HiddenRows::All(cause)) = HiddenRows::of(&Desk::new(store.clone())).await {
-        return Err(cause.into());
-    }
+    let other_cause = match HiddenRows::of(&Desk::new(store.clone())).await {
+        Some(HiddenRows::All(cause)) => return Err(cause.into()),
+        Some(HiddenRows::ByPolicy(_)) => {
+            "Row-level security has this effect too, unless each table has a policy for this role. "
+        }
+        None => "",
+    };
     let (place, _) = store.place().await?;
     let table = database.table.as_deref().unwrap_or("idempotency_key");
     Err(format!(
-        "the tables {table} are missing in {place}, or they are too old. If they have another name, set --schema and --table. If \
-         the service is new or was updated, run `idem migrate`"
+        "the tables {table} are missing in {place}, or they are too old. {other_cause}If they have another name, set --schema and \
+         --table. If the service is new or was updated, run `idem migrate`"
     )
     .into())
 }

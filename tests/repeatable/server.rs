@@ -92,7 +92,7 @@ impl Server {
 }
 
 pub(crate) async fn pay(State(till): State<Till>, headers: HeaderMap, _: Json<u32>) -> impl IntoResponse {
-    let (status, body) = till.pay(headers[END].to_str().unwrap()).await;
+    let (status, body) = till.pay(headers.get(END).unwrap().to_str().unwrap()).await;
     (StatusCode::from_u16(status).unwrap(), [("set-cookie", "a=1"), ("custom", "1")], body)
 }
 
@@ -208,7 +208,9 @@ impl Client {
         let response = request.send().await.unwrap();
         let status = response.status().as_u16();
         let document: Value = serde_json::from_str(&response.text().await.unwrap()).unwrap();
-        let state = document.get("needs_retry").map_or(document["state"].as_str(), |_| Some("needs_retry"));
+        let state = document
+            .get("needs_retry")
+            .map_or(document.get("state").and_then(Value::as_str), |_| Some("needs_retry"));
         format!("{status} {}", state.unwrap())
     }
 }
@@ -219,6 +221,7 @@ pub(crate) async fn send(request: RequestBuilder) -> String {
     let status = response.status().as_u16();
     let body = response.text().await.unwrap();
     let problem: Value = serde_json::from_str(&body).unwrap_or_default();
-    let name = problem["type"].as_str().map(|name| name.trim_start_matches("urn:idem:problem:"));
+    let name =
+        problem.get("type").and_then(Value::as_str).map(|name| name.trim_start_matches("urn:idem:problem:"));
     format!("{status} {}", name.unwrap_or(body.trim()))
 }

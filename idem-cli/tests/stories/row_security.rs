@@ -96,6 +96,9 @@ async fn a_role_that_sees_no_row_gets_no_all_clear() {
     it.assert_refused("the outbox").await;
     it.sql("ALTER TABLE idempotency_key_migration ENABLE ROW LEVEL SECURITY").await;
     it.assert_refused("the tables seem to be missing").await;
+    it.sql("CREATE POLICY reads ON idempotency_key_outbox USING (true)").await;
+    let said = idem(&it.url, &["--check"]).await;
+    assert!(said.code == 1 && said.error.contains("unless each table has a policy"), "{said:?}");
 }
 
 #[tokio::test]

@@ -10,8 +10,8 @@ use crate::rig::{ORDER, Rig, complete};
 
 /// Holds the connection's thread in a statement that was dropped, until the returned sender is dropped.
 async fn hold_thread(connection: &mut SqliteConnection) -> mpsc::Sender<()> {
-    let (hold, held) = mpsc::channel();
-    connection.lock_handle().await.unwrap().set_progress_handler(1, move || held.recv().is_err());
+    let (hold, release) = mpsc::channel();
+    connection.lock_handle().await.unwrap().set_progress_handler(1, move || release.recv().is_err());
     assert!(sqlx::raw_sql("SELECT 1").execute(connection).now_or_never().is_none());
     hold
 }

@@ -1,6 +1,6 @@
 //! A shop whose clients leave after one failure, its worker, and its operator.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use idem::{
@@ -42,7 +42,7 @@ impl Shop {
     /// Returns the worker of a new process, which has the routes `pay` and `other`.
     pub(crate) fn worker(&self) -> Worker {
         let store = self.store.admin();
-        let engine = Engine::new(store.clone());
+        let engine = Engine::new(Arc::clone(&store));
         let handler = || {
             let shop = self.clone();
             let decode = |data: Bytes| Ok(str::from_utf8(&data)?.parse::<usize>()?);
