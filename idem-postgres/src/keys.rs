@@ -6,6 +6,7 @@ mod copy;
 mod list;
 mod operation_tx;
 mod parts;
+mod row_security;
 mod search;
 mod step;
 mod store;

@@ -3,7 +3,6 @@
 mod check;
 mod migrate;
 mod replication;
-pub(crate) mod row_security;
 mod tls;
 mod warning;
 

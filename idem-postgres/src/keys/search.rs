@@ -19,8 +19,7 @@ use uuid::Uuid;
 
 use crate::{
     connection::{Bound, Columns, Kind, counted, micros, stamp},
-    keys::copy,
-    schema::row_security,
+    keys::{copy, row_security},
     sql::Statement,
     store::{PostgresStore, Unencrypted},
 };

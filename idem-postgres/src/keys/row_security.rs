@@ -20,7 +20,7 @@ WHERE n.nspname = $1 AND c.relname IN ($2, $2 || '_outbox') AND row_security_act
 ORDER BY 1";
 
 /// Returns the tables to which row-level security applies, each with whether a policy may show rows.
-pub(crate) async fn tables(store: &PostgresStore) -> Result<Vec<(String, bool)>, StoreError> {
+pub(super) async fn tables(store: &PostgresStore) -> Result<Vec<(String, bool)>, StoreError> {
     let settings = &store.settings;
     let call = store.call(Kind::Check);
     let rows = call.inspect(TABLES, |query| query.bind(&settings.schema).bind(&settings.table)).await?;
