@@ -8,6 +8,7 @@
 //! `docs/reference/metrics.md` lists every metric, with its labels and its meaning.
 
 mod claim;
+pub mod data_layer;
 mod duplicates;
 mod execute;
 mod failure;

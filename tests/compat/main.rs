@@ -14,6 +14,7 @@
 mod api;
 mod backend;
 mod client;
+mod data_layer;
 mod defaults;
 mod delayed;
 mod file;

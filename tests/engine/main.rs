@@ -11,6 +11,7 @@ mod at_most_once;
 mod batches;
 mod blocked;
 mod bounds;
+mod data_layer;
 mod doubts;
 mod draining;
 mod dropped;

@@ -1,0 +1,107 @@
+//! `idem::engine::data_layer`. `tests/handlers/existing` tests a whole shop on it.
+
+mod flaws;
+mod stock;
+
+use std::panic::AssertUnwindSafe;
+
+use axum::{Router, http::Request, routing::post};
+use futures_util::FutureExt as _;
+use idem::{
+    engine::data_layer::{DoneRow, WriteId, write_once},
+    prelude::*,
+    testing::{Harness as _, MemoryHarness, crash_test},
+};
+use sqlx::sqlite::SqlitePoolOptions;
+
+use stock::{Stock, StockError, insert, take};
+
+async fn stock_of(units: i64) -> Stock {
+    let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
+    let tables = "CREATE TABLE stock (units bigint); CREATE TABLE done (id text PRIMARY KEY, result text)";
+    sqlx::raw_sql(tables).execute(&pool).await.unwrap();
+    sqlx::query("INSERT INTO stock VALUES ($1)").bind(units).execute(&pool).await.unwrap();
+    Stock(pool)
+}
+
+async fn units(stock: &Stock) -> i64 {
+    sqlx::query_scalar("SELECT units FROM stock").fetch_one(&stock.0).await.unwrap()
+}
+
+fn wrapper(engine: Engine) -> Idempotency {
+    Idempotency::recommended(engine, |_| Scope::new(7).ok())
+}
+
+fn request() -> Request<String> {
+    Request::post("/").header("idempotency-key", "order-42").body(String::new()).unwrap()
+}
+
+#[tokio::test]
+async fn the_documented_repository_takes_one_unit_or_refuses() {
+    for (before, status, after) in [(2, 200, 1), (1, 200, 0), (0, 422, 0)] {
+        crash_test(MemoryHarness::start().await, async |trial| {
+            let stock = stock_of(before).await;
+            let app = Router::new().route("/", post(wrapper(trial.engine()).resumable(take)));
+            assert_eq!(trial.send(&app.with_state(stock.clone()), &request()).await.status(), status);
+            assert_eq!(units(&stock).await, after);
+            Ok(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn a_crash_test_finds_a_forgotten_commit() {
+    async fn trials(commits: bool) -> usize {
+        crash_test(MemoryHarness::start().await, async |trial| {
+            let stock = stock_of(2).await;
+            let shared = stock.clone();
+            let handler = async move |mut op: Operation| {
+                let write = async |id: WriteId| {
+                    let mut tx = shared.0.begin().await?;
+                    sqlx::query("UPDATE stock SET units = units - 1").execute(&mut *tx).await?;
+                    let written = id.insert_with((), |row| insert(&mut *tx, row)).await?;
+                    if commits {
+                        tx.commit().await?;
+                    }
+                    Ok(written)
+                };
+                let written = write_once(&mut op, "take", Effect::repeatable(), &shared, write).await?;
+                Ok::<_, Problem>(written.is_ok().to_string())
+            };
+            let app = Router::new().route("/", post(wrapper(trial.engine()).resumable(handler)));
+            assert_eq!(trial.send(&app, &request()).await.body(), "true");
+            if units(&stock).await == 1 { Ok(()) } else { Err("no unit was taken".into()) }
+        })
+        .await
+    }
+    assert!(trials(true).await > 0);
+    let panic = AssertUnwindSafe(trials(false)).catch_unwind().await.unwrap_err();
+    assert!(idem_test_helpers::panics::message(&*panic).contains("no unit was taken"));
+}
+
+#[test]
+fn debug_shows_no_id_and_no_result() {
+    let id = WriteId::without_operation("secret id");
+    let mut shown = format!("{id:?}");
+    let insert = |row: DoneRow| {
+        assert_eq!((&*row.id, &*row.result), ("secret id", r#"{"Ok":"secret result"}"#));
+        shown += &format!(" {row:?}");
+        Ok::<_, StockError>(1)
+    };
+    let written = id.blocking_insert_with("secret result".to_owned(), insert).unwrap();
+    assert_eq!(format!("{shown} {written:?}"), "WriteId { .. } DoneRow { .. } Written { .. }");
+    assert_eq!(written.into_inner(), "secret result");
+}
+
+#[test]
+fn an_id_without_an_operation_has_1_to_255_characters_and_any_result() {
+    let insert = |length, result: f64| {
+        let id = WriteId::without_operation("é".repeat(length));
+        let written = id.blocking_insert_with(result, |_| Ok::<_, StockError>(1));
+        written.map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(insert(255, f64::NAN), Ok(()));
+    assert_eq!(insert(256, 1.0).unwrap_err(), "the id of a write must be 1 to 255 characters; seen=256");
+    assert!(insert(0, 1.0).is_err());
+}
