@@ -52,7 +52,7 @@ pub mod jobs {}
 #[doc = include_str!("../docs/guides/keys.md")]
 pub mod keys {}
 /// Moving from your own table of keys is part of `docs/guides/existing.md`, whose code is
-/// `examples/existing_app.rs`.
+/// `examples/existing_app`.
 pub mod migrate {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/operate.md")]

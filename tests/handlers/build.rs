@@ -19,20 +19,9 @@ fn main() -> Result<(), Box<dyn Error>> {
             names.push(name);
         }
     }
-    fs::write(copies.join("existing_app.rs"), existing_app()?)?;
     println!("cargo::rustc-env=PAGES={}", names.join(" "));
     println!("cargo::rerun-if-changed=../../README.md\ncargo::rerun-if-changed=../../docs/guides");
     Ok(())
-}
-
-/// Returns the example from its imports to the end of `wire`, which a module can include.
-fn existing_app() -> Result<String, Box<dyn Error>> {
-    let path = "../../examples/existing_app.rs";
-    println!("cargo::rerun-if-changed={path}");
-    let example = fs::read_to_string(path)?;
-    let (shop, _) = example.split_once("// ---- A run of the shop.").ok_or("the example has no run")?;
-    let (_, shop) = shop.split_once("\nuse ").ok_or("the example has no imports")?;
-    Ok(format!("use {shop}"))
 }
 
 /// Returns the handlers of a code block, and their types. The tests replace its other functions with fakes.

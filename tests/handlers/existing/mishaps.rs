@@ -9,7 +9,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use idem::BoxError;
+use idem::{
+    BoxError,
+    engine::data_layer::{DataLayer, DoneRow, WriteId, Written},
+};
 use tokio::sync::Barrier;
 
 use super::{Bank, DataError, InvoiceHold, Refund, Refusal, Repository, Reservation};
@@ -74,11 +77,11 @@ impl Plan {
         Ok(())
     }
 
-    async fn around<T>(
+    async fn around<T, E: From<DataError>>(
         &self,
         name: &str,
-        call: impl Future<Output = Result<T, DataError>>,
-    ) -> Result<T, DataError> {
+        call: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
         self.reach(format!("before {name}")).await?;
         let result = call.await;
         self.reach(format!("after {name}")).await?;
@@ -87,6 +90,24 @@ impl Plan {
 }
 
 pub(super) struct FailingRepository(pub(super) Arc<dyn Repository>, pub(super) Arc<Plan>);
+
+#[async_trait]
+impl DataLayer for FailingRepository {
+    type Error = DataError;
+    type Refusal = Refusal;
+
+    fn refusal(&self, error: DataError) -> Result<Refusal, BoxError> {
+        self.0.refusal(error)
+    }
+
+    async fn store_refusal(&self, row: DoneRow) -> Result<(), BoxError> {
+        self.1.around("store_refusal", self.0.store_refusal(row)).await
+    }
+
+    async fn recall(&self, id: &str) -> Result<Option<String>, BoxError> {
+        self.1.around("recall", self.0.recall(id)).await
+    }
+}
 
 macro_rules! failing {
     ($($method:ident($($value:ident: $type:ty),*) -> $result:ty;)*) => {
@@ -100,19 +121,17 @@ macro_rules! failing {
 }
 
 failing! {
-    restock(id: String, item: &str, units: u32) -> i64;
-    reserve(id: String, account: i64, deadline: SystemTime) -> Reservation;
-    release(id: String, held: &Reservation) -> ();
-    book(id: String, account: i64, held: &Reservation, charge: &str) -> String;
-    reserve_refund(id: String, refund: &Refund) -> String;
-    release_refund(id: String, refund: &Refund) -> ();
-    book_refund(id: String, refund: &Refund, refund_id: &str) -> ();
-    reserve_invoice(id: String, account: i64, invoice: &str, holder: &str, now: i64) -> InvoiceHold;
-    release_invoice(id: String, invoice: &str, attempt: i64) -> ();
-    book_invoice(id: String, invoice: &str, charge: &str) -> ();
+    restock(id: WriteId, item: &str, units: u32) -> Written<i64>;
+    reserve(id: WriteId, account: i64, deadline: SystemTime) -> Written<Reservation>;
+    release(id: WriteId, held: &Reservation) -> Written<()>;
+    book(id: WriteId, account: i64, held: &Reservation, charge: &str) -> Written<String>;
+    reserve_refund(id: WriteId, refund: &Refund) -> Written<String>;
+    release_refund(id: WriteId, refund: &Refund) -> Written<()>;
+    book_refund(id: WriteId, refund: &Refund, refund_id: &str) -> Written<()>;
+    reserve_invoice(id: WriteId, account: i64, invoice: &str, holder: &str, now: i64) -> Written<InvoiceHold>;
+    release_invoice(id: WriteId, invoice: &str, attempt: i64) -> Written<()>;
+    book_invoice(id: WriteId, invoice: &str, charge: &str) -> Written<()>;
     old_holds(before: i64) -> Vec<(String, i64)>;
-    remember_refusal(id: &str, refusal: &Refusal) -> ();
-    recall(id: &str) -> Option<String>;
     old_response(account: &str, keys: [&str; 2]) -> Option<(i32, String)>;
 }
 

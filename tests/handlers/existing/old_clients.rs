@@ -291,3 +291,27 @@ async fn a_delivery_without_a_key_is_added_each_time_as_before() {
         assert_eq!(rig.send(request).await, (200, units.to_owned()));
     }
 }
+
+#[tokio::test]
+async fn a_refusal_of_an_old_clients_booking_is_an_error_and_its_retry_books() {
+    let rig = with_invoice().await;
+    rig.plan("before book_invoice", Mishap::Refusal);
+    assert_eq!(pay(&rig, OLD).await, 500);
+    assert_eq!(state(&rig).await, "1 charged, old, 0 booked");
+    assert_eq!(pay(&rig, OLD).await, 201);
+    assert_eq!(state(&rig).await, "1 charged, old, 1 booked");
+}
+
+#[tokio::test]
+async fn an_empty_id_books_no_invoice_of_an_old_client_and_holds_back_no_other() {
+    let rig = with_invoice().await;
+    for invoice in ["a", "b", "z"] {
+        rig.tables.run(&format!("INSERT INTO invoices VALUES ('{invoice}', 7, 100, 0, false, 'old', 0)")).await;
+    }
+    rig.elapse(DAY).await;
+    let find = async |invoice: &str, _| Ok(Some(if invoice == "z" { "py_1" } else { "" }.to_owned()));
+    let error = settle_old_holds(&rig.app, find).await.unwrap_err().to_string();
+    assert!(error.contains("a: the charge's id is empty") && error.contains("b: the charge's"), "{error}");
+    assert_eq!(rig.tables.number("SELECT count(*) FROM payments WHERE charge = 'py_1'").await, 1);
+    assert_eq!(rig.tables.number("SELECT count(*) FROM invoices WHERE is_paid").await, 1);
+}

@@ -2,6 +2,8 @@
 
 #![allow(dead_code, reason = "the example's own repository is for SQLite")]
 
+use std::sync::Arc;
+
 use idem::{PostgresStore as Store, testing::PostgresHarness as Keys};
 use idem_test_support::postgres;
 
@@ -9,8 +11,6 @@ shop_and_tests!();
 
 mod postgres_repository;
 
-/// The one change that the example needs for Postgres.
-type SqliteStore = Store;
 type Pool = sqlx::PgPool;
 
 async fn keys() -> Keys {

@@ -1,12 +1,14 @@
 //! The keys are in one SQLite file, and the tables in another.
 
+use std::sync::Arc;
+
 use idem::{SqliteStore as Store, testing::SqliteHarness as Keys};
 
 shop_and_tests!();
 
 mod results;
 
-type Pool = SqlitePool;
+type Pool = sqlx::SqlitePool;
 
 async fn keys() -> Keys {
     Keys::new().await.unwrap()

@@ -2,6 +2,8 @@
 //!
 //! Each story runs twice. Code that ignores the reservation does what the shop never did before its conversion.
 
+use idem::engine::data_layer::WriteId;
+
 use super::{
     Bank as _, Refund,
     mishaps::Mishap,
@@ -34,14 +36,14 @@ async fn cancel_order(rig: &Rig, respects_reservation: bool) -> u16 {
     }
     // Its own earlier reservation does not refuse its retry.
     if respects_reservation
-        && repository.reserve_refund("o1 cancel".to_owned(), &rest).await.is_err()
+        && repository.reserve_refund(WriteId::without_operation("o1 cancel"), &rest).await.is_err()
         && repository.recall("o1 cancel").await.unwrap().is_none()
     {
         return 409;
     }
     let Ok(id) = rig.bank.refund("cancel-o1".to_owned(), "ch_1", rest.cents).await else { return 502 };
     let id = id.unwrap();
-    repository.book_refund(format!("{id} book refund"), &rest, &id).await.unwrap();
+    repository.book_refund(WriteId::without_operation(format!("{id} book refund")), &rest, &id).await.unwrap();
     204
 }
 

@@ -6,14 +6,16 @@ use std::{
 };
 
 use axum::{Router, routing::post};
-use idem::prelude::*;
+use idem::{
+    engine::data_layer::{WriteId, write_once},
+    prelude::*,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sqlx::SqlitePool;
 
 use super::{
-    checked, refuse, remember,
+    commit, refuse,
     rig::{Rig, restock, send},
-    write_once,
 };
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -52,12 +54,10 @@ where
     let pool = SqlitePool::connect(&rig.tables.url).await.unwrap();
     let app = rig.app.clone();
     let handler = async move |mut op: Operation| {
-        let write = async |id: String| {
+        let write = async |id: WriteId| {
             let mut tx = pool.begin().await?;
             sqlx::query("UPDATE stock SET units = units + 1").execute(&mut *tx).await?;
-            remember(&mut *tx, &id, checked(&result)?).await?;
-            tx.commit().await?;
-            Ok(result)
+            commit(tx, id, result).await
         };
         let written = write_once(&mut op, "write", Effect::repeatable(), &*app.repository, write).await?;
         written.map(drop).map_err(|refusal| refuse(&refusal))
@@ -80,17 +80,17 @@ async fn a_result_that_is_too_large_or_does_not_decode_is_refused_before_its_com
     assert_eq!(write_with("x".repeat(largest + 1)).await, ([422, 422], 1));
     assert_eq!(write_with(user()).await, ([422, 422], 1));
     assert_eq!(write_with(f64::NAN).await, ([422, 422], 1));
+    assert_eq!(write_with(Some(None::<i64>)).await, ([422, 422], 1));
 }
 
-#[test]
-fn the_log_names_a_missing_field_and_no_value() {
+#[tokio::test]
+async fn the_log_names_a_missing_field_and_no_value() {
     let log = Log::default();
     let writer = log.clone();
     let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
-    tracing::subscriber::with_default(subscriber, || {
-        assert!(checked(&user()).is_err() && checked(&Token::Secret).is_err());
-    });
+    let _guard = tracing::subscriber::set_default(subscriber);
+    assert_eq!([write_with(user()).await, write_with(Token::Secret).await], [([422, 422], 1); 2]);
     let text = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    assert_eq!(text.matches("category Data").count(), 2, "{text}");
+    assert_eq!(text.matches("a data error").count(), 2, "{text}");
     assert!(text.contains("password_hash") && !text.contains("secret"), "{text}");
 }

@@ -8,16 +8,16 @@ use futures_util::future::join_all;
 use idem::{
     Engine, Idempotency, KeyStore as _, Operation, Problem, Scope,
     admin::Admin,
+    engine::data_layer::{MUST_FINISH, write_once},
     error::StoreError,
     store::{Claim, RecoveryPoint, Repeat},
 };
 use idem_test_helpers::{Hook, Hooked};
 
 use super::{
-    HOLD, MUST_FINISH, Store,
+    HOLD, Store,
     mishaps::Mishap,
     rig::{DAY, FILL_CART, Rig, checkout, post, refund, restock, router, send},
-    write_once,
 };
 
 const PAST_DEADLINE: Duration = HOLD.saturating_mul(2);
