@@ -9,12 +9,13 @@ use axum::{Router, http::Request, routing::post};
 use futures_util::FutureExt as _;
 use idem::{
     engine::data_layer::{DoneRow, WriteId, write_once},
+    error::Invalid,
     prelude::*,
     testing::{Harness as _, MemoryHarness, crash_test},
 };
 use sqlx::sqlite::SqlitePoolOptions;
 
-use stock::{Stock, StockError, insert, take};
+use stock::{Stock, insert, take};
 
 async fn stock_of(units: i64) -> Stock {
     let pool = SqlitePoolOptions::new().max_connections(1).connect("sqlite::memory:").await.unwrap();
@@ -87,7 +88,7 @@ fn debug_shows_no_id_and_no_result() {
     let insert = |row: DoneRow| {
         assert_eq!((&*row.id, &*row.result), ("secret id", r#"{"Ok":"secret result"}"#));
         shown += &format!(" {row:?}");
-        Ok::<_, StockError>(1)
+        Ok::<_, Invalid>(1)
     };
     let written = id.blocking_insert_with("secret result".to_owned(), insert).unwrap();
     assert_eq!(format!("{shown} {written:?}"), "WriteId { .. } DoneRow { .. } Written { .. }");
@@ -98,7 +99,7 @@ fn debug_shows_no_id_and_no_result() {
 fn an_id_without_an_operation_has_1_to_255_characters_and_any_result() {
     let insert = |length, result: f64| {
         let id = WriteId::without_operation("é".repeat(length));
-        let written = id.blocking_insert_with(result, |_| Ok::<_, StockError>(1));
+        let written = id.blocking_insert_with(result, |_| Ok::<_, Invalid>(1));
         written.map(drop).map_err(|error| error.to_string())
     };
     assert_eq!(insert(255, f64::NAN), Ok(()));

@@ -13,17 +13,24 @@ use sqlx::{SqliteExecutor, SqlitePool};
 #[derive(Clone)]
 pub(crate) struct Stock(pub(crate) SqlitePool);
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct SoldOut;
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Refusal {
+    SoldOut,
+    Unstorable,
+}
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StockError {
-    #[error("sold out")]
-    SoldOut,
+    #[error("refused: {0:?}")]
+    Refused(Refusal),
     #[error(transparent)]
-    Database(#[from] sqlx::Error),
-    #[error(transparent)]
-    Unstorable(#[from] Invalid),
+    Failed(#[from] sqlx::Error),
+}
+
+impl From<Invalid> for StockError {
+    fn from(_: Invalid) -> Self {
+        Self::Refused(Refusal::Unstorable)
+    }
 }
 
 pub(crate) async fn insert(executor: impl SqliteExecutor<'_>, row: DoneRow) -> Result<u64, StockError> {
@@ -36,7 +43,7 @@ impl Stock {
     async fn take_unit(&self, id: WriteId) -> Result<Written<i64>, StockError> {
         let mut tx = self.0.begin().await?;
         let take = sqlx::query_scalar("UPDATE stock SET units = units - 1 WHERE units > 0 RETURNING units");
-        let left = take.fetch_optional(&mut *tx).await?.ok_or(StockError::SoldOut)?;
+        let left = take.fetch_optional(&mut *tx).await?.ok_or(StockError::Refused(Refusal::SoldOut))?;
         let written = id.insert_with(left, |row| insert(&mut *tx, row)).await?;
         tx.commit().await?;
         Ok(written)
@@ -46,10 +53,13 @@ impl Stock {
 #[async_trait]
 impl DataLayer for Stock {
     type Error = StockError;
-    type Refusal = SoldOut;
+    type Refusal = Refusal;
 
-    fn refusal(&self, error: StockError) -> Result<SoldOut, BoxError> {
-        if matches!(error, StockError::SoldOut) { Ok(SoldOut) } else { Err(error.into()) }
+    fn refusal(&self, error: StockError) -> Result<Refusal, BoxError> {
+        match error {
+            StockError::Refused(refusal) => Ok(refusal),
+            StockError::Failed(cause) => Err(cause.into()),
+        }
     }
 
     async fn store_refusal(&self, row: DoneRow) -> Result<(), BoxError> {
@@ -65,6 +75,6 @@ impl DataLayer for Stock {
 
 pub(crate) async fn take(mut op: Operation, State(stock): State<Stock>) -> Result<Reply, Problem> {
     let taken = write_once(&mut op, "take", Effect::repeatable(), &stock, |id| stock.take_unit(id)).await?;
-    let left = taken.map_err(|SoldOut| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "Sold out"))?;
+    let left = taken.map_err(|_| Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "No unit was taken"))?;
     Ok(op.complete(StoredResponse::json(200, &left)?).await?.into())
 }

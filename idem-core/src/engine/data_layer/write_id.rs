@@ -31,7 +31,7 @@ const MAX_ID: usize = 255;
 /// ```
 ///
 /// Neither does one id in two transactions. Give each transaction a `write_once` of its own. A repository that
-/// retries its own transaction has to return the error instead, and idem then repeats the write.
+/// retries its own transaction has to return the error instead, and the client's retry repeats the write.
 ///
 /// ```compile_fail,E0382
 /// # use idem_core::{BoxError, engine::data_layer::*};
@@ -56,6 +56,9 @@ impl WriteId {
     /// Creates an id for a caller without an operation, such as a script, a test, or the handler for clients
     /// that send no key. It needs 1 to 255 characters. The write's result is never refused.
     ///
+    /// Give a write a random id. **Give a booking the id that `book_once` would use,** which is the call's id, a
+    /// space and the name, or two callers book one payment twice. Check first that the call's id is not empty.
+    ///
     /// **Never use it inside `write_once` or `book_once`,** whose repeat would then write again.
     pub fn without_operation(id: impl Into<String>) -> Self {
         Self { id: id.into(), max_result: None }
@@ -71,7 +74,8 @@ impl WriteId {
     /// # Errors
     /// The error of `insert`. [`Invalid`] if it has not reported exactly one row, if the id has a wrong length,
     /// or if idem could not record the result of a `write_once`: it exceeds the policy's `max_result`, or is not
-    /// read back from JSON unchanged. After any error, roll the transaction back.
+    /// read back from JSON unchanged. After any error, roll the transaction back. Turn `Invalid` into a
+    /// refusal, or such a write fails in every run.
     ///
     /// # Cancel safety
     /// As for `insert`.
