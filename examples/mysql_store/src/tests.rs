@@ -1,5 +1,6 @@
 //! The harness, and the tests that every store should run. The modules add what the suite cannot check.
 
+mod data_layer;
 mod dropped;
 mod faults;
 mod proxy;

@@ -1,7 +1,9 @@
-//! One shop on five stacks. See README.md.
+//! One shop on six stacks. See README.md.
 
 mod services {
     pub mod actix_diesel;
+    #[cfg(feature = "libpq")]
+    pub mod axum_diesel_sync;
     pub mod axum_sea_orm;
     pub mod axum_sqlx08;
     pub mod axum_stripe;
@@ -14,8 +16,8 @@ use idem::{BoxError, Engine, PostgresStore};
 use services::{actix_diesel, axum_sea_orm, axum_sqlx08, axum_stripe, tonic_postgres};
 use tokio::net::TcpListener;
 
-const USAGE: &str =
-    "usage: stacks actix-diesel|axum-sea-orm|axum-sqlx08|axum-stripe|tonic-postgres POSTGRES_URL [PROVIDER]";
+const USAGE: &str = "usage: stacks actix-diesel|axum-sea-orm|axum-sqlx08|axum-stripe|tonic-postgres POSTGRES_URL \
+    [PROVIDER]; the feature `libpq` adds axum-diesel-sync";
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -33,6 +35,8 @@ async fn main() -> Result<(), BoxError> {
     println!("{}", listener.local_addr()?);
     match stack.as_str() {
         "actix-diesel" => actix_diesel::serve(shop, &url, listener).await,
+        #[cfg(feature = "libpq")]
+        "axum-diesel-sync" => services::axum_diesel_sync::serve(shop, &url, listener).await,
         "axum-sea-orm" => axum_sea_orm::serve(shop, &url, listener).await,
         "axum-sqlx08" => axum_sqlx08::serve(shop, &url, listener).await,
         "axum-stripe" => axum_stripe::serve(shop, listener).await,

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "these tests wait for real processes, and own their tasks")]
 
 mod brokers;
+mod data_layer;
 mod drivers;
 mod guide;
 #[path = "../../../../idem-postgres/tests/postgres/driver/harness.rs"]

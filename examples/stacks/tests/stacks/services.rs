@@ -11,7 +11,7 @@ use crate::{
     world::{TRACE, World, answers, in_time},
 };
 
-const PAST_LEASE: Duration = Duration::from_mins(5);
+pub const PAST_LEASE: Duration = Duration::from_mins(5);
 
 async fn a_retry(world: &mut World) {
     let client = world.order();
@@ -33,7 +33,7 @@ async fn a_hang_up(world: &mut World) {
     let call = world.call().await;
     client.kill().await.unwrap();
     call.answer().await;
-    world.until_ordered().await;
+    world.until_emitted().await;
 }
 
 async fn a_lost_commit_reply(world: &mut World) {
@@ -53,7 +53,7 @@ async fn sigkill_in_the_provider_call(world: &mut World) {
 async fn a_client_that_never_returns(world: &mut World) {
     world.crash(PAST_LEASE).await;
     world.call().await.answer().await;
-    world.until_ordered().await;
+    world.until_emitted().await;
 }
 
 macro_rules! trials {
@@ -75,6 +75,7 @@ macro_rules! trials {
 
 trials! {
     actix_diesel "actix-diesel"
+    axum_diesel_sync "axum-diesel-sync"
     axum_sea_orm "axum-sea-orm"
     axum_sqlx08 "axum-sqlx08"
     tonic_postgres "tonic-postgres"
@@ -93,7 +94,7 @@ async fn actix_finishes_its_runs_before_it_stops() {
     tokio::time::sleep(Duration::from_secs(3)).await;
     call.answer().await;
     assert!(in_time(world.service.process.wait()).await.unwrap().success());
-    world.until_ordered().await;
+    world.until_emitted().await;
 }
 
 #[tokio::test]

@@ -95,14 +95,19 @@ impl World {
         let mut client = self.order();
         let _unanswered = self.call().await;
         client.kill().await.unwrap();
+        self.restart(pause).await;
+    }
+
+    pub async fn restart(&mut self, pause: Duration) {
         self.service.process.kill().await.unwrap();
         elapse(&self.database.pool(1).await, "idempotency_key", pause).await;
         self.service = Service::start(self.stack, &self.proxy.url(&self.database), &self.provider).await;
     }
 
-    pub async fn until_ordered(&self) {
+    /// Each service commits its message with its response.
+    pub async fn until_emitted(&self) {
         in_time(async {
-            while column(&self.database, "TABLE orders").await.is_empty() {
+            while column(&self.database, "TABLE idempotency_key_outbox").await.is_empty() {
                 sleep(Duration::from_millis(50)).await;
             }
         })
