@@ -1,0 +1,52 @@
+//! What a session means for its order, and the one function that books it.
+
+use idem::prelude::*;
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Connection,
+    fulfil::FULFIL,
+    remote::{Payment, Session, Status},
+};
+
+const END_ORDER: &str = "UPDATE orders SET state = $2 WHERE id = $1 AND state = 'reserved' RETURNING item";
+const RETURN_UNIT: &str = "UPDATE stock SET units = units + 1 WHERE item = $1";
+
+/// idem stores it as JSON, so its variants keep their names.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) enum Outcome {
+    Paid,
+    Released,
+}
+
+/// Returns `None` while money can still arrive.
+pub(crate) fn outcome_of(session: Session) -> Option<Outcome> {
+    match (session.status, session.payment) {
+        (Status::Complete, Some(Payment::Succeeded)) => Some(Outcome::Paid),
+        (Status::Expired, _) | (Status::Complete, Some(Payment::Failed)) => Some(Outcome::Released),
+        // After a declined card, the session stays open, and the customer tries another.
+        (Status::Open | Status::Complete, _) => None,
+    }
+}
+
+/// Whoever comes second changes nothing. The caller queues the returned job in its own kind of transaction.
+pub(crate) async fn book(
+    tx: &mut Connection,
+    order: &str,
+    outcome: Outcome,
+) -> Result<Option<Message>, Problem> {
+    let end = |state| sqlx::query_scalar::<_, String>(END_ORDER).bind(order).bind(state);
+    match outcome {
+        Outcome::Paid => {
+            if end("paid").fetch_optional(tx).await?.is_some() {
+                return Ok(Some(FULFIL.message(order, order.to_owned())?));
+            }
+        }
+        Outcome::Released => {
+            if let Some(item) = end("released").fetch_optional(&mut *tx).await? {
+                sqlx::query(RETURN_UNIT).bind(item).execute(tx).await?;
+            }
+        }
+    }
+    Ok(None)
+}
