@@ -1,10 +1,8 @@
 use std::time::Duration;
 
-use idem::{BoxError, Delayed, Effect, JobName, Operation, outbox::Message};
-use serde_json::json;
+use idem::{BoxError, Delayed, Effect, JobName, Operation};
 
-use crate::webhook::{FREE_ORDER, SETTLE, TAKE_ORDER};
-use crate::{App, receipt::RECEIPT};
+use crate::{App, settlement::settle};
 
 /// How long a payment may stay pending.
 pub const DEADLINE: Duration = Duration::from_hours(1);
@@ -31,22 +29,15 @@ pub async fn cancel(mut op: Operation, app: App, id: String) -> Result<(), BoxEr
         }
         Ok(if app.provider.cancel(&id).await? { Cancellation::Cancelled } else { Cancellation::Paid })
     };
-    let (state, update_order) = match op.effect("cancel", Effect::repeatable(), call).await? {
-        Cancellation::Paid => ("paid", TAKE_ORDER),
-        Cancellation::Cancelled => ("failed", FREE_ORDER),
+    let state = match op.effect("cancel", Effect::repeatable(), call).await? {
+        Cancellation::Paid => "paid",
+        Cancellation::Cancelled => "failed",
         Cancellation::NotPending => return Ok(()),
     };
 
-    // These are the webhook's statements, so whichever comes second changes nothing.
     let mut tx = app.store.begin(op).await?;
-    if sqlx::query(SETTLE).bind(state).bind(&id).execute(&mut *tx).await?.rows_affected() > 0 {
-        let has_order = sqlx::query(update_order).bind(&id).execute(&mut *tx).await?.rows_affected() > 0;
-        let change = if state == "paid" && !has_order { "duplicate" } else { state };
-        let payment = json!({ "id": id, "state": state });
-        tx.emit(Message::json(format!("payment.{change}"), &payment)?.ordered_by(&id)?).await?;
-        if state == "paid" {
-            tx.emit(RECEIPT.message(&id, id.clone())?).await?;
-        }
+    for message in settle(&mut tx, &id, state).await? {
+        tx.emit(message).await?;
     }
     Ok(tx.finish(()).await?)
 }

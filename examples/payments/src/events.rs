@@ -12,7 +12,9 @@ impl Publisher for HttpPublisher {
         let request = self.http.post(format!("{}/{}", self.url, message.topic()));
         let request = request.header("event-id", message.id().to_string());
         let request = request.header("content-type", message.content_type());
-        let status = request.body(message.payload().clone()).send().await?.status();
-        if status.is_success() { Ok(()) } else { Err(format!("the receiver returned {status}").into()) }
+        match crate::provider::send(request.body(message.payload().clone())).await? {
+            (200..=299, _) => Ok(()),
+            (status, _) => Err(format!("the receiver returned {status}").into()),
+        }
     }
 }

@@ -5,6 +5,7 @@ mod payments;
 pub mod provider;
 pub mod receipt;
 mod refunds;
+pub mod settlement;
 pub mod webhook;
 
 use axum::Router;
@@ -13,6 +14,7 @@ use axum::routing::{get, post};
 use idem::{Engine, Idempotency, service::Service};
 
 pub type Store = idem::SqliteStore;
+type Connection = sqlx::SqliteConnection; // on Postgres, `PgConnection`
 
 const PREFIX: &str = "/v1";
 

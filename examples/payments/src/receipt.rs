@@ -1,7 +1,7 @@
 use idem::{BoxError, Effect, Fault, JobName, Operation};
 use serde_json::{Value, json};
 
-use crate::App;
+use crate::{App, provider};
 
 /// Its key and its input are the id of a payment.
 pub const RECEIPT: JobName<String> = JobName::new("receipt");
@@ -26,11 +26,9 @@ pub struct Mailer {
 
 impl Mailer {
     async fn send(&self, mail: &Value) -> Result<(), Fault> {
-        let status = self.http.post(format!("{}/mails", self.url)).json(mail).send().await?.status();
-        if status.is_success() {
-            Ok(())
-        } else {
-            Err(Fault::unknown(format!("the mailer returned {status}")))
+        match provider::send(self.http.post(format!("{}/mails", self.url)).json(mail)).await? {
+            (200..=299, _) => Ok(()),
+            (status, _) => Err(Fault::unknown(format!("the mailer returned {status}"))),
         }
     }
 }

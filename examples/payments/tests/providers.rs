@@ -435,3 +435,26 @@ async fn only_an_admin_refunds_and_the_refusal_is_not_stored() {
     shop.execute("UPDATE users SET role = 'admin'").await;
     assert_eq!(shop.refund("r1").await, 201);
 }
+
+#[tokio::test]
+async fn no_error_shows_the_providers_url() {
+    let hang_up = async || -> StatusCode { panic!("the connection is closed without a response") };
+    for url in [serve(Router::new().fallback(hang_up)).await, serve(Router::new()).await] {
+        let shop = Shop::with(&[]).await;
+        let provider = Provider { url: format!("{url}/secret"), ..shop.provider };
+        let job = idem::Job::new(&Engine::new(shop.store), "errors", move |mut op: idem::Operation, ()| {
+            let provider = provider.clone();
+            async move {
+                let call = async |key: idem::engine::ProviderKey| {
+                    let created = provider.create("charges", &key, &json!({})).await.err();
+                    let found = provider.find("charges", &key).await.err().expect("an error");
+                    let cancelled = provider.cancel("ch_1").await.expect_err("an error");
+                    Ok(format!("{created:?} {found:?} {cancelled:?}"))
+                };
+                Ok(op.effect("call", Effect::repeatable(), call).await?)
+            }
+        });
+        let errors: String = job.run("once", ()).await.unwrap();
+        assert!(!errors.contains("secret"), "{errors}");
+    }
+}

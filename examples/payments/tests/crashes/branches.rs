@@ -140,6 +140,21 @@ async fn a_refund_is_made_once_or_released() {
 }
 
 #[tokio::test]
+async fn a_second_partial_refund_is_not_taken_for_the_first() {
+    crash_test(SqliteHarness::start().await, async |trial| {
+        let bank = trial.provider("bank").without_keys();
+        let (router, _running) = start(trial, providers(trial, bank.clone())).await?;
+        execute(trial, PAID).await?;
+        let refund = |key| request("/v1/payments/ch_0/refunds", key, json!(200));
+        assert_eq!(router.clone().oneshot(refund("first")?).await?.status(), 201);
+        assert_eq!(trial.send(&router, &refund("second")?).await.status(), 201);
+        assert_eq!((bank.ledger().len(), balance(trial).await?), (2, 100));
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn the_whole_balance_is_refunded_and_no_cent_more() {
     for (cents, expected, refunds) in [(500, (201, 0), 1), (501, (422, 500), 0)] {
         crash_test(SqliteHarness::start().await, async |trial| {

@@ -2,7 +2,7 @@
 
 use idem::{BoxError, Effect, Operation, outbox::Message};
 use payments::App;
-use payments::webhook::{FREE_ORDER, SETTLE, TAKE_ORDER};
+use payments::settlement::{FREE_ORDER, SETTLE, TAKE_ORDER};
 use serde_json::json;
 
 const IS_PENDING: &str = "SELECT 1 FROM payments WHERE id = $1 AND state = 'pending'";
