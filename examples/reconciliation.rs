@@ -44,7 +44,8 @@ struct App {
 }
 
 async fn pay_out(mut op: Operation, app: App, cents: i64) -> Result<String, BoxError> {
-    // The provider key goes into the memo, so that the reconciliation can find the transfer.
+    // The provider key goes into the memo, so that the reconciliation can find the transfer. Check that your
+    // bank keeps all 32 characters, or the search finds nothing, and the transfer is made again.
     let transfer = op
         .effect(TRANSFER, Effect::at_most_once(), async |key| Ok(app.bank.transfer(cents, key.hex()).await?))
         .await?;

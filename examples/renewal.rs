@@ -35,6 +35,7 @@ const IS_DUE: &str = "SELECT 1 FROM subscriptions WHERE id = $1 AND $2 <= last_p
 
 /// The key and the input of a job: a subscription, its period, and the attempt to pay for it. No part comes
 /// from the clock. The attempt stays 0 until you retry declines, but the form of a key must never change.
+/// Raise it only in the transaction that books a decline, or two attempts find one period due.
 type Due = (String, i64, i64);
 
 /// The delay has to exceed the period. Otherwise `message_at` fails after the charge, which is then not booked.

@@ -45,7 +45,7 @@ pub(crate) const ADD: &str = "add the message";
 ///     sqlx::query(sql).bind(customer).bind(name).execute(&mut *tx).await?;
 ///     let message = Message::json("customer.renamed", name)?.ordered_by(customer.to_string())?;
 ///     store.outbox().add(&mut tx, message).await?;
-///     Ok(tx.commit().await?)
+///     Ok(store.commit(tx).await?)
 /// }
 /// ```
 ///

@@ -13,8 +13,10 @@ macro_rules! handlers_of {
 mod app_error;
 mod backends;
 mod balance;
+mod batch_of_rows;
 mod effects;
 mod first_job;
+mod held_events;
 mod jobs;
 mod old_schedule;
 mod one_at_a_time;

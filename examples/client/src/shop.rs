@@ -78,6 +78,7 @@ impl Shop {
         let desk = SharedBooks::default();
         let engine = Engine::new(store.clone());
         let mut service = Service::without_outbox(&engine, &store, Arc::clone(&desk));
+        // Each order here has one charge. If a reference can name two calls, match the provider key instead.
         service.reconcile(CHARGE, async |open, desk: SharedBooks| {
             let order = open.reference.ok_or("the call has no reference, so it cannot be looked up")?;
             let is_charged = desk.borrow().charges.contains(&order);

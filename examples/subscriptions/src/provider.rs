@@ -20,9 +20,13 @@ pub struct Bill {
 pub trait Provider: Send + Sync {
     /// Charges the account's stored card. Return `None` for a decline, and for any other permanent refusal of
     /// a first call. After an error, the job runs again, and the renewal cannot be moved meanwhile.
+    ///
+    /// Return `Fault::unknown` for a pending debit. As `None` it would be debited again, and as an id it
+    /// would be invoiced before the money has come.
     async fn charge(&self, key: &ProviderKey, bill: &Bill) -> Result<Outcome, Fault>;
 
-    /// Looks for the charge with this key. Return `DidNotHappen` only if that is certain.
+    /// Looks for the charge with this key. Return `DidNotHappen` only if that is certain,
+    /// `StillUnknown` while it is pending, and `Happened(None)` once it has failed.
     async fn find(&self, key: &ProviderKey) -> Result<Finding<Outcome>, BoxError>;
 }
 

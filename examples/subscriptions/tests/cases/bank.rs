@@ -15,6 +15,8 @@ pub enum Mode {
     RateLimits,
     LosesRequests,
     LosesReplies,
+    /// A bank debit, which is pending until the mode changes.
+    Pending,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -53,7 +55,7 @@ impl Provider for Bank {
             Mode::Declines => return Ok(None),
             Mode::RateLimits => return Err(Fault::not_done("429")),
             Mode::LosesRequests => return Err(Fault::unknown("502")),
-            Mode::Works | Mode::LosesReplies => {}
+            Mode::Works | Mode::LosesReplies | Mode::Pending => {}
         }
         let charge = Charge { key: key.hex(), period: bill.period, cents: bill.cents };
         let mut charges = self.charges.lock().unwrap();
@@ -61,11 +63,16 @@ impl Provider for Bank {
             Some(known) => assert_eq!(*known, charge, "one key has two bills"),
             None => charges.push(charge),
         }
-        if mode == Mode::LosesReplies { Err(Fault::unknown("timed out")) } else { Ok(Some(key.hex())) }
+        if mode == Mode::Works { Ok(Some(key.hex())) } else { Err(Fault::unknown("timed out, or pending")) }
     }
 
     async fn find(&self, key: &ProviderKey) -> Result<Finding<Outcome>, BoxError> {
         let is_charged = self.charges().iter().any(|charge| charge.key == key.hex());
-        Ok(if is_charged { Finding::Happened(Some(key.hex())) } else { Finding::DidNotHappen })
+        Ok(match *self.mode.lock().unwrap() {
+            _ if !is_charged => Finding::DidNotHappen,
+            Mode::Pending => Finding::StillUnknown,
+            Mode::Declines => Finding::Happened(None),
+            _ => Finding::Happened(Some(key.hex())),
+        })
     }
 }

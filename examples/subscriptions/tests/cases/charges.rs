@@ -2,7 +2,7 @@
 
 use idem::KeyStatus;
 
-use super::shop::{A_MONTH, A_WHILE, Shop, days, execute, first_due};
+use super::shop::{A_MONTH, A_WHILE, Shop, days, execute, first_due, invoiced_periods};
 use super::{bank::Mode, customer::move_to_day};
 use crate::renewal::RENEWAL;
 
@@ -102,6 +102,24 @@ async fn a_customer_who_has_left_is_not_charged_after_the_reconciliation_has_fou
     }
     assert!(shop.paid().await.is_empty());
     assert!(!shop.row().await.charging);
+}
+
+#[tokio::test]
+async fn a_debit_that_is_pending_for_days_is_made_once_and_booked_when_it_ends() {
+    for (end, invoices, declines) in [(Mode::Works, &[1][..], 0), (Mode::Declines, &[], 1)] {
+        let shop = Shop::open().await;
+        shop.bank.set(Mode::Pending);
+        for time in [days(20), A_WHILE, A_WHILE, A_WHILE, days(4), days(4), days(4)] {
+            shop.wait(time).await;
+        }
+        assert_eq!((shop.bank.periods(), invoiced_periods(&shop.app.store).await), (vec![1], vec![]));
+        shop.bank.set(end);
+        for time in [A_WHILE, A_WHILE] {
+            shop.wait(time).await;
+        }
+        assert_eq!((shop.bank.periods(), &*invoiced_periods(&shop.app.store).await), (vec![1], invoices));
+        assert_eq!((shop.row().await.declines, shop.row().await.charging), (declines, false));
+    }
 }
 
 #[tokio::test]
