@@ -38,6 +38,7 @@ pub(crate) fn deadline_of(order: &str, round: u32) -> Result<Message, Invalid> {
     DEADLINE.message_at(&due, due.clone(), time)
 }
 
+/// If it keeps failing, the job ends as a dead letter, whose alert tells a person.
 async fn close(app: &App, order: &str, round: u32) -> Result<Closed, Fault> {
     let reserved = sqlx::query_scalar::<_, String>(RESERVED_SESSION).bind(order);
     let Some(id) = reserved.fetch_optional(app.store.pool()).await? else { return Ok(Closed::Booked) };
@@ -49,8 +50,10 @@ async fn close(app: &App, order: &str, round: u32) -> Result<Closed, Fault> {
         None if session.status == Status::Open => {
             Err(Fault::unknown(expired.err().unwrap_or_else(|| "the session is still open".into())))
         }
+        None if session.payment.is_none() => {
+            Err(Fault::not_done("the session is complete, but has no payment"))
+        }
         None if round < LAST_ROUND => Ok(Closed::Processing),
-        // The job ends as a dead letter, whose alert tells a person.
         None => Err(Fault::not_done("the payment is still processing in the last round; ask the provider")),
     }
 }

@@ -45,7 +45,7 @@ pub(crate) struct Session {
 pub(crate) trait Provider: Send + Sync {
     /// Sends the key as the idempotency key and as metadata. Returns `None` for a definite refusal.
     async fn create(&self, key: &ProviderKey, order: &str, cents: i64) -> Result<Option<Page>, Fault>;
-    /// Looks through the list of sessions for the one with this key in its metadata.
+    /// Looks through the list of sessions for the one with this key in its metadata. `None` has to be certain.
     async fn find(&self, key: &ProviderKey) -> Result<Option<Page>, BoxError>;
     /// Fails unless the session is open.
     async fn expire(&self, session: &str) -> Result<(), BoxError>;
@@ -55,7 +55,8 @@ pub(crate) trait Provider: Send + Sync {
 
 #[async_trait]
 pub(crate) trait Warehouse: Send + Sync {
-    /// Returns the id of the shipment.
+    /// Sends the key, and returns the id of the shipment. Without keys, use `Effect::at_most_once` for `KEYED`.
     async fn ship(&self, key: &ProviderKey, order: &str) -> Result<String, Fault>;
+    /// Looks for the shipment with this key. After a wrong `None`, the order may be shipped twice.
     async fn find(&self, key: &ProviderKey) -> Result<Option<String>, BoxError>;
 }

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use super::{
     deadline::{DEADLINE, LAST_ROUND, deadline},
     mock::signed,
-    remote::{Payment, Provider as _},
+    remote::{Payment, Provider as _, Status},
     shop::{DAY, HOUR, RELEASED, RESERVED, SESSION, SHIPPED, Shop, checkout, order, send},
 };
 
@@ -147,6 +147,13 @@ async fn forged_and_foreign_events_change_nothing() {
     let foreign = [r#"{"session": "cs_other"}"#, r#"{"type": "payout.paid"}"#];
     shop.deliver(foreign.map(|body| signed(body.to_owned()).unwrap())).await;
     assert_eq!(shop.books().await, RESERVED);
+}
+
+#[tokio::test]
+async fn a_complete_session_without_a_payment_fails_its_first_deadline() {
+    let shop = Shop::with_session().await;
+    shop.mock.0.lock().await.sessions.get_mut(SESSION).unwrap().status = Status::Complete;
+    assert_eq!((shop.wait(HOUR).await, &*shop.books().await), (0, RESERVED));
 }
 
 #[tokio::test]

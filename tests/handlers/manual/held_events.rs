@@ -9,7 +9,7 @@ use idem::{
 };
 
 const FIND_PAYMENT: &str = "SELECT 1 FROM payments WHERE id = $1";
-const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1 AND state = 'pending'";
+const MARK_PAID: &str = "UPDATE payments SET state = 'paid' WHERE id = $1 AND state <> 'paid'";
 
 /// Its key is the event's id, and its input the payment's.
 const SUCCEEDED: JobName<String> = JobName::new("payment succeeded");
