@@ -45,7 +45,7 @@ pub(crate) async fn checkout(
     let (order, cents) = reserve(&mut op, &app, account, &item).await?;
 
     // It sends no `expires_at`, for which a repeat after an outage would be refused.
-    let create = async |key| app.provider.create(&key, &order, cents).await;
+    let create = async |key: ProviderKey| app.provider.create(&key, &order, cents).await;
     let page = op.effect(SESSION.reference(&order), KEYED, create).await?;
 
     let mut tx = app.store.begin(op).await?;

@@ -11,7 +11,7 @@ pub(crate) const SHIP: EffectName<String> = EffectName::new("ship");
 const SET_SHIPMENT: &str = "UPDATE orders SET shipment = $2 WHERE id = $1";
 
 pub(crate) async fn fulfil(mut op: Operation, app: App, order: String) -> Result<(), BoxError> {
-    let ship = async |key| app.warehouse.ship(&key, &order).await;
+    let ship = async |key: ProviderKey| app.warehouse.ship(&key, &order).await;
     let shipment = op.effect(SHIP.reference(&order), KEYED, ship).await?;
 
     let mut tx = app.store.begin(op).await?;

@@ -1,5 +1,7 @@
 //! `idem::engine::data_layer`. `tests/handlers/existing` tests a whole shop on it.
 
+#![expect(clippy::unwrap_used, reason = "a test's helpers fail like the test itself")]
+
 mod flaws;
 mod stock;
 
@@ -87,7 +89,7 @@ fn debug_shows_no_id_and_no_result() {
     let mut shown = format!("{id:?}");
     let insert = |row: DoneRow| {
         assert_eq!((&*row.id, &*row.result), ("secret id", r#"{"Ok":"secret result"}"#));
-        shown += &format!(" {row:?}");
+        shown = format!("{shown} {row:?}");
         Ok::<_, Invalid>(1)
     };
     let written = id.blocking_insert_with("secret result".to_owned(), insert).unwrap();

@@ -447,7 +447,7 @@ async fn no_error_shows_the_providers_url() {
             async move {
                 let call = async |key: idem::engine::ProviderKey| {
                     let created = provider.create("charges", &key, &json!({})).await.err();
-                    let found = provider.find("charges", &key).await.err().expect("an error");
+                    let found = provider.find("charges", &key).await.map(drop).expect_err("an error");
                     let cancelled = provider.cancel("ch_1").await.expect_err("an error");
                     Ok(format!("{created:?} {found:?} {cancelled:?}"))
                 };

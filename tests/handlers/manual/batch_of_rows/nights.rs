@@ -53,7 +53,7 @@ async fn two_nights_with_a_failing_payee_pay_each_row_once_only_if_they_claim() 
 #[tokio::test]
 async fn two_batches_at_once_pay_more_rows_than_one_part_holds_and_leave_a_refused_one() {
     let (store, _harness) = store().await;
-    let app = app_with(store, [&["closed"][..], &["ann"; 2001]].concat()).await;
+    let app = app_with(store, std::iter::repeat_n("ann", 2001).chain(["closed"])).await;
     let job = PAY_DUE.job(&Engine::new(app.store.clone()), app.clone(), pay_due);
     assert_eq!(tokio::join!(run(&job, "2027-01-01"), run(&job, "2027-01-02")), (true, true));
     let relay = Relay::without_publisher(app.store.clone()).job(&job).within(Duration::from_secs(30));
