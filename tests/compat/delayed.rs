@@ -58,7 +58,8 @@ pub(crate) async fn delayed<S: Backend>(shop: &Shop<S>) -> Snapshot {
     shop.store.texts(S::MAKE_MESSAGES_DUE).await;
     assert_eq!(pass(&shop, "1 at first", &mut seen).await, [OVERDUE]);
 
-    shop.worker().pass().await.unwrap();
+    let report = shop.worker().pass().await.unwrap();
+    assert_eq!(report.unsettled, 0, "{report:?}");
     shop.store.texts(S::MAKE_MESSAGES_DUE).await;
     assert_eq!(pass(&shop, "2 after the worker", &mut seen).await, [OVERDUE, HELD, FOLLOWER]);
 

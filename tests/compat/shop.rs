@@ -19,8 +19,8 @@ use axum::{
 };
 use http::{HeaderMap, HeaderName, Request, StatusCode};
 use idem::{
-    BoxError, Effect, Engine, Fault, Idempotency, Job, JobError, KeyId, Operation, PostgresStore, Problem,
-    Reply, Scope, StoredResponse,
+    BoxError, Effect, Engine, Fault, Idempotency, Job, JobError, KeyId, Operation, Policy, PostgresStore,
+    Problem, Reply, Scope, StoredResponse,
     engine::{EffectName, ProviderKey},
     postgres::Message,
     trace::{Propagator, TraceContext, set_propagator},
@@ -82,6 +82,11 @@ pub(crate) struct Shop<S> {
 pub(crate) fn id(key: &str) -> KeyId {
     let scope = job_name(key).map_or(Scope::new(42), |name| Scope::new(format!("idem:job {name}")));
     KeyId::new(scope.unwrap(), key.parse().unwrap())
+}
+
+/// A slow test must not make a run give up on its store.
+fn patient_policy() -> Policy {
+    Policy::default().settle_within(Duration::from_mins(10))
 }
 
 /// The job whose key this is. The other keys belong to routes.
@@ -189,10 +194,11 @@ impl<S: Backend> Shop<S> {
     pub(crate) fn job(&self, name: &str) -> Job<String, Booked> {
         let engine = Engine::new(self.store.clone());
         let shop = self.clone();
-        match name {
+        let job = match name {
             "balance" => BALANCE.job(&engine, shop, renew),
             _ => Job::new(&engine, name, move |op, input| renew(op, shop, input)),
-        }
+        };
+        job.policy(patient_policy())
     }
 
     /// The calls to the provider since the last time, with their provider keys.
@@ -246,16 +252,22 @@ impl<S: Backend> Shop<S> {
     }
 
     fn idem(&self) -> Idempotency {
-        Idempotency::new(Engine::new(self.store.clone()), |_| Scope::new(42).ok()).wait(Duration::ZERO)
+        Idempotency::new(Engine::new(self.store.clone()), |_| Scope::new(42).ok())
+            .wait(Duration::ZERO)
+            .policy(patient_policy())
     }
 
     fn recommended(&self) -> Idempotency {
         let engine = Engine::new(self.store.clone());
-        Idempotency::recommended(engine, |_| Scope::new(42).ok()).wait(Duration::ZERO)
+        Idempotency::recommended(engine, |_| Scope::new(42).ok())
+            .wait(Duration::ZERO)
+            .policy(patient_policy())
     }
 
     fn for_account(&self) -> Idempotency {
-        Idempotency::for_account::<Account>(Engine::new(self.store.clone())).wait(Duration::ZERO)
+        Idempotency::for_account::<Account>(Engine::new(self.store.clone()))
+            .wait(Duration::ZERO)
+            .policy(patient_policy())
     }
 
     fn router(&self) -> Router {

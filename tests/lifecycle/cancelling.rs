@@ -11,6 +11,7 @@ use std::{
 use futures_util::{StreamExt as _, stream};
 use idem::{
     Effect, Engine, Fault, Fingerprint, KeyId, KeyStatus, Operation, Policy, StoredResponse,
+    admin::{Decided, Decision},
     conformance::{Call, Faulty, Harness, MemoryHarness, SqliteHarness},
     engine::Answer,
     store::{ClaimOutcome, ClaimRequest},
@@ -163,6 +164,26 @@ async fn a_worker_drops_the_answer_and_the_key_stays_until_its_retention_is_over
         let (answer, runs) = charge(&engine, &id, &policy, KEYED, WORKS).await;
         assert_eq!(runs, replay.is_none());
         assert_eq!(if let Some(Answer::Replayed(it)) = answer { Some(it) } else { None }, replay);
+    }
+}
+
+#[tokio::test]
+async fn only_keep_decisions_lets_a_worker_delete_the_log_of_decisions() {
+    let (harness, day) = (MemoryHarness::start().await, Duration::from_hours(24));
+    let (store, policy, id) = (harness.store(), Policy::default().retention(30 * day), id("a", 1));
+    charge(&Engine::new(harness.store()), &id, &policy, Effect::at_most_once(), IS_SILENT).await;
+    harness.elapse(day).await;
+    let record = store.find(&id).await.unwrap().unwrap();
+    let decision = Decision::Complete(StoredResponse::new(201, "charged").unwrap());
+    store.resolve(&record, &decision, &Decided::new("anna", "paid").unwrap(), 30 * day).await.unwrap();
+    harness.elapse(3 * day).await;
+    for (worker, kept) in [
+        (Worker::new(&store).keep_answers(day), 1),
+        (Worker::new(&store).keep_answers(day).keep_decisions(4 * day), 1),
+        (Worker::new(&store).keep_decisions(2 * day), 0),
+    ] {
+        worker.pass().await.unwrap();
+        assert_eq!(store.decisions(&id).await.unwrap().len(), kept);
     }
 }
 

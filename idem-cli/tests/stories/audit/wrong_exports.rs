@@ -112,6 +112,14 @@ async fn an_export_without_the_expected_ids_is_one_finding() {
 }
 
 #[tokio::test]
+async fn an_expected_id_that_is_not_booked_is_missing_if_its_status_is_renamed() {
+    let shop = shop().await;
+    let export = "id,status,key\nch_a_1,succeeded,\nch_b_1,settled,\n";
+    let said = expecting(&shop, export, "ch_a_1", "ch_a_1\nch_b_1", &["--min-paid=1", "--json"]).await;
+    assert_eq!((said.code, findings(&said)), (5, vec![" export missing_ids".to_owned()]));
+}
+
+#[tokio::test]
 async fn an_expected_id_with_a_row_or_with_another_finding_is_not_missing() {
     let shop = shop().await;
     let export = "id,status,key\nch_a_1,succeeded,\nch_b_1,disputed,\nch_c_1,failed,\n";

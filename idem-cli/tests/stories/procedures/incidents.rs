@@ -14,7 +14,7 @@ use idem::{
     store::StoredRequest,
 };
 use idem_sqlite::SqliteStore;
-use tokio::sync::{Barrier, Semaphore};
+use tokio::sync::{Barrier, Semaphore, oneshot};
 
 use super::{block, paste, version};
 use crate::Said;
@@ -329,6 +329,47 @@ async fn a_twin_is_no_reason_to_leave_a_payment_unbooked_or_to_refund_a_decline(
         said.contains("1 decision is written") && said.contains("refund one if both have paid"),
         "{said}"
     );
+}
+
+/// The command asks only on a terminal, which `script` of util-linux gives it.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_retry_warns_of_a_twin_before_it_asks() {
+    let shop = Shop::open().await;
+    shop.block("k1", "order-1", Provider::DoesNothing).await;
+    shop.paste("idem stop k1 --why x").await;
+    shop.charge("again", "order-1", Provider::Answers).await;
+    let on_terminal = "echo n | SHELL=/bin/sh script -qec 'idem retry k1 --why x' /dev/null";
+    let said = paste(shop.folder.path(), on_terminal).await;
+    let (question, _) = said.text.split_once("[y/N]").expect(&said.text);
+    assert!(question.contains("Warning:") && question.contains(&shop.name("again").await), "{said:?}");
+    assert_eq!(said.code, 3, "{said:?}");
+}
+
+#[tokio::test]
+async fn a_file_that_leaves_a_call_blocked_exits_with_5() {
+    let shop = Shop::open().await;
+    shop.block("k1", "order-1", Provider::Pays).await;
+    shop.export(false);
+    shop.block("k2", "order-2", Provider::Pays).await;
+    shop.wait(10).await;
+    let said = shop.follow("Settle the paid calls").await;
+    assert!(said.code == 5 && said.text.contains("decides 1 of 2"), "{said:?}");
+}
+
+#[tokio::test]
+async fn a_fresh_retry_of_an_old_request_does_not_count_as_hanging() {
+    let shop = Shop::open().await;
+    shop.charge("k1", "order-1", Provider::DoesNothing).await;
+    shop.wait(60).await;
+    let (operator, (tell, told)) = (shop.clone(), oneshot::channel());
+    shop.run("k1", async move |op| {
+        drop(tell.send(operator.paste("idem").await.text));
+        Ok((op, Vec::new()))
+    })
+    .await;
+    let said = told.await.unwrap();
+    assert!(said.contains("No operation is in doubt") && !said.contains("has been running"), "{said}");
 }
 
 #[tokio::test]

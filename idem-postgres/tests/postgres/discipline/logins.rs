@@ -1,6 +1,9 @@
 //! Hosted servers and their proxies, which refuse a login with a message of their own.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    mem,
+    sync::{Arc, Mutex},
+};
 
 use futures_util::future::join_all;
 use idem_core::{KeyStore as _, error::StoreErrorKind};
@@ -10,6 +13,7 @@ use sqlx::postgres::{PgConnectOptions, PgSslMode};
 use tokio::{
     io::{self, AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
+    task::JoinSet,
 };
 
 use super::settings;
@@ -24,6 +28,7 @@ type Rule = Box<dyn FnMut(bool) -> Option<&'static str> + Send>;
 struct Gate {
     options: PgConnectOptions,
     rule: Arc<Mutex<Rule>>,
+    connections: Arc<Mutex<JoinSet<io::Result<()>>>>,
 }
 
 impl Gate {
@@ -32,19 +37,28 @@ impl Gate {
         let port = listener.local_addr().unwrap().port();
         let rule: Arc<Mutex<Rule>> = Arc::new(Mutex::new(Box::new(|_| None)));
         let shared = Arc::clone(&rule);
+        let connections = Arc::new(Mutex::new(JoinSet::new()));
+        let accepted = Arc::clone(&connections);
         tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                tokio::spawn(log_in(client, Arc::clone(&shared)));
+                accepted.lock().unwrap().spawn(log_in(client, Arc::clone(&shared)));
             }
         });
         Self {
             options: rig.database.options().host("127.0.0.1").port(port).ssl_mode(PgSslMode::Disable),
             rule,
+            connections,
         }
     }
 
     fn refuse(&self, rule: impl FnMut(bool) -> Option<&'static str> + Send + 'static) {
         *self.rule.lock().unwrap() = Box::new(rule);
+    }
+
+    /// Also ends a login that has passed the gate and that the server does not list yet.
+    async fn hang_up(&self) {
+        let mut connections = mem::take(&mut *self.connections.lock().unwrap());
+        connections.shutdown().await;
     }
 
     async fn store(&self) -> PostgresStore {
@@ -78,11 +92,7 @@ async fn a_refused_login_shows_the_servers_message() {
     assert!(error.to_string().contains(FULL), "{error}");
     assert_eq!(error.kind(), StoreErrorKind::Unavailable);
 
-    rig.sql(
-        "SELECT pg_terminate_backend(pid, 30000) FROM pg_stat_activity
-         WHERE datname = current_database() AND pid <> pg_backend_pid()",
-    )
-    .await;
+    gate.hang_up().await;
     // The first claims may find a connection that has ended.
     let mut errors = Vec::new();
     for _ in 0..4 {
