@@ -21,6 +21,10 @@ const REJUVENATE: &str = "DO $$ DECLARE age interval; t record; BEGIN
     LOOP EXECUTE format('UPDATE %I SET %s', t.name, t.moves) USING age; END LOOP;
 END $$";
 
+/// No release has dropped a line of these snapshots, so a release's folder has only the lines that it has added.
+const GROWING: [&str; 5] =
+    ["json.txt", "delayed.txt", "sqlite-delayed.txt", "long_delay.txt", "sqlite-long_delay.txt"];
+
 pub(crate) fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().find(|folder| folder.join("test.sh").exists()).unwrap()
 }
@@ -46,7 +50,7 @@ impl Snapshot {
     /// Compares with a list that all releases share. A new release adds its lines, and cannot remove one.
     pub(crate) fn compare_with_shared(&self, file: &str) {
         let path = releases().join(file);
-        self.assert_has_lines_of(&path);
+        self.assert_has_lines(&lines_of(&path), &path);
         if new_version().is_some() {
             self.write(&path);
         }
@@ -57,16 +61,15 @@ impl Snapshot {
     }
 
     /// Every recorded line is still observed. New lines are additions, and pass.
-    fn assert_has_lines_of(&self, path: &Path) {
+    fn assert_has_lines(&self, released: &BTreeSet<String>, path: &Path) {
         let Self(now) = self;
-        let released = fs::read_to_string(path).unwrap();
         assert!(!released.is_empty(), "{} is empty", path.display());
-        let describe = |line: &str| {
+        let describe = |line: &String| {
             let name = line.split_inclusive(" => ").next().unwrap();
             let other = now.iter().find(|line| line.starts_with(name));
             format!("released: {line}\n     now: {}", other.map_or("missing", String::as_str))
         };
-        let broken: Vec<_> = released.lines().filter(|line| !now.contains(*line)).map(describe).collect();
+        let broken: Vec<_> = released.difference(now).map(describe).collect();
         assert!(
             broken.is_empty(),
             "this breaks a release; see docs/upgrading.md\n{}\n{}",
@@ -74,6 +77,10 @@ impl Snapshot {
             broken.join("\n")
         );
     }
+}
+
+fn lines_of(path: &Path) -> BTreeSet<String> {
+    fs::read_to_string(path).unwrap().lines().map(str::to_owned).collect()
 }
 
 pub(crate) struct Release {
@@ -88,6 +95,10 @@ impl Release {
         if let Some(version) = new_version() {
             return vec![Self { folder: releases().join(version), is_new: true }];
         }
+        Self::recorded()
+    }
+
+    fn recorded() -> Vec<Self> {
         let paths = fs::read_dir(releases()).unwrap().map(|entry| entry.unwrap().path());
         let all: Vec<_> =
             paths.filter(|path| path.is_dir()).map(|folder| Self { folder, is_new: false }).collect();
@@ -95,11 +106,14 @@ impl Release {
         all
     }
 
+    fn version(&self) -> &str {
+        self.folder.file_name().unwrap().to_str().unwrap()
+    }
+
     /// Whether this is the release `first` or a later one.
     pub(crate) fn is_at_least(&self, first: &str) -> bool {
         let numbers = |version: &str| version.split('.').map(|it| it.parse().unwrap()).collect::<Vec<u32>>();
-        let version = self.folder.file_name().unwrap().to_str().unwrap();
-        numbers(version) >= numbers(first)
+        numbers(self.version()) >= numbers(first)
     }
 
     /// A new database with the tables and rows of this release, not migrated.
@@ -110,12 +124,23 @@ impl Release {
         database
     }
 
-    /// Compares with a snapshot in this release's folder. A new release writes it first.
+    /// Compares with a snapshot of this release. A new release writes it first.
     pub(crate) fn compare(&self, file: &str, now: &Snapshot) {
         let path = self.folder.join(file);
-        if self.is_new && !path.exists() {
-            now.write(&path);
+        let is_growing = GROWING.contains(&file);
+        let mut released = if is_growing { self.earlier_lines(file) } else { BTreeSet::new() };
+        if self.is_new && !path.exists() && !now.0.is_subset(&released) {
+            Snapshot(&now.0 - &released).write(&path);
         }
-        now.assert_has_lines_of(&path);
+        if path.exists() || !is_growing {
+            released.extend(lines_of(&path));
+        }
+        now.assert_has_lines(&released, &path);
+    }
+
+    fn earlier_lines(&self, file: &str) -> BTreeSet<String> {
+        let earlier = Self::recorded().into_iter().filter(|it| !it.is_at_least(self.version()));
+        let paths = earlier.map(|it| it.folder.join(file)).filter(|path| path.exists());
+        paths.flat_map(|path| lines_of(&path)).collect()
     }
 }
