@@ -27,6 +27,24 @@ group! { ($) inbox, InboxHarness, H::start;
     inbox_keeps_its_retention "`Admin::sweep` deletes a marker after its retention, and no earlier"
 }
 
+/// Names that a store may trim, normalise, or take for its own syntax.
+const ODD_NAMES: [&str; 14] = [
+    " a",
+    "\u{feff}a",
+    "\u{202e}abc",
+    "\u{fb01}",
+    "fi",
+    "0x61",
+    "NULL",
+    "{a,b}",
+    "%",
+    "\"",
+    "\\",
+    "'\"\\\n",
+    "'; SELECT 1; --",
+    "\u{1}\u{7f}\n\t",
+];
+
 /// Commits a delivery, in which exactly these events must be new.
 async fn deliver(harness: &impl InboxHarness, consumer: &str, events: &[&str], new: &[bool]) {
     let seen = harness.deliver(consumer, events, true).await.expect("a delivery");
@@ -56,8 +74,10 @@ async fn inbox_has_one_winner(harness: &impl InboxHarness) {
 }
 
 async fn inbox_compares_bytes(harness: &impl InboxHarness) {
-    let names = similar_names();
-    let events: Vec<_> = names.iter().map(String::as_str).chain(["'\"\\\n"]).collect();
+    let mut names = similar_names();
+    names.extend(ODD_NAMES.map(str::to_owned));
+    names.push(format!("{}\u{e9}", "x".repeat(253)));
+    let events: Vec<_> = names.iter().map(String::as_str).collect();
     for is_new in [true, false] {
         deliver(harness, "ledger", &events, &vec![is_new; events.len()]).await;
         for consumer in &names {

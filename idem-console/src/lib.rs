@@ -21,8 +21,6 @@ mod decisions;
 mod demo;
 mod desk;
 mod files;
-#[cfg(test)]
-mod fuzz;
 mod incidents;
 mod jobs;
 mod lists;

@@ -40,8 +40,6 @@ mod batch;
 mod citus;
 mod connection;
 pub mod driver;
-#[cfg(test)]
-mod fuzz;
 #[cfg(feature = "__test")]
 mod hooks;
 mod inbox;

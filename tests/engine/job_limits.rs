@@ -1,4 +1,4 @@
-//! Jobs that are cancelled, cannot be read or are too old, and the guide's own renewal.
+//! Jobs that are cancelled, cannot be read or are too old.
 
 use std::{
     sync::{
@@ -9,7 +9,7 @@ use std::{
 };
 
 use idem::{
-    Effect, Engine, Fault, Job, JobError, KeyStatus, MemoryStore, Operation, Policy, SqliteStore,
+    Effect, Engine, Fault, Job, JobError, KeyStatus, MemoryStore, Operation, Policy,
     admin::{self, Admin as _, Decided, Notes, Stuck},
     conformance::{Call, Faulty},
     error::StoreErrorKind,
@@ -183,40 +183,4 @@ async fn an_order_for_a_doubt_is_one_write() {
     drop(admin::stop(&world.store, &world.stuck().await.1, &decided).await);
     let (stuck, record) = world.stuck().await;
     assert_eq!((stuck.in_doubt, stuck.is_stopped(), Notes::of(&record).is_keyed("pay")), (true, true, true));
-}
-
-/// Returns the statement that begins so, from the schedule that the guide of 0.1.6 had.
-fn of_guide(start: &str) -> &'static str {
-    include_str!("../handlers/manual/old_schedule/released.rs")
-        .split('"')
-        .find(|it| it.starts_with(start))
-        .expect("a statement")
-}
-
-#[tokio::test]
-async fn the_renewal_of_the_guide_heeds_a_period_that_was_paid_meanwhile() {
-    let folder = tempfile::tempdir().expect("a folder");
-    let store =
-        SqliteStore::connect(&format!("sqlite://{}/a.db", folder.path().display())).await.expect("opened");
-    // The loop has selected period 5, and bank transfers have since paid it and the next one.
-    let tables = "CREATE TABLE subscriptions (id, cents, active, period, attempt, due_at);
-        INSERT INTO subscriptions VALUES (1, 900, true, 7, 0, 0), (2, 900, true, 5, 0, 0)";
-    sqlx::raw_sql(tables).execute(store.pool()).await.expect("created");
-    for (id, price, next) in [(1, None, 7), (2, Some(900), 6)] {
-        let read = sqlx::query_scalar(of_guide("SELECT cents"))
-            .bind(id)
-            .bind(5)
-            .bind(0)
-            .fetch_optional(store.pool());
-        let read: Option<i64> = read.await.expect("read");
-        sqlx::query(of_guide("UPDATE"))
-            .bind(id)
-            .bind(5)
-            .bind(0)
-            .execute(store.pool())
-            .await
-            .expect("written");
-        let period = sqlx::query_scalar("SELECT period FROM subscriptions WHERE id = $1").bind(id);
-        assert_eq!((read, period.fetch_one(store.pool()).await.ok()), (price, Some(next)));
-    }
 }

@@ -165,6 +165,7 @@ mod tests {
         }
     }
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_sheets() {
         let wide: Vec<_> =
@@ -175,7 +176,7 @@ mod tests {
             b"key|result\rk1|ch_1",
             &wide,
         ];
-        crate::fuzz::run("sheets", &valid, |file| {
+        idem_test_helpers::fuzz::run("sheets", &valid, |file| {
             let Ok(sheet) = Sheet::read(file) else { return false };
             assert!(sheet.rows.is_sorted_by(|one, next| one.number < next.number));
             sheet.table(&["key"]).is_ok()

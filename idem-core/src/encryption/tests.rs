@@ -224,12 +224,13 @@ fn a_keyring_is_read_from_text_and_no_error_quotes_it() {
 }
 
 /// Hardly any mutation is authentic, so each input also has its turn as content, which has to come back.
+#[cfg(feature = "__test")]
 #[test]
 fn fuzz_sealed_values() {
     let (keyring, id) = (keyring(), own());
     let valid = ["answer", "request", "journal", "long", "message"].map(vector);
     let (outgoing, plain) = (outgoing(), [point(JOURNAL), long()]);
-    crate::fuzz::run("sealed values", &valid.each_ref().map(Vec::as_slice), |data| {
+    idem_test_helpers::fuzz::run("sealed values", &valid.each_ref().map(Vec::as_slice), |data| {
         let is_sealed = data.first() == Some(&2);
         assert!(open_response(&id, data).is_none_or(|it| it == answer() || !is_sealed));
         assert!(open_request(&id, "idem:sealed charges", data).is_none_or(|it| it == request()));

@@ -65,6 +65,7 @@ struct Notes {
     /// older release has added a result and kept the notes.
     #[serde(skip_serializing_if = "is_default")]
     values: usize,
+    /// [`Journal::is_reported_not_done`], under its stored name.
     #[serde(skip_serializing_if = "is_default")]
     given_up: bool,
     #[serde(skip_serializing_if = "is_default")]
@@ -72,6 +73,7 @@ struct Notes {
     /// The open calls that were keyed before a stop or a retry marked them as not repeatable.
     #[serde(skip_serializing_if = "is_default")]
     keyed: Vec<String>,
+    /// [`Journal::may_have_called`], under its stored name.
     #[serde(skip_serializing_if = "is_default")]
     called: bool,
     /// The counts for the worker's limits, and an operator's stop. `worker.misses` is the number of the
@@ -79,6 +81,7 @@ struct Notes {
     /// job by a relay or a worker has returned, and so has not crashed.
     #[serde(skip_serializing_if = "is_default")]
     worker: Tries,
+    /// [`Journal::not_done_engine`], under its stored name.
     #[serde(skip_serializing_if = "is_default")]
     witness: u32,
 }
@@ -254,6 +257,7 @@ impl Journal {
 mod tests {
     use super::*;
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_journals() {
         let valid = [
@@ -262,7 +266,7 @@ mod tests {
             r#"{"v":4,"effects":[{"name":"a","result":"idem:voided","key":2,"void":true},{"name":"void a"}]}"#,
             r#"{"v":1,"effects":[{"name":"a","open":"never"},{"name":"idem:notes {\"failure\":\"why\"}"}]}"#,
         ];
-        crate::fuzz::run("journals", &valid.map(str::as_bytes), |data| {
+        idem_test_helpers::fuzz::run("journals", &valid.map(str::as_bytes), |data| {
             let point = RecoveryPoint::new(1, "a", data.to_vec()).expect("small");
             let Ok(mut journal) = Journal::decode(1, Some(&point)) else { return false };
             journal.freeze();

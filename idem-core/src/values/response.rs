@@ -335,14 +335,21 @@ mod tests {
         }
     }
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_decoding_never_panics() {
         let one = StoredResponse::json(200, "").expect("valid");
         let three = one.clone().header("link", "</a>; rel=next").header("etag", "");
-        crate::fuzz::run("stored headers", &[&one.encode_headers(), &three.encode_headers()], |block| {
-            let Ok(response) = StoredResponse::from_columns(200, block.to_vec(), "") else { return false };
-            assert_eq!(response.encode_headers(), block);
-            true
-        });
+        idem_test_helpers::fuzz::run(
+            "stored headers",
+            &[&one.encode_headers(), &three.encode_headers()],
+            |block| {
+                let Ok(response) = StoredResponse::from_columns(200, block.to_vec(), "") else {
+                    return false;
+                };
+                assert_eq!(response.encode_headers(), block);
+                true
+            },
+        );
     }
 }

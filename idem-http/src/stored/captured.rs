@@ -304,12 +304,13 @@ mod tests {
         }
     }
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_decoding_never_panics() {
         let request =
             Request::post("/a/b?c=%20").header("accept", "*/*").header("content-type", "text/plain");
         let valid = stored(&[], request.body("body".into()).expect("valid")).expect("small");
-        crate::fuzz::run("stored requests", &[valid.data()], |data| {
+        idem_test_helpers::fuzz::run("stored requests", &[valid.data()], |data| {
             let Ok(request) = decode(Bytes::copy_from_slice(data)) else { return false };
             let (mut parts, body) = request.into_parts();
             // An address may decode that has no path.

@@ -1,4 +1,4 @@
-//! Data that idem 7dc7878 wrote: see `write.rs`.
+//! Data that idem 7dc7878 wrote. The program that wrote them is `tests/compat/pre_0_1/write.rs` in the commit 00e7b12a.
 
 mod client;
 mod requests;

@@ -1,4 +1,4 @@
-//! The service of `write.rs`, ported as `docs/upgrading.md` describes.
+//! The service that wrote these data, ported as `docs/upgrading.md` describes.
 
 use std::{
     sync::{Arc, Mutex},

@@ -1,5 +1,6 @@
 //! Helpers for tests that need no server. `idem-test-support` re-exports them, and adds the servers.
 
+pub mod fuzz;
 mod hooked;
 mod memory;
 pub mod outbox;

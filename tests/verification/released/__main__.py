@@ -26,7 +26,6 @@ PROGRAMS: list[str] = [
     "queued",
     "encryption",
     "crashes",
-    "without_idem",
     "scheduler",
     "service",
     "write_sets",

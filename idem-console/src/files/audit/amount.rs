@@ -154,15 +154,21 @@ mod tests {
         }
     }
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_amounts() {
-        crate::fuzz::run("amounts", &[b"1653", b"-$1,653.75", b"2600,00", b"1 250.50 EUR"], |bytes| {
-            let cell = String::from_utf8_lossy(bytes);
-            let amounts = [of_export(&cell, false), of_export(&cell, true)];
-            let digits =
-                |text: &str| text.replace(|it: char| !it.is_ascii_digit(), "").trim_matches('0').to_owned();
-            assert!(amounts.iter().flatten().all(|it| digits(&it.to_string()) == digits(&cell)));
-            of_books(&cell).is_ok() || amounts.iter().any(Result::is_ok)
-        });
+        idem_test_helpers::fuzz::run(
+            "amounts",
+            &[b"1653", b"-$1,653.75", b"2600,00", b"1 250.50 EUR"],
+            |bytes| {
+                let cell = String::from_utf8_lossy(bytes);
+                let amounts = [of_export(&cell, false), of_export(&cell, true)];
+                let digits = |text: &str| {
+                    text.replace(|it: char| !it.is_ascii_digit(), "").trim_matches('0').to_owned()
+                };
+                assert!(amounts.iter().flatten().all(|it| digits(&it.to_string()) == digits(&cell)));
+                of_books(&cell).is_ok() || amounts.iter().any(Result::is_ok)
+            },
+        );
     }
 }

@@ -250,6 +250,7 @@ impl<'a> Reader<'a> {
 mod tests {
     use super::*;
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_records() {
         let at = SystemTime::UNIX_EPOCH + Duration::new(1_800_000_000, 7);
@@ -275,15 +276,20 @@ mod tests {
         let completed = Record { state, request: None, ..running.clone() };
         let response = StoredResponse::of_envelope(vec![7; 64].into());
         let sealed = Record { state: State::Completed { response, ended_at: at }, ..completed.clone() };
-        crate::fuzz::run("records", &[&running.encode(), &completed.encode(), &sealed.encode()], |bytes| {
-            let Ok(record) = Record::decode(bytes) else { return false };
-            if matches!(&record.state, State::Completed { response, .. } if response.envelope().is_some()) {
-                // The status and the body beside a sealed response are placeholders, which a reader drops.
-                assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
-            } else {
-                assert_eq!(record.encode(), bytes);
-            }
-            true
-        });
+        idem_test_helpers::fuzz::run(
+            "records",
+            &[&running.encode(), &completed.encode(), &sealed.encode()],
+            |bytes| {
+                let Ok(record) = Record::decode(bytes) else { return false };
+                if matches!(&record.state, State::Completed { response, .. } if response.envelope().is_some())
+                {
+                    // The status and the body beside a sealed response are placeholders, which a reader drops.
+                    assert_eq!(Record::decode(&record.encode()).expect("decodes"), record);
+                } else {
+                    assert_eq!(record.encode(), bytes);
+                }
+                true
+            },
+        );
     }
 }

@@ -144,12 +144,13 @@ proptest! {
     }
 }
 
+#[cfg(feature = "__test")]
 #[test]
 fn fuzz_keys() {
     let valid =
         [r#""a\"b";v=1"#, "<1@example.com>", r#"{"a":{"b":[1]},"key":"order 1"}"#, "a%5Bb%5D=1&key=order+2"];
     let place = KeyHeader { member: Some("key".to_owned()), ..KeyHeader::default() };
-    crate::fuzz::run("keys", &valid.map(str::as_bytes), |bytes| {
+    idem_test_helpers::fuzz::run("keys", &valid.map(str::as_bytes), |bytes| {
         let in_body = place.read_body(&HeaderMap::new(), bytes);
         let is_named = bytes.windows(7).any(|piece| piece == br#","key":"#);
         assert!(!is_named || in_body != Ok(None), "it would run unprotected");

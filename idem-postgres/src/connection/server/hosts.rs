@@ -278,6 +278,7 @@ impl fmt::Debug for Hosts {
 mod tests {
     use super::*;
 
+    #[cfg(feature = "__test")]
     #[test]
     fn fuzz_urls() {
         let valid = [
@@ -286,8 +287,10 @@ mod tests {
             "postgres://%2Fvar%2Frun%2Fpostgresql/shop?connect_timeout=3&options[search_path]=app",
             "postgres://shop@db?hostaddr=10.0.0.1&dbname=shop&sslmode=verify-full&sslrootcert=system",
         ];
-        crate::fuzz::run("URLs", &valid.map(str::as_bytes), |bytes| {
-            match String::from_utf8_lossy(bytes).parse::<Hosts>() {
+        idem_test_helpers::fuzz::run(
+            "URLs",
+            &valid.map(str::as_bytes),
+            |bytes| match String::from_utf8_lossy(bytes).parse::<Hosts>() {
                 Ok(hosts) => {
                     assert_ne!(hosts.several.len(), 1, "a single host is not searched");
                     true
@@ -296,7 +299,7 @@ mod tests {
                     assert_eq!(error.kind(), StoreErrorKind::Invalid);
                     false
                 }
-            }
-        });
+            },
+        );
     }
 }

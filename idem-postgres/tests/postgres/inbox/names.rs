@@ -24,39 +24,6 @@ async fn values_that_the_table_cannot_hold_are_refused_without_a_statement() {
 }
 
 #[tokio::test]
-async fn ids_are_compared_byte_by_byte() {
-    let rig = Rig::ledger().await;
-    let longest = ["y".repeat(255), format!("{}é", "y".repeat(253))];
-    let odd = [
-        "a",
-        "A",
-        "a ",
-        " a",
-        "é",
-        "e\u{301}",
-        "ﬁ",
-        "fi",
-        "'; DROP TABLE effect; --",
-        "\"",
-        "\\",
-        "{a,b}",
-        "NULL",
-        "\u{1}\u{7f}\n\t",
-        "\u{202e}abc",
-        "🦀",
-        "0x61",
-        "%",
-        "\u{feff}a",
-    ];
-    for event in odd.into_iter().chain(longest.iter().map(String::as_str)) {
-        for first in [true, false] {
-            assert_eq!(rig.deliver(event).await.ok(), Some(first), "as an event: {event:?}");
-            assert_eq!(deliver(&rig.store, event, "x").await.ok(), Some(first), "as a consumer: {event:?}");
-        }
-    }
-}
-
-#[tokio::test]
 async fn the_longest_names_that_do_not_compress_fit_the_index() {
     let rig = Rig::ledger().await;
     let mut noise = noise();

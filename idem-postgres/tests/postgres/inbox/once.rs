@@ -5,7 +5,7 @@ use std::time::Duration;
 use idem_postgres::{PostgresStore, Settings, Warning};
 use idem_test_support::Postgres;
 
-use super::{act, deliver};
+use super::deliver;
 use crate::rig::{RETENTION, Rig, patient, pool};
 
 #[tokio::test]
@@ -29,19 +29,6 @@ async fn one_transaction_asks_for_one_event_twice() {
 }
 
 #[tokio::test]
-async fn a_marker_rolls_back_with_the_effect_that_failed() {
-    let rig = Rig::ledger().await;
-    let mut tx = rig.begin().await;
-    assert_eq!(rig.once(&mut tx, "paid-1").await.ok(), Some(true));
-    act(&mut tx, "ledger", "paid-1").await;
-    sqlx::query("SELECT 1 / 0").execute(&mut *tx).await.expect_err("the handler fails");
-    drop(tx);
-    assert_eq!(rig.effects("paid-1").await, 0);
-    assert_eq!(rig.deliver("paid-1").await.ok(), Some(true), "the redelivery runs");
-    assert_eq!(rig.effects("paid-1").await, 1);
-}
-
-#[tokio::test]
 async fn a_marker_rolls_back_with_its_savepoint() {
     let rig = Rig::ledger().await;
     let mut tx = rig.begin().await;
@@ -50,18 +37,6 @@ async fn a_marker_rolls_back_with_its_savepoint() {
     assert_eq!(rig.once(&mut tx, "paid-1").await.ok(), Some(true));
     sqlx::query(savepoint("ROLLBACK TO")).execute(&mut *tx).await.unwrap();
     assert_eq!(rig.once(&mut tx, "paid-1").await.ok(), Some(true));
-}
-
-#[tokio::test]
-async fn two_consumers_of_one_event_do_not_share_markers() {
-    let rig = Rig::ledger().await;
-    for consumer in ["ledger", "mailer", "Ledger", "ledger "] {
-        assert_eq!(deliver(&rig.store, consumer, "paid-1").await.ok(), Some(true), "{consumer}");
-    }
-    for consumer in ["ledger", "mailer", "Ledger", "ledger "] {
-        assert_eq!(deliver(&rig.store, consumer, "paid-1").await.ok(), Some(false), "{consumer}");
-    }
-    assert_eq!(rig.effects("paid-1").await, 4);
 }
 
 #[tokio::test]

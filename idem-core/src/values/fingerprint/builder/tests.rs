@@ -3,7 +3,6 @@
 use serde_json::Value;
 
 use super::*;
-use crate::fuzz;
 
 /// Makes the spellings of a number equal for `serde_json`.
 fn with_floats(value: Value) -> Value {
@@ -22,6 +21,7 @@ fn counted<'a>(rest: &mut &'a [u8]) -> &'a [u8] {
     piece
 }
 
+#[cfg(feature = "__test")]
 #[test]
 fn fuzz_json() {
     let deep = "[".repeat(127) + "{}" + &"]".repeat(127);
@@ -30,7 +30,7 @@ fn fuzz_json() {
         r#"[-0.0, 1.50E+3, 12345678901234567890, 1e-7, "é\n\ud83d\udcb6\"", false]"#,
         &deep,
     ];
-    fuzz::run("JSON", &valid.map(str::as_bytes), |raw| {
+    idem_test_helpers::fuzz::run("JSON", &valid.map(str::as_bytes), |raw| {
         let Some(form) = canonical_json(raw) else { return false };
         let value = |json| serde_json::from_slice(json).ok().map(with_floats);
         assert_eq!(value(raw), value(&form));
@@ -41,10 +41,11 @@ fn fuzz_json() {
     });
 }
 
+#[cfg(feature = "__test")]
 #[test]
 fn fuzz_forms() {
     let valid = ["sku=A&gift=on&sku=B", "item%5B%5D[sku]=x+y&item[][n]=%C3%A9&flag&empty=&bad=%zz"];
-    fuzz::run("forms", &valid.map(str::as_bytes), |raw| {
+    idem_test_helpers::fuzz::run("forms", &valid.map(str::as_bytes), |raw| {
         let (sorted, pieces) = (canonical_pairs(raw, &[]), raw.split(|byte| *byte == b'&'));
         let each: Vec<_> = pieces.flat_map(|piece| canonical_pairs(piece, &[])).collect();
         assert_eq!(sorted.len(), each.len());
@@ -55,13 +56,14 @@ fn fuzz_forms() {
     });
 }
 
+#[cfg(feature = "__test")]
 #[test]
 fn fuzz_multipart() {
     let valid = [
         "multipart/form-data; boundary=xyz\n--xyz\r\nContent-Disposition: form-data; name=a\r\n\r\n1\r\n--xyz--\r\n",
         "multipart/mixed; a=b; Boundary=\"-\"\n---\r\n\r\none\r\n---\r\n\r\ntwo\r\n-----",
     ];
-    fuzz::run("multipart", &valid.map(str::as_bytes), |raw| {
+    idem_test_helpers::fuzz::run("multipart", &valid.map(str::as_bytes), |raw| {
         let Some(at) = raw.iter().position(|byte| *byte == b'\n') else { return false };
         let (kind, body) = (String::from_utf8_lossy(&raw[..at]), &raw[at + 1..]);
         let Some(form) = multipart_form(&kind, body) else { return false };

@@ -1,10 +1,10 @@
-//! Fuzzes a private parser in a unit test. Each crate with such parsers has a copy of this file, so that its
-//! package compiles alone. Change the one in idem-core and copy it; `.ci/run lint` compares them.
+//! Fuzzes a private parser in a unit test. A package cannot name this crate, so such a test needs the feature `__test`.
 //!
 //! An ordinary build makes a short run of seeded mutations. With `--cfg fuzzing`, as in tests/verification/fuzz,
 //! libFuzzer makes the inputs, guided by coverage.
 
 #![cfg_attr(fuzzing, allow(dead_code, unreachable_code, reason = "libFuzzer does not return"))]
+#![expect(clippy::indexing_slicing, reason = "each index is drawn below its length")]
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -18,7 +18,10 @@ const TOKENS: &[u8] =
     \r\n -- \0 \0\0\0\0 \xff\xff\xff\xff \xef\xbb\xbf \xf0\x9f\x92\xb6";
 
 /// Calls `parse` with mutations of `valid`. It returns whether it accepted the input; those are mutated further.
-pub(crate) fn run(name: &str, valid: &[&[u8]], parse: impl Fn(&[u8]) -> bool) {
+///
+/// # Panics
+/// If `parse` panics, refuses a valid input, or accepts too few of the others.
+pub fn run(name: &str, valid: &[&[u8]], parse: impl Fn(&[u8]) -> bool) {
     assert!(valid.iter().all(|input| parse(input)), "{name}: a valid input is refused");
     #[cfg(fuzzing)]
     guided(valid, &parse);
