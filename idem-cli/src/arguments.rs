@@ -53,6 +53,9 @@ pub(crate) struct Arguments {
 
 #[derive(Clone, Args)]
 pub(crate) struct Database {
+    /// Whether an argument has named the URL, so that `--database` would not change it.
+    #[arg(skip)]
+    pub(crate) is_from_argument: bool,
     /// The URL of the database, `postgres://…` or `sqlite://…`
     ///
     /// Without a URL, the variables PGHOST, PGUSER and so on are used. Only `migrate` creates a SQLite file.

@@ -44,16 +44,15 @@ pub(crate) async fn run(database: &Database, from: &str, to: &str, json: bool) -
 
 /// Opens one side. `--schema` and `--table` are about Postgres.
 async fn side(database: &Database, name: &'static str, url: &str) -> Result<Box<dyn Search>, BoxError> {
-    let mut database = Database { url: Some(url.to_owned()), ..database.clone() };
+    let mut database = Database { url: Some(url.to_owned()), is_from_argument: true, ..database.clone() };
     if sqlite::is_chosen(&database) {
         (database.schema, database.table) = (None, None);
     } else if !url.starts_with("postgres") {
         return Err(Invalid::new(name, "a URL that begins with sqlite:// or postgres://").into());
     }
     open(&database).await.map_err(|error| {
-        let error = error.to_string().replace(". Set --database or DATABASE_URL", "");
-        let advice =
-            if name == "TO" && error.starts_with("cannot open") { "; `idem migrate` creates it" } else { "" };
+        let is_missing = name == "TO" && error.is::<sqlite::CannotOpen>();
+        let advice = if is_missing { "; `idem migrate` creates it" } else { "" };
         format!("{name}: {error}{advice}").into()
     })
 }

@@ -29,19 +29,15 @@ pub(crate) fn of(database: &Database) -> Result<Option<Keyring>, Invalid> {
 
 /// Lists the keys in use, with an exit code. It fails if this keyring could not open all content.
 pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (String, u8) {
-    // A script has lost its key, or a deployment without encryption passes the variable anyway.
-    if keyring.is_none()
-        && let Some(name) = VARIABLES.into_iter().find(|name| env::var_os(name).is_some())
-    {
-        let newest = store.list_records(&Filter::default()).await.unwrap_or_default().records;
-        if newest.iter().any(|record| !record.sealed().is_empty()) || seems_encrypted(store).await {
-            return (format!("\n{name} is empty, but this database has encrypted content.\n"), exit::FAILED);
+    let keyring = keyring.as_ref();
+    if keyring.is_none() {
+        if let Some(name) = VARIABLES.into_iter().find(|name| env::var_os(name).is_some()) {
+            return check_empty_variable(store, name).await;
         }
-        return (String::new(), exit::DONE);
-    }
-    // Reading every row would make the check slow for a service without encryption.
-    if keyring.is_none() && !seems_encrypted(store).await {
-        return (String::new(), exit::DONE);
+        // Reading every row would make the check slow for a service without encryption.
+        if !seems_encrypted(store).await {
+            return (String::new(), exit::DONE);
+        }
     }
     let used = match usage(store).await {
         Ok(used) => used,
@@ -50,15 +46,38 @@ pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (Stri
             return (format!("The keys in use could not be listed: {error}\n"), code);
         }
     };
-    let ids = keyring.as_ref().map(Keyring::key_ids).unwrap_or_default();
-    let is_refused = |id: Option<&String>| {
-        keyring.as_ref().is_some_and(|keyring| id.map_or(keyring.is_strict(), |id| !ids.contains(id)))
-    };
+    let listed = table_of_keys(&used, keyring);
+    if keyring.is_some_and(|keyring| used.iter().any(|it| refuses(keyring, it.key_id.as_ref()))) {
+        return (
+            format!("\n{listed}\nA service with this keyring could not open all that is stored.\n"),
+            exit::FAILED,
+        );
+    }
+    (format!("\n{listed}"), exit::DONE)
+}
+
+/// A script has lost its key, or a deployment without encryption passes the variable anyway.
+async fn check_empty_variable(store: &dyn Search, name: &str) -> (String, u8) {
+    let newest = store.list_records(&Filter::default()).await.unwrap_or_default().records;
+    if newest.iter().any(|record| !record.sealed().is_empty()) || seems_encrypted(store).await {
+        return (format!("\n{name} is empty, but this database has encrypted content.\n"), exit::FAILED);
+    }
+    (String::new(), exit::DONE)
+}
+
+/// Whether the keyring would not open content with this key. `None` stands for plain content.
+fn refuses(keyring: &Keyring, id: Option<&String>) -> bool {
+    id.map_or(keyring.is_strict(), |id| !keyring.key_ids().contains(id))
+}
+
+/// Has a row for each key that is in use, and then for the keyring's other keys.
+fn table_of_keys(used: &[Usage], keyring: Option<&Keyring>) -> String {
+    let ids = keyring.map(Keyring::key_ids).unwrap_or_default();
     let row = |id: Option<&String>, counts: [u64; 3]| {
-        let role = match (&keyring, id) {
+        let role = match (keyring, id) {
             (None, _) => "-",
-            (_, Some(_)) if is_refused(id) => "MISSING",
-            (_, None) if is_refused(id) => "REFUSED",
+            (Some(keyring), Some(_)) if refuses(keyring, id) => "MISSING",
+            (Some(keyring), None) if refuses(keyring, id) => "REFUSED",
             (Some(keyring), _) if id == ids.first().filter(|_| keyring.seals()) => "writes",
             _ => "reads",
         };
@@ -70,14 +89,7 @@ pub(crate) async fn check(store: &dyn Search, keyring: Option<Keyring>) -> (Stri
         row(key_id.as_ref(), [*records, *open, *messages])
     });
     let rows = rows.chain(unused.map(|id| row(Some(id), [0; 3])));
-    let listed = table(["ENCRYPTION KEY", "RECORDS", "OPEN", "MESSAGES", "IN THE KEYRING"], rows);
-    if used.iter().any(|it| is_refused(it.key_id.as_ref())) {
-        return (
-            format!("\n{listed}\nA service with this keyring could not open all that is stored.\n"),
-            exit::FAILED,
-        );
-    }
-    (format!("\n{listed}"), exit::DONE)
+    table(["ENCRYPTION KEY", "RECORDS", "OPEN", "MESSAGES", "IN THE KEYRING"], rows)
 }
 
 /// Refuses to write a decision in a form that no stored content has, since the service may not be able to read it.

@@ -309,7 +309,8 @@ async fn reach(database: &Database) -> Result<(Hosts, PgConnectOptions), BoxErro
     let hosts = hosts.map_options(|options| options.application_name("idem").disable_statement_logging());
     let options = hosts.primary().await?;
     let host = options.get_socket().map_or(options.get_host().into(), |socket| socket.display().to_string());
-    let refused = |error| format!("cannot connect to {host}: {error}. Set --database or DATABASE_URL");
+    let advice = if database.is_from_argument { "" } else { ". Set --database or DATABASE_URL" };
+    let refused = |error| format!("cannot connect to {host}: {error}{advice}");
     let connect = async |options| PgConnection::connect_with(&options).await;
     let connection = timeout(ANSWERS_WITHIN, Hosts::with_or_without_tls(options.clone(), connect)).await;
     let connection = connection.map_err(|_| refused("no answer within 10 seconds".to_owned()))?;

@@ -24,6 +24,18 @@ fn url(database: &Database) -> Result<&str, Invalid> {
     Ok(database.url.as_deref().unwrap_or_default())
 }
 
+/// The file, and why it is missing or no database.
+#[derive(Debug)]
+pub(crate) struct CannotOpen(String);
+
+impl Display for CannotOpen {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "cannot open {}", self.0)
+    }
+}
+
+impl std::error::Error for CannotOpen {}
+
 /// Opening a store would create a missing file, and change the journal mode of a wrong one.
 async fn read_only(url: &str) -> Result<SqliteConnection, BoxError> {
     let options = url.parse::<SqliteConnectOptions>()?.create_if_missing(false).read_only(true);
@@ -31,15 +43,15 @@ async fn read_only(url: &str) -> Result<SqliteConnection, BoxError> {
     let options = options.disable_statement_logging();
     let name = options.get_filename().display().to_string();
     // SQLite itself says only that it is unable.
-    if options.get_filename().metadata().map_err(|error| format!("cannot open {name:?}: {error}"))?.is_dir() {
+    if options.get_filename().metadata().map_err(|error| CannotOpen(format!("{name:?}: {error}")))?.is_dir() {
         return Err(format!("{name:?} is a folder, and no database").into());
     }
-    Ok(options.connect().await.map_err(|error| format!("cannot open {name:?}: {error}"))?)
+    Ok(options.connect().await.map_err(|error| CannotOpen(format!("{name:?}: {error}")))?)
 }
 
 async fn has_tables(file: &mut SqliteConnection) -> Result<bool, BoxError> {
     let query = sqlx::query_scalar("SELECT count(*) FROM sqlite_schema WHERE name = 'idempotency_key_meta'");
-    Ok(query.fetch_one(file).await.map_err(|error| format!("cannot open the file: {error}"))?)
+    Ok(query.fetch_one(file).await.map_err(|error| CannotOpen(format!("the file: {error}")))?)
 }
 
 /// Only reads, and refuses a file without the tables.

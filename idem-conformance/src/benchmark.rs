@@ -21,6 +21,7 @@
 
 mod chart;
 mod measurement;
+mod pairs;
 mod report;
 mod table;
 mod workload;

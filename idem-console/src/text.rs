@@ -2,6 +2,7 @@
 
 pub(crate) mod error_pattern;
 pub(crate) mod escape;
+pub(crate) mod flag;
 pub(crate) mod format;
 pub(crate) mod provider_ids;
 pub(crate) mod sanitize;

@@ -118,7 +118,7 @@ impl Console {
             .route("/job/{id}", get(jobs::job).post(jobs::act))
             .route("/letter/{id}", get(letters::letter))
             .route("/find", post(search::find))
-            .route("/operation/{id}", get(operation::operation).post(operation::decide))
+            .route("/operation/{id}", get(operation::operation).post(operation::submit))
             .route("/letters", get(letters::letters).post(letters::act))
             .route("/decisions", get(log::decisions))
             .layer(middleware::from_fn_with_state(self, guard))

@@ -7,6 +7,7 @@
     reason = "tests own their tasks and fail on the first surprise"
 )]
 
+mod advice;
 mod at_most_once;
 mod batches;
 mod blocked;

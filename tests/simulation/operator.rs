@@ -20,6 +20,24 @@ use crate::{
 /// The deploys of docs/guides/encryption.md. `C` is a key that only a wrong deploy has.
 const KEYRINGS: [&str; 6] = ["", "A, read-only", "A", "A, B", "B, A", "B"];
 
+/// The places in [`KEYRINGS`] at which a story can begin.
+const PLAIN: usize = 0;
+const READS_ONLY: usize = 1;
+const SEALS: usize = 2;
+
+/// Choices that come from the seed itself, so that they use up none of the story's random numbers.
+impl Story {
+    /// In one of four stories with rotations, the first rotation turns encryption on.
+    fn turns_encryption_on(&self) -> bool {
+        self.on.has(F::Rotations) && self.seed.is_multiple_of(4)
+    }
+
+    /// In every other story, the operator gives a stopped operation back to the worker before deciding about it.
+    fn operator_retries_first(&self) -> bool {
+        self.seed % 2 == 1
+    }
+}
+
 /// How far each process has come in [`KEYRINGS`].
 pub(crate) struct Keys {
     stages: [usize; PROCESSES],
@@ -37,11 +55,10 @@ fn keyring(letters: &str) -> Option<String> {
 
 impl Keys {
     pub(crate) fn of(story: &Story) -> Self {
-        // Without a rotation, encryption is on from the start. With one, the story may have to turn it on.
-        let stage = match (story.on.has(F::Encryption), story.seed % 4) {
-            (false, _) => 0,
-            (true, 0) if story.on.has(F::Rotations) => 1,
-            (true, _) => 2,
+        let stage = match (story.on.has(F::Encryption), story.turns_encryption_on()) {
+            (false, _) => PLAIN,
+            (true, true) => READS_ONLY,
+            (true, false) => SEALS,
         };
         Self { stages: [stage; PROCESSES], is_lost: [false; PROCESSES], has_strayed: false }
     }
@@ -61,8 +78,8 @@ impl Keys {
 
     /// Writes what every process can read, and reads everything.
     fn of_operator(&self) -> Option<String> {
-        let first = if self.lowest() == 0 { KEYRINGS[1] } else { KEYRINGS[self.lowest()] };
-        keyring(&format!("{first}, A, B, C")).filter(|_| self.stages != [0; PROCESSES])
+        let first = KEYRINGS[self.lowest().max(READS_ONLY)];
+        keyring(&format!("{first}, A, B, C")).filter(|_| self.stages != [PLAIN; PROCESSES])
     }
 }
 
@@ -124,7 +141,10 @@ impl World<'_> {
                 continue;
             }
             let was_given_back = self.outside.facts().of(key).is_given_back;
-            if self.story.seed % 2 == 1 && !was_given_back && Stuck::of(&case.record, case.now).is_stopped() {
+            if self.story.operator_retries_first()
+                && !was_given_back
+                && Stuck::of(&case.record, case.now).is_stopped()
+            {
                 self.order(key, false);
                 continue;
             }
@@ -284,7 +304,7 @@ impl World<'_> {
     }
 
     pub(crate) fn lose_key(&mut self, process: usize, has_wrong_one: bool) {
-        if self.keys.lowest() >= 2 {
+        if self.keys.lowest() >= SEALS {
             let (letters, words) =
                 if has_wrong_one { ("C", "with a wrong key") } else { ("", "without a keyring") };
             self.keys.has_strayed |= has_wrong_one;

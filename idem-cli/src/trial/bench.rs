@@ -1,7 +1,5 @@
 //! `idem bench`: compares stores in one run.
 
-mod cache;
-
 use std::{
     fs::{self, OpenOptions},
     io::{self, Write as _},
@@ -37,11 +35,22 @@ Postgres when it runs on several or has to survive the loss of one. Speed decide
 than you need at your peak, even with a write set.
 ";
 
+const CACHE_QUESTION: &str = "
+Does Redis help? Each ratio below is the rate with the cache, divided by the rate of the same store without it. Above 1,
+the cache was faster. Here, noise means that the ranges of these two overlap.
+";
+
+const CACHE_PURPOSE: &str = "
+Redis answers only duplicates of a request that is still running, as in the workload `contended`. Its benefit is that
+their claims do not reach the database. It adds round trips for new keys, and speeds up neither replays nor charges.
+Use it only if your handlers take seconds, and duplicates that reach different processes are a large part of your
+database's load.
+";
+
 pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> Output {
     let Bench { stores, redis, in_flight, each, svg, distribute } = arguments;
     let show = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let mut benchmark = Benchmark::new().in_flight(in_flight)?.each(each.into())?.progress(show);
-    let names_stores = !stores.is_empty();
     let databases = databases(database, stores)?;
     if let Some(path) = &svg {
         check_writable(path).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
@@ -50,7 +59,7 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
     if let Some(url) = redis {
         caches.push(Some(hints(&url).await?));
     }
-    let output = in_scratch(&databases, distribute, async |scratches| {
+    in_scratch(&databases, distribute, async |scratches| {
         let mut conditions = Vec::new();
         // The stores of SQLite's charges, whose files have to stay until the end.
         let mut files = Vec::new();
@@ -72,16 +81,7 @@ pub(crate) async fn bench(database: &Database, arguments: Bench, json: bool) -> 
         }
         Ok((text, exit::DONE))
     })
-    .await;
-    if names_stores { output.map_err(without_advice_to_set_database) } else { output }
-}
-
-/// `--database` does not change a store that an argument names.
-fn without_advice_to_set_database(error: BoxError) -> BoxError {
-    match error.to_string().strip_suffix(". Set --database or DATABASE_URL") {
-        Some(cause) => cause.into(),
-        None => error,
-    }
+    .await
 }
 
 fn databases(database: &Database, stores: Vec<String>) -> Result<Vec<Database>, Invalid> {
@@ -94,7 +94,8 @@ fn databases(database: &Database, stores: Vec<String>) -> Result<Vec<Database>, 
         // The text may have a password.
         _ => Err(Invalid::new("a store", "memory, sqlite://… or postgres://…; a Redis goes after --redis")),
     };
-    stores.into_iter().map(|url| Ok(Database { url: Some(named(url)?), ..database.clone() })).collect()
+    let of_url = |url| Ok(Database { url: Some(named(url)?), is_from_argument: true, ..database.clone() });
+    stores.into_iter().map(of_url).collect()
 }
 
 /// Fails before the long run and not after it, and leaves an earlier chart as it is.
@@ -177,6 +178,10 @@ fn describe(report: &Report, conditions: &[Option<Conditions>], json: bool) -> R
     }
     let stores: Vec<_> = stores.map(|(name, conditions)| format!("{name}: {conditions}")).collect();
     let has_cache = conditions.iter().any(Option::is_none);
-    let advice = if has_cache { cache::advice(report)? } else { String::new() };
+    let advice = if has_cache {
+        format!("{CACHE_QUESTION}{}{CACHE_PURPOSE}", report.__pairs())
+    } else {
+        String::new()
+    };
     Ok(format!("{report}\n{}\n\n{RULE}{advice}", stores.join("\n")))
 }

@@ -65,6 +65,11 @@ impl Measurement {
         Some(Self { rates, ..rounds.get(rounds.len() / 2)?.clone() })
     }
 
+    /// Whether the ranges of their rounds overlap, so that a difference between them is noise.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        self.rates.start() <= other.rates.end() && other.rates.start() <= self.rates.end()
+    }
+
     pub(super) fn has_load_of(&self, other: &Self) -> bool {
         self.workload == other.workload && self.in_flight == other.in_flight
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde_json::json;
 
-use super::{Measurement, chart::Chart, table::Table};
+use super::{Measurement, chart::Chart, pairs::Pairs, table::Table};
 
 /// Of the 20 orders in which twice three rounds can fall, two have no overlap.
 const CHANCE: &str = "\
@@ -44,6 +44,12 @@ impl Report {
     /// Returns a chart as an SVG document.
     pub fn svg(&self) -> String {
         Chart(&self.measurements).to_string()
+    }
+
+    /// Compares each second store with the one before it. Not a stable interface.
+    #[doc(hidden)]
+    pub fn __pairs(&self) -> String {
+        Pairs(&[&self.measurements[..], &self.charges].concat()).to_string()
     }
 }
 

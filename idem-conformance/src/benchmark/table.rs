@@ -22,9 +22,7 @@ impl Row<'_> {
 
     /// Whether the range of the rounds overlaps that of the first store.
     pub(super) fn is_noise(&self) -> bool {
-        let rates = &self.measurement.rates;
-        self.first
-            .is_some_and(|first| rates.start() <= first.rates.end() && first.rates.start() <= rates.end())
+        self.first.is_some_and(|first| self.measurement.overlaps(first))
     }
 
     pub(super) fn shows_a_difference(&self) -> bool {

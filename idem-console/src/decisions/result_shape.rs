@@ -9,6 +9,7 @@ use serde_json::{
 };
 use tokio::time::timeout;
 
+use crate::text::flag::Flag;
 use crate::{
     Case, Desk, Refused,
     desk::{
@@ -23,7 +24,7 @@ const SAMPLE: u32 = 100;
 
 const BARE_NULL: &str = "is a bare null, and no earlier result was null. For the text, write \"null\" with its \
     quotes. For none, as after a decline, decide only those operations in a pass of their own, each with all its \
-    open calls, and say that the result is JSON of any type (--any-shape)";
+    open calls, and say that the result is JSON of any type";
 
 /// The results that a search has found, by route and effect.
 pub(crate) type Known = HashMap<(Option<String>, String), Option<Vec<Value>>>;
@@ -152,7 +153,7 @@ pub(crate) fn value(
     match json {
         Ok(json) if !is_text || (text == "null" && known.contains(&Value::Null)) => Ok(json),
         // As text, a decline would reach the handler as `Some("null")`, and be booked as paid.
-        Ok(_) if text == "null" => Err(refused(BARE_NULL.to_owned())),
+        Ok(_) if text == "null" => Err(refused(Flag::AnyShape.after(BARE_NULL))),
         _ => to_raw_value(text).map_err(|error| refused(error.to_string())),
     }
 }

@@ -10,6 +10,7 @@ use idem_core::{
 };
 use tokio::time::sleep;
 
+use crate::text::flag::Flag;
 use crate::{
     Case, Choice, Condition, Desk, Refused,
     decisions::result_shape::{Known, caveat, describe, is_like, is_scalar, value},
@@ -232,7 +233,8 @@ impl Desk {
             else {
                 return refused(format!(
                     "the earlier results of {label} could not be read, to compare their type: try again, or say that the \
-                     result is JSON of any type (--any-shape)"
+                     result is JSON of any type{}",
+                    Flag::AnyShape
                 ));
             };
             let result =
@@ -240,9 +242,10 @@ impl Desk {
             if !any_shape && !is_like(&known, &result) {
                 return refused(format!(
                     "the result of {label} is usually {}, not {}. If the handler can read it, as another variant or \
-                     a new type, say that it is JSON of any type (--any-shape)",
+                     a new type, say that it is JSON of any type{}",
                     describe(&known),
-                    shape_of(result.get())
+                    shape_of(result.get()),
+                    Flag::AnyShape
                 ));
             }
             facts.push(format!("{label} happened"));

@@ -105,7 +105,7 @@ pub trait ConsoleStore: Debug + Send + Sync + 'static {
 }
 
 fn unsupported(method: &'static str) -> StoreError {
-    StoreError::new(StoreErrorKind::Invalid, method).because("the store does not implement this method")
+    idem_core::store::__private::unsupported(method).because("the store does not implement this method")
 }
 
 /// Returns `None` if the store lacks an optional method, or the privilege for it.

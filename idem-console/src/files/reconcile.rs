@@ -25,15 +25,24 @@ mod rows;
 mod sort;
 mod template;
 
-use std::collections::{BTreeMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashSet},
+    mem,
+};
 
-use crate::{Desk, Refused, decisions::result_shape::Known, files::sheet::Sheet, text::escape::label};
+use crate::{
+    Case, Desk, Refused,
+    decisions::result_shape::Known,
+    files::sheet::{Row, Sheet},
+    text::escape::label,
+};
 pub(crate) use calls::export;
 use calls::{Call, Calls};
 use columns::Columns;
 use findings::findings;
 use left_out::LeftOut;
 use misreadings::{absent_statuses, results_without_brackets};
+use others::Others;
 use piles::Reasons;
 pub use plan::Plan;
 pub use reading::{Meaning, Reading};
@@ -51,6 +60,27 @@ type Rows<'a> = BTreeMap<Call<'a>, Vec<Said<'a>>>;
 
 /// A callback that is told how many records were compared with the file so far.
 type Progress<'a> = &'a mut (dyn FnMut(usize) + Send);
+
+/// A file whose column of keys is known, and the operations with which it is compared.
+#[derive(Clone, Copy)]
+struct File<'a> {
+    cases: &'a [Case],
+    calls: &'a Calls<'a>,
+    columns: &'a Columns<'a>,
+    reading: &'a Reading,
+    key: usize,
+}
+
+/// What reading the rows leaves for the later steps.
+struct Read<'a> {
+    said: Rows<'a>,
+    unmatched: Vec<&'a Row>,
+    overruled: Vec<(Call<'a>, &'a Row)>,
+    left_out: LeftOut,
+    others: Others,
+    known: Known,
+    warnings: Remarks,
+}
 
 impl Desk {
     /// Matches the rows of a file with the operations in doubt, and writes nothing. `progress` is told how many
@@ -71,17 +101,7 @@ impl Desk {
         cases.extend(blocked.drain(..settled_too));
         let calls = Calls::of(&cases).about(reading.effect.as_deref());
         let columns = Columns::find(sheet, reading, &calls)?;
-        let name = |column: Option<usize>| column.map(|at| columns.header.cell(at).to_owned());
-        let mut plan = Plan {
-            header: columns.header.cells.clone(),
-            key: name(columns.key),
-            status: name(columns.status),
-            effects: calls.effects(),
-            result: columns.default_result(),
-            doubts,
-            blocked: settled_too,
-            ..Plan::default()
-        };
+        let mut plan = Plan { doubts, blocked: settled_too, ..empty_plan(&columns, &calls) };
         if reading.needs_each_meaning {
             plan.warnings = absent_statuses(&columns, reading).map_err(|why| sheet.refusal(why))?;
         }
@@ -102,54 +122,94 @@ impl Desk {
             plan.problems.extend((!is_explained).then(|| columns.without_key(&calls)));
             return Ok(plan);
         };
+        let file = File { cases: &cases, calls: &calls, columns: &columns, reading, key };
+        let mut read = self.read_rows(file, &mut plan, &mut progress).await?;
+        if read.said.is_empty() && !is_explained && plan.left_out == 0 {
+            plan.problems.push(columns.without_key(&calls));
+        }
+        self.note_unmatched(file, &read.unmatched, &mut plan).await?;
+        let reasons = self.add_proposals(file, &mut read, &mut plan).await;
+        plan.sort_undecided(&cases, &read.said, &read.left_out, &read.others, &reasons);
+        Ok(plan)
+    }
+
+    /// Sorts the rows by their call, and refuses those that may belong to another call.
+    async fn read_rows<'a>(
+        &self,
+        File { cases, calls, columns, reading, key }: File<'a>,
+        plan: &mut Plan,
+        progress: Progress<'_>,
+    ) -> Result<Read<'a>, Refused> {
         let (mut unusable, mut warnings, mut known) = (Remarks::default(), Remarks::default(), Known::new());
         let Sorted { mut said, filtered_out, unmatched, overruled } =
-            plan.read(key, &columns, reading, &calls, &mut unusable);
+            plan.read(key, columns, reading, calls, &mut unusable);
         plan.warnings.extend(plan.shared_results());
-        self.refuse_other_results(&calls, &mut said, &columns, reading.any_shape, &mut known, &mut warnings)
+        self.refuse_other_results(calls, &mut said, columns, reading.any_shape, &mut known, &mut warnings)
             .await;
-        let mut comparison = Comparison::of(&said, &columns, key, filtered_out);
-        let left_out = LeftOut::of(&columns, key, reading, &cases, &mut comparison.others);
-        let unread = self.read_others(&mut comparison.others, &cases, &mut progress).await?;
+        let mut comparison = Comparison::of(&said, columns, key, filtered_out);
+        let left_out = LeftOut::of(columns, key, reading, cases, &mut comparison.others);
+        let unread = self.read_others(&mut comparison.others, cases, progress).await?;
         plan.warnings.extend(unread.map(ToOwned::to_owned));
         plan.has_matches |= !said.is_empty();
-        comparison.refuse_reused(&calls, &mut said, &mut warnings);
+        comparison.refuse_reused(calls, &mut said, &mut warnings);
         for it in said.values().flatten() {
             if let Err(why) = &it.says {
                 unusable.add(why, it.row);
             }
         }
         plan.problems.extend(unusable.sentences());
-        if said.is_empty() && !is_explained && plan.left_out == 0 {
-            plan.problems.push(columns.without_key(&calls));
+        Ok(Read { said, unmatched, overruled, left_out, others: comparison.others, known, warnings })
+    }
+
+    /// Names the rows that match no call in doubt, and warns of those that contradict an earlier decision.
+    async fn note_unmatched(&self, file: File<'_>, rows: &[&Row], plan: &mut Plan) -> Result<(), Refused> {
+        if rows.is_empty() {
+            return Ok(());
         }
-        if !unmatched.is_empty() {
-            let numbers: Vec<_> = unmatched.iter().map(|row| row.number).collect();
-            let what = chosen.map_or("operation".to_owned(), |it| format!("call of {it}"));
-            plan.unmatched = Some(format!("No {what} in doubt matches {}", spans(&numbers)));
-            plan.warnings.splice(..0, self.contradictions(&unmatched, key, &columns, reading).await?);
-        }
+        let numbers: Vec<_> = rows.iter().map(|row| row.number).collect();
+        let what =
+            file.calls.chosen_effect().map_or("operation".to_owned(), |it| format!("call of {}", label(it)));
+        plan.unmatched = Some(format!("No {what} in doubt matches {}", spans(&numbers)));
+        plan.warnings.splice(..0, self.contradictions(rows, file.key, file.columns, file.reading).await?);
+        Ok(())
+    }
+
+    /// Proposes the decisions with their warnings, and returns why the other calls stay undecided.
+    async fn add_proposals(&self, file: File<'_>, read: &mut Read<'_>, plan: &mut Plan) -> Reasons {
+        let File { calls, columns, reading, .. } = file;
         let mut reasons = Reasons::new();
-        let findings = findings(&calls, &said, &columns, reading, &mut plan.problems, &mut reasons);
-        let (proposals, refusals) = self.propose(findings, reading.any_shape, &mut known).await;
+        let findings = findings(calls, &read.said, columns, reading, &mut plan.problems, &mut reasons);
+        let (proposals, refusals) = self.propose(findings, reading.any_shape, &mut read.known).await;
         plan.problems.extend(refusals.sentences());
         reasons.extend(refusals.reasons());
         let decided: HashSet<_> = proposals.iter().map(|it| it.case.record.operation).collect();
-        for (call, row) in overruled {
+        for &(call, row) in &read.overruled {
             if calls.case(call).is_some_and(|case| decided.contains(&case.record.operation)) {
                 let shown = columns.line(row, reading);
                 plan.warnings
                     .push(format!("row {} is left out, and its call is made again: {shown}", row.number));
             }
         }
-        plan.warnings.extend(warnings.sentences());
+        plan.warnings.extend(mem::take(&mut read.warnings).sentences());
         plan.warnings.splice(..0, self.twins_of(&proposals).await);
         plan.proposals = proposals;
         if reading.blocked {
             plan.name_held();
         }
-        plan.sort_undecided(&cases, &said, &left_out, &comparison.others, &reasons);
-        Ok(plan)
+        reasons
+    }
+}
+
+/// Returns a plan that says only how the file is read.
+fn empty_plan(columns: &Columns<'_>, calls: &Calls<'_>) -> Plan {
+    let name = |column: Option<usize>| column.map(|at| columns.header.cell(at).to_owned());
+    Plan {
+        header: columns.header.cells.clone(),
+        key: name(columns.key),
+        status: name(columns.status),
+        effects: calls.effects(),
+        result: columns.default_result(),
+        ..Plan::default()
     }
 }
 

@@ -68,10 +68,7 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
         tokio::try_join!(desk.timeline(case), desk.near_twins(case)).or_page(&frame)?;
     let report = desk.report_of(case, reveal, &events, &twins).await;
     let queued = JobLine::beside(desk, &case.name(), slice::from_ref(case)).await;
-    let failed = report.details.effects.iter().find_map(|effect| {
-        let rest = report.failure.as_ref()?.strip_prefix('`')?.strip_prefix(&effect.name)?;
-        Some((&*effect.name, rest.strip_prefix("`: ")?))
-    });
+    let failed = failed_effect(&report);
     Ok(page(&OperationPage {
         frame,
         line: Line::of(case),
@@ -90,26 +87,44 @@ async fn show(frame: Frame, case: &Case, reveal: bool) -> Page {
     }))
 }
 
-pub(super) async fn decide(
+/// Returns the effect that the last failure names, and its error. A stored failure begins with that name in
+/// backticks and a colon.
+fn failed_effect(report: &Report) -> Option<(&str, &str)> {
+    report.details.effects.iter().find_map(|effect| {
+        let rest = report.failure.as_ref()?.strip_prefix('`')?.strip_prefix(&effect.name)?;
+        Some((&*effect.name, rest.strip_prefix("`: ")?))
+    })
+}
+
+/// All forms of the page are sent to its own address, and say their `kind`.
+pub(super) async fn submit(
     Extension(frame): Extension<Frame>,
     Path(id): Path<String>,
-    Form(mut fields): Form<Fields>,
+    Form(fields): Form<Fields>,
 ) -> Page {
     if field(&fields, "kind") == Some("reveal") {
-        if !frame.person.reveals {
-            return refused("You may not see these contents.").or_page(&frame);
-        }
-        let case = frame.desk.find_one(&id).await.or_page(&frame)?;
-        tracing::warn!(by = frame.person.name, id = ?case.record.id, "a person looked at the contents of a record");
-        return show(frame, &case, true).await;
+        return reveal(frame, &id).await;
     }
     frame.may_decide()?;
-    if let Some(kind @ ("stop" | "retry")) = field(&fields, "kind") {
-        let stop = kind == "stop";
-        return stops::give(frame, &id, stop, fields).await;
+    match field(&fields, "kind") {
+        Some("stop") => stops::give(frame, &id, true, fields).await,
+        Some("retry") => stops::give(frame, &id, false, fields).await,
+        _ => decide(frame, &id, fields).await,
     }
+}
+
+async fn reveal(frame: Frame, id: &str) -> Page {
+    if !frame.person.reveals {
+        return refused("You may not see these contents.").or_page(&frame);
+    }
+    let case = frame.desk.find_one(id).await.or_page(&frame)?;
+    tracing::warn!(by = frame.person.name, id = ?case.record.id, "a person looked at the contents of a record");
+    show(frame, &case, true).await
+}
+
+async fn decide(frame: Frame, id: &str, mut fields: Fields) -> Page {
     let version = field(&fields, "version").unwrap_or_default();
-    let case = frame.desk.as_seen(&id, version).await.or_page(&frame)?;
+    let case = frame.desk.as_seen(id, version).await.or_page(&frame)?;
     let ruling = ruling(&frame.desk, &case, &fields).await.or_page(&frame)?;
     let decided =
         ruling.signed(&frame.person.name, field(&fields, "why").unwrap_or_default()).or_page(&frame)?;

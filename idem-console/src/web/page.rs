@@ -74,9 +74,7 @@ pub(super) fn status_and_title(refused: &Refused) -> (StatusCode, &'static str) 
 /// Returns the optional method that the store lacks, if that is the cause.
 fn missing_method(refused: &Refused) -> Option<&'static str> {
     let Refused::Store(error) = refused else { return None };
-    // The kind does not tell, since a missing privilege is `Invalid` too.
-    let is_missing = error.to_string().contains("the store does not implement this method");
-    is_missing.then(|| error.operation())
+    idem_core::store::__private::is_unsupported(error).then(|| error.operation())
 }
 
 pub(super) fn page(template: &impl Template) -> Response {

@@ -1,5 +1,7 @@
 //! How the pages show times, numbers, states and the command's sentences.
 
+use crate::text::flag::Flag;
+
 /// A time of [`utc`](crate::utc) as people read it.
 pub(super) fn when(utc: &str) -> String {
     utc.trim_end_matches('Z').replace('T', " ")
@@ -7,9 +9,7 @@ pub(super) fn when(utc: &str) -> String {
 
 /// Removes the command's flags from a sentence that the pages share with it.
 pub(super) fn without_flags(sentence: &str) -> String {
-    [" (--any-shape)", " (--where)", " (--effect)"]
-        .iter()
-        .fold(sentence.to_owned(), |it, flag| it.replace(flag, ""))
+    Flag::ALL.iter().fold(sentence.to_owned(), |text, flag| flag.remove_from(&text))
 }
 
 /// The class of a state's badge.

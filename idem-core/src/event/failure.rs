@@ -62,7 +62,8 @@ impl Failure {
     }
 }
 
-/// The ways in which the errors of idem end in advice, each with what stays of it without the advice.
+/// The ways in which the errors of idem end in advice, each with what stays of it without the advice. They arrive as
+/// text inside a user's error, so `tests/engine/advice.rs` compares them with the real messages.
 const ADVICE: [(&str, &str); 4] = [
     ("; run it again with the same key", ""),
     ("; retry with the same key", ""),

@@ -81,7 +81,8 @@ impl Journal {
         }
     }
 
-    /// Leaves the operation to a person, and returns the cause.
+    /// Leaves the operation to a person, and returns why. That text is for the log, so it lacks the last error,
+    /// which may belong to an encrypted record.
     pub(crate) fn leave_to_person(&mut self, limit: WorkerLimit) -> String {
         let why = match limit {
             WorkerLimit::Stopped => "an operator has stopped it".to_owned(),
@@ -98,10 +99,10 @@ impl Journal {
             }
         };
         let earlier = self.error.as_ref().filter(|error| !error.starts_with(LEFT));
-        let cause =
-            format!("{LEFT}{why}{}", earlier.map(|it| format!("; last error: {it}")).unwrap_or_default());
+        let last_error = earlier.map(|it| format!("; last error: {it}")).unwrap_or_default();
         self.tries.is_left_to_person = true;
-        self.failure.insert(cause).clone()
+        self.failure = Some(format!("{LEFT}{why}{last_error}"));
+        format!("{LEFT}{why}")
     }
 
     /// Returns the name for a checkpoint that adds no entry. Without the keyring, an operator sees only this
@@ -120,3 +121,17 @@ impl Journal {
 }
 
 const LEFT: &str = "the worker has given up, because ";
+
+#[cfg(test)]
+#[cfg(not(idem_schedules))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_error_is_stored_and_not_logged() {
+        let mut journal = Journal { error: Some("card 4242".to_owned()), ..Journal::default() };
+        let logged = journal.leave_to_person(WorkerLimit::Stopped);
+        assert_eq!(logged, "the worker has given up, because an operator has stopped it");
+        assert_eq!(journal.failure, Some(format!("{logged}; last error: card 4242")));
+    }
+}

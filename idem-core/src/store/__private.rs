@@ -5,6 +5,7 @@ mod mounts;
 #[cfg(not(all(test, idem_schedules)))]
 mod runtime;
 
+use crate::error::StoreError;
 pub use crate::{
     outbox::{
         job_commits::JobCommits,
@@ -19,3 +20,13 @@ pub use crate::{
 pub use mounts::warn_of_mounted_file;
 #[cfg(not(all(test, idem_schedules)))]
 pub use runtime::Home;
+
+/// Creates the error of an optional method that a store lacks.
+pub fn unsupported(method: &'static str) -> StoreError {
+    StoreError::unsupported(method)
+}
+
+/// Returns whether the store lacks the method that has failed.
+pub fn is_unsupported(error: &StoreError) -> bool {
+    error.is_unsupported
+}

@@ -104,17 +104,19 @@ pub struct StoreError {
     operation: &'static str,
     reason: Option<Cow<'static, str>>,
     source: Option<BoxError>,
+    /// The kind does not tell, since a missing privilege is `Invalid` too.
+    pub(crate) is_unsupported: bool,
 }
 
 impl StoreError {
     /// Creates an error of `kind`. `operation` is the name of the method that failed.
     pub const fn new(kind: StoreErrorKind, operation: &'static str) -> Self {
-        Self { kind, operation, reason: None, source: None }
+        Self { kind, operation, reason: None, source: None, is_unsupported: false }
     }
 
     /// The error of a method that the store has not implemented.
     pub(crate) fn unsupported(operation: &'static str) -> Self {
-        Self::new(StoreErrorKind::Invalid, operation)
+        Self { is_unsupported: true, ..Self::new(StoreErrorKind::Invalid, operation) }
             .because("the store does not implement this method, or a wrapper does not forward it")
     }
 

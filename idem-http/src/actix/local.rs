@@ -1,5 +1,9 @@
 //! Lets the engine's task run a handler that is not `Send`. The handler stays in a local task on the thread
-//! of actix-web, and channels carry its arguments and its result.
+//! of actix-web, and channels carry its arguments and its result:
+//!
+//! - `start` tells the local task to call the handler.
+//! - `result_sender`, inside that message, takes the result to the engine's task.
+//! - `hand_back` gives the handler of a request without a key to the request's own task.
 
 use std::{
     cell::Cell,
@@ -101,6 +105,7 @@ impl Idempotency {
                 .unwrap_or_else(|stopped| Err(Box::new(stopped)))
                 .unwrap_or_else(|it| resume_unwind(it))
         };
+        // This only drives a handler that was handed back. Its result arrives through `respond`, like any other.
         let keyless = async {
             if let Ok(serving) = handed_back.await {
                 serving.await;

@@ -1,6 +1,14 @@
 //! A request passes the application once, and the worker reaches only its wrapped handler.
+//!
+//! The `Shop` of `layered.rs` has one route on either framework, and notes what its handler has seen.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use actix_web::{App, test as app, web};
 use axum::{
@@ -17,14 +25,27 @@ use crate::{
     layered::{BOTH, Fails, Framework, Layer, Shop},
 };
 
+#[derive(Clone, Default)]
+struct Counter(Arc<AtomicUsize>);
+
+impl Counter {
+    fn add(&self) {
+        self.0.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn get(&self) -> usize {
+        self.0.load(Ordering::SeqCst)
+    }
+}
+
 /// Stands for an extractor that takes a prepaid credit, or a layer that bills or has a quota.
 struct Counted;
 
-impl axum::extract::FromRequestParts<Bench> for Counted {
+impl axum::extract::FromRequestParts<Counter> for Counted {
     type Rejection = ();
 
-    async fn from_request_parts(_: &mut http::request::Parts, counter: &Bench) -> Result<Self, ()> {
-        counter.run();
+    async fn from_request_parts(_: &mut http::request::Parts, counter: &Counter) -> Result<Self, ()> {
+        counter.add();
         Ok(Self)
     }
 }
@@ -32,10 +53,10 @@ impl axum::extract::FromRequestParts<Bench> for Counted {
 #[tokio::test(start_paused = true)]
 async fn a_request_passes_layers_extractors_and_the_scope_once() {
     for is_resumable in [false, true] {
-        let (layers, extractors, scopes) = (Bench::new(), Bench::new(), Bench::new());
+        let (layers, extractors, scopes) = (Counter::default(), Counter::default(), Counter::default());
         let counter = scopes.clone();
         let idem = idem_http::Idempotency::recommended(Bench::new().engine, move |_| {
-            counter.run();
+            counter.add();
             idem_core::Scope::new("acme").ok()
         });
         let route = if is_resumable {
@@ -52,7 +73,7 @@ async fn a_request_passes_layers_extractors_and_the_scope_once() {
             assert_eq!(send(&server, keyed(key)).await.status, 200);
             work_for(Duration::from_mins(1)).await;
         }
-        assert_eq!([layers.runs(), extractors.runs(), scopes.runs()], [2; 3]);
+        assert_eq!([layers.get(), extractors.get(), scopes.get()], [2; 3]);
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! sqlx runs each connection on a thread of its own. A round trip to that thread takes longer than a
 //! statement, so several statements are sent together.
+//!
+//! The `Writer` keeps that connection between transactions. A task locks it, sends an `Opening`, and then holds
+//! a `Write` until its commit. Each transaction takes a `Reading` of the clocks, to notice that one has jumped.
 
 mod connection;
 
@@ -189,11 +192,14 @@ impl Database {
     async fn verified(&self, mut write: Write, rows: Vec<SqliteRow>) -> Result<(Write, FirstRows), Failure> {
         let (reading, known) = (Reading::take(), self.last_seen.latest());
         let mut rows = rows.into_iter();
-        let mut next = Meta::of(rows.next().filter(|row| row.try_column("commits").is_ok()).as_ref())?;
+        let meta_row = rows.next().filter(|row| row.try_column("commits").is_ok());
+        let mut next = Meta::of(meta_row.as_ref())?;
+        // `COUNT` has already added this transaction's commit, so the file had one less.
         let mut found = next;
         found.commits -= 1;
         found.verify(known, &self.files)?;
-        let schema_version = rows.next().ok_or(sqlx::Error::WorkerCrashed)?.try_get(0)?;
+        let pragma_row = rows.next().ok_or(sqlx::Error::WorkerCrashed)?;
+        let schema_version = pragma_row.try_get(0)?;
         write.connection.adapt_to_schema(schema_version).await?;
         // If the number of jumps has changed, another process has seen the jump first, and has corrected the
         // times.

@@ -8,6 +8,7 @@ use sqlx::{PgConnection, Postgres};
 
 use crate::{Dialect, Place, forward::forward};
 
+// The traits that this implements call `open` and `elapse` below.
 forward!(PostgresStore, OperationTx, Postgres, PgConnection, Dialect::Postgres);
 
 async fn open() -> (PostgresStore, Place) {

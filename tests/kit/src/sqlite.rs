@@ -7,6 +7,7 @@ use sqlx::{Sqlite, SqliteConnection};
 
 use crate::{Dialect, Place, forward::forward};
 
+// The traits that this implements call `open` and `elapse` below.
 forward!(SqliteStore, OperationTx, Sqlite, SqliteConnection, Dialect::Sqlite);
 
 async fn open() -> (SqliteStore, Place) {

@@ -6,6 +6,7 @@ use super::{
     others::Other,
 };
 use crate::text::escape::label;
+use crate::text::flag::Flag;
 
 /// How many calls a sentence names.
 const NAMED: usize = 3;
@@ -16,14 +17,19 @@ pub(super) const TWO_IDS: &str = "one reference has several ids; if the file has
     payments beside refunds, keep those of one kind with a filter";
 
 /// Ways out, each of which is added to a cause only where it helps.
-pub(super) const FILTER: &str = ", or keep the rows of one kind with a filter (--where)";
 pub(super) const EXPORT_THE_OTHER: &str =
     ", or export the row of that call too, so that the filter leaves it out";
-pub(super) const CHOOSE_AN_EFFECT: &str =
-    ". If all kept rows are about one of these effects, say so (--effect)";
+
+pub(super) fn filter() -> String {
+    Flag::Where.after(", or keep the rows of one kind with a filter")
+}
+
+pub(super) fn choose_an_effect() -> String {
+    Flag::Effect.after(". If all kept rows are about one of these effects, say so")
+}
 
 pub(super) fn choose_the_effect(effect: &str) -> String {
-    format!(". If all kept rows are about {}, say so (--effect)", label(effect))
+    format!(". If all kept rows are about {}, say so{}", label(effect), Flag::Effect)
 }
 
 /// A row names several calls in doubt.
@@ -69,9 +75,10 @@ pub(super) fn by_key_only(cause: &str) -> String {
 /// Another row, of this number, has turned out to be about this call.
 pub(super) fn mixed_file(row: usize, owner: &Other, columns: &Columns<'_>) -> String {
     format!(
-        "the file seems to have rows of other calls with these references, since row {row} has the id of {}; {}{FILTER}",
+        "the file seems to have rows of other calls with these references, since row {row} has the id of {}; {}{}",
         calls(&[owner]),
-        use_keys(columns)
+        use_keys(columns),
+        filter()
     )
 }
 

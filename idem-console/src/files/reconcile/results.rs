@@ -9,6 +9,7 @@ use super::{
     rows::{NO_STATUS, Said},
     template::ROUNDED,
 };
+use crate::text::flag::Flag;
 use crate::{
     Desk,
     decisions::result_shape::Known,
@@ -16,7 +17,7 @@ use crate::{
 };
 
 const NO_ID: &str = "the result is no id, unlike the earlier ones; give its status a result of its own, or accept \
-    results of any shape (--any-shape)";
+    results of any shape";
 const ASSUMED: &str = "the file has no status, so the call counts as done only because the cell looks like a result; \
     check that this column has no error codes";
 
@@ -77,7 +78,7 @@ impl Earlier {
     ) -> Result<(), String> {
         let Ok(Some(filled)) = &mut said.says else { return Ok(()) };
         if filled.may_be_rounded && !any_shape {
-            return Err(ROUNDED.to_owned());
+            return Err(Flag::AnyShape.after(ROUNDED));
         }
         let text_of = |it: &Value| it.as_str().map_or_else(|| it.to_string(), Into::into);
         let is_known = self.results.iter().any(|it| text_of(it) == filled.result);
@@ -94,7 +95,7 @@ impl Earlier {
                 return Err(format!("its result is unlike the earlier ids, and {}", columns.widths.ragged()));
             }
             if let Some(other) = filled.ids.iter().find(|it| !filled.takes_for_id(it)) {
-                return Err(if is_formatted_number(other) { ROUNDED } else { NO_ID }.to_owned());
+                return Err(Flag::AnyShape.after(if is_formatted_number(other) { ROUNDED } else { NO_ID }));
             }
         }
 

@@ -143,9 +143,9 @@ impl<'a> Comparison<'a> {
                 let why = causes::shared_reference(&sharing, self.columns);
                 return match owner.filter(|it| it.effect != call.effect) {
                     Some(owner) if !self.returns_its_reference(said, call, record, about) => {
-                        Verdict::RowOfOtherCall(why + self.filter_advice(), owner)
+                        Verdict::RowOfOtherCall(why + &self.filter_advice(), owner)
                     }
-                    Some(_) | None => Verdict::Refusal(why + self.advice_to_leave_out(&sharing, said, call)),
+                    Some(_) | None => Verdict::Refusal(why + &self.advice_to_leave_out(&sharing, said, call)),
                 };
             }
             if let Some(failed) = self.others.failure_near(record).filter(|_| ids.is_empty()) {
@@ -235,20 +235,20 @@ impl<'a> Comparison<'a> {
         owners.all(|owner| owner.operation == record.operation && earlier.contains(&&owner.effect))
     }
 
-    fn filter_advice(&self) -> &'static str {
-        if self.columns.filter.is_none() { causes::FILTER } else { "" }
+    fn filter_advice(&self) -> String {
+        if self.columns.filter.is_none() { causes::filter() } else { String::new() }
     }
 
     /// Says how the filter can show that the row is not about these calls, unless the person has tried that.
-    fn advice_to_leave_out(&self, sharing: &[&Other], said: &Said<'_>, call: Call<'a>) -> &'static str {
+    fn advice_to_leave_out(&self, sharing: &[&Other], said: &Said<'_>, call: Call<'a>) -> String {
         let can_have_a_row = |other: &&Other| other.effect != call.effect && !other.values.is_empty();
         if !sharing.iter().all(can_have_a_row) {
-            return "";
+            return String::new();
         }
         let has_no_other_row = self.columns.filter.is_some() && !self.filtered_out.contains_key(&call);
         // For a row with an id, it is easier to name the effect.
         if has_no_other_row && said.ids().is_empty() {
-            causes::EXPORT_THE_OTHER
+            causes::EXPORT_THE_OTHER.to_owned()
         } else {
             self.filter_advice()
         }

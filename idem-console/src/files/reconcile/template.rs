@@ -4,13 +4,14 @@ use std::iter::successors;
 
 use serde_json::Value;
 
+use crate::text::flag::Flag;
 use crate::{
     files::sheet::{Row, column},
     text::provider_ids::{RANDOM, can_be_id, ids_in, is_formatted_number, is_id, names_an_id},
 };
 
 pub(super) const ROUNDED: &str = "a spreadsheet has rounded or reformatted the number; use the file as it was \
-    exported. If a long number really ends in zeros, accept results of any shape (--any-shape)";
+    exported. If a long number really ends in zeros, accept results of any shape";
 /// A spreadsheet keeps so many digits of a number.
 const KEPT: usize = 15;
 
@@ -81,7 +82,7 @@ pub(super) fn fill(template: &str, header: &Row, row: &Row, rows: &[Row]) -> Res
         let cell = row.cell(at);
         let is_called_id = names_an_id(header.cell(at));
         if is_damaged(cell) || is_called_id && is_formatted_number(cell) {
-            return Err(ROUNDED.to_owned());
+            return Err(Flag::AnyShape.after(ROUNDED));
         }
         if is_placeholder(cell) {
             return Err(format!("{name:?} has no value, only a placeholder; fill the cell in"));

@@ -51,7 +51,7 @@ impl<R: Read> Table<R> {
             };
             self.widths.entry(row.cells.len()).or_insert(Seen { rows: 0, first_row: row.number }).rows += 1;
             let is_cut = self.ahead.is_empty() && !self.rows.text().ends_line();
-            if !self.of_any_width(is_cut.then_some(row.number)).fits(&row) {
+            if !self.widths_so_far(is_cut.then_some(row.number)).fits(&row) {
                 return Err(self.ragged(row.number).into());
             }
             if !self.repeats_header(&row) {
@@ -61,7 +61,7 @@ impl<R: Read> Table<R> {
     }
 
     pub(crate) fn ragged(&self, number: usize) -> Refused {
-        Refused::Decision(format!("row {number}: {}", self.of_any_width(None).ragged()))
+        Refused::Decision(format!("row {number}: {}", self.widths_so_far(None).ragged()))
     }
 
     /// Returns the end of a sentence about a word that was not found, if the encoding may be the cause.
@@ -69,8 +69,10 @@ impl<R: Read> Table<R> {
         self.rows.text().doubt()
     }
 
-    fn of_any_width(&self, cut: Option<usize>) -> Widths {
-        Widths { header: self.header.cells.len(), usual: usize::MAX, cut }
+    /// A stream knows the usual number of cells only at its end, so until then no row is too wide. `unended_row` is
+    /// the last row, if its line has no end, as after a download that has broken off.
+    fn widths_so_far(&self, unended_row: Option<usize>) -> Widths {
+        Widths { header: self.header.cells.len(), usual: usize::MAX, cut: unended_row }
     }
 
     fn first_wide_row(&self) -> Option<usize> {

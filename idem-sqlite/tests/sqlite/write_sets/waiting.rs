@@ -1,4 +1,6 @@
 //! A write set that waits for the write lock, and one that holds it for long.
+//!
+//! A `Member` is a write set that is ready for its commit, together with its run.
 
 use std::{
     sync::{Mutex, mpsc},
@@ -63,6 +65,7 @@ async fn a_slow_statement_stops_no_replay_and_uses_up_no_lease() {
     let (gate, opened) = mpsc::channel::<()>();
     let opened = Mutex::new(opened);
     let options: SqliteConnectOptions = rig.harness.url().parse().unwrap();
+    // SQLite calls a collation inside its statement, so this one keeps the write lock until `gate` is dropped.
     let options = options.collation("slow", move |one, other| {
         enter.send(()).unwrap();
         opened.lock().unwrap().recv().unwrap_err();
