@@ -16,6 +16,11 @@ use idem_postgres::Distribution;
 ///
 /// Without a command, it lists the incidents that need attention, and says which command to run next.
 ///
+/// With --json, it then prints counts, among them `blocked`, `stopped` and `needs_retry`. `blocked`
+/// includes the stopped operations. `needs_retry_is_partial` says that this search has stopped after a
+/// second or 1,000 matches. `scheduled_jobs` counts up to 1,000, and `scheduled_jobs_is_partial` says that
+/// there may be more.
+///
 /// Exit codes: 0 done, 1 failed, 2 wrong arguments, 3 refused and nothing written, 4 not found, 5 an operator
 /// has to act (--check, audit, erase, reconcile, stop, retry, jobs).
 #[derive(Parser)]
@@ -89,16 +94,29 @@ pub(crate) struct Database {
 #[derive(Subcommand)]
 pub(crate) enum Command {
     /// List the operations that are in doubt, blocked or stopped
+    ///
+    /// With --json, the fields of an operation include `blocked`, `stopped`, `stored`, `order`, `failure`,
+    /// `first_open`, `reference` and `age_seconds`.
     Doubts {
         /// Also list operations that wait only for the worker or their client
         #[arg(long)]
         all: bool,
     },
     /// List operations, the newest first
+    ///
+    /// With --json, the fields are `operations` and `next_cursor`.
     List(List),
     /// Show an operation, and what the next request with its key gets
     ///
     /// If there is no such record, it looks for a queued job.
+    ///
+    /// With --json, the fields of an operation include `warnings`, `cancelled`, `blocked`, `stopped`,
+    /// `order`, `failure` and `notes`. A job between two tries also has `queued`, and `sealed` is for
+    /// values that could not be decrypted. A queued job that has not started has `warnings` and `jobs`.
+    ///
+    /// `notes` has one entry for each effect, with `label`, `reference`, `is_finding`, `is_keyed`,
+    /// `was_done`, `is_voided`, `replaced_keys` and `expected_type`. The first three open effects also have
+    /// `expected_shape`.
     Show(Show),
     /// Find operations by name, id, key, reference, provider key or the id of a charge
     ///
@@ -129,6 +147,9 @@ pub(crate) enum Command {
     ///
     /// If a result has several ids, such as a customer's too, put the call's own first, in a field named
     /// `id`. Otherwise a row counts as another call's only if all its ids do.
+    ///
+    /// With --json, the fields include `dry_run`, `in_doubt`, `decisions`, `written`, `warnings`,
+    /// `problems` and `unmatched`.
     #[command(after_long_help = include_str!("help/reconcile.txt"))]
     Reconcile(Reconcile),
     /// Compare a provider's export with your books, and say why they differ; it only reads
@@ -147,6 +168,14 @@ pub(crate) enum Command {
     /// in its output.
     ///
     /// `idem --demo audit` needs no files.
+    ///
+    /// With --json, each entry of `findings` and `open` has `kind`, `row`, `id`, `cause`, `why`, `next` and
+    /// the operation's `name`. A booked value that is not an id has `line` instead of `row`. The kind
+    /// `export` also has its `count` and the first `ids`. With amounts, each entry of its `sums` has
+    /// `currency` and the strings `paid` and `booked`.
+    ///
+    /// The other fields include `warnings`, `notes`, at most 100 `unreadable_names`, and the counts `rows`,
+    /// `paid`, `booked`, `booked_without_row`, `accepted`, `records` and `unreadable`.
     #[command(
         override_usage = "idem audit <EXPORT> --id-column <NAME> --effect <NAME> --booked <FILE> [OPTIONS]"
     )]
@@ -163,18 +192,28 @@ pub(crate) enum Command {
     /// queued jobs that it does not cover. The record keeps the last stop or retry, which `idem show` prints.
     /// After a stop or a retry, `settle` and `answer` refuse the operation until the time of `--longest-call`
     /// has passed.
+    ///
+    /// With --json, the fields of both commands include `dry_run`, `problems`, `warnings`, the names
+    /// `changed` and `running`, and the counts `skipped`, `without_request` and `waiting_jobs`.
     Stop(Order),
     /// Let the worker run a stopped operation again; it may then make a first call, even for an old request
     ///
     /// It lifts a stop, and resets the worker's limits. The rules in `idem stop --help` apply too.
     Retry(Order),
     /// Count and list the queued jobs, or retry, cancel or discard some
+    ///
+    /// With --json, the fields include `counts`, `counts_are_partial`, `dead_groups`, `jobs`, `next_cursor`
+    /// and `warnings`. An action has `dry_run`, `words`, `preview`, `problems`, `warnings` and the ids
+    /// `changed`.
     #[command(after_long_help = include_str!("help/jobs.txt"))]
     Jobs(Jobs),
     /// Group the dead letters of the outbox, send them again, or discard them
     ///
     /// A group of dead jobs lists their names. A job whose operation is open is not a dead letter, even after
     /// its last try, so `retry` leaves it alone. Neither action adds an entry to `idem log`.
+    ///
+    /// With --json, the fields of a group include `topic`, `error`, `oldest_seconds`, `ids`, `names` and
+    /// `job_name`. An action has `text`, `preview` and `warnings`.
     Outbox {
         /// What to do with the dead letters; without an action, they are only listed
         #[arg(value_enum)]
@@ -236,6 +275,9 @@ pub(crate) enum Command {
         keep_decisions: Option<humantime::Duration>,
     },
     /// Erase the answers, results, requests, decisions and published messages of one account
+    ///
+    /// With --json, the fields include `dry_run`, at most 100 `open_names`, and the counts `records`,
+    /// `decisions`, `messages`, `open` and `unpublished`.
     Erase {
         /// The account as `idem show --reveal` prints it; a scope of several parts is a JSON array
         #[arg(long, allow_hyphen_values = true)]
@@ -244,6 +286,8 @@ pub(crate) enum Command {
         ask: Ask,
     },
     /// Copy keys, decisions, inbox and outbox into another database, while the service is stopped
+    ///
+    /// With --json, each table has the fields `table`, `rows`, `added` and `only_in_target`.
     Copy {
         /// The database that is read, postgres://… or sqlite://…
         from: String,
@@ -270,6 +314,11 @@ pub(crate) enum Command {
         distribute: Option<Distribution>,
     },
     /// Compare stores, alone and with whole charges, in a schema or folder that is removed afterwards
+    ///
+    /// With --json, `text` has the tables. Each entry of `measurements` and `charges` has `store`,
+    /// `workload`, `in_flight`, `operations`, `rate` (per second), `slowest_rate`, `fastest_rate`, `ratio`
+    /// (`null` for the first store), `is_noise`, `p50_seconds` and `p99_seconds`. `failed_charges` has
+    /// messages. Each entry of `stores` has `store`, `version`, `place`, `is_fit` and the messages `check`.
     #[command(after_long_help = concat!(include_str!("help/bench.txt"), "\n", include_str!("help/scratch.txt")))]
     Bench(Bench),
     /// Print a script that completes this command in a shell

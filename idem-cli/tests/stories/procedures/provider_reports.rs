@@ -1,4 +1,4 @@
-//! The guide's scripts for the reports of Stripe and Adyen, on made-up rows under the real columns.
+//! The example scripts for the reports of Stripe and Adyen, on made-up rows under the real columns.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -9,6 +9,9 @@ use sqlx::AssertSqlSafe;
 use super::{block, daily_audit::PAGE, paste, version};
 use crate::{Said, World};
 
+const JUDGE: &str = include_str!("../../../../examples/audit/judge.sh");
+const STRIPE_SCRIPT: &str = include_str!("../../../../examples/audit/stripe.sh");
+const ADYEN_SCRIPT: &str = include_str!("../../../../examples/audit/adyen.sh");
 const STRIPE: &str = include_str!("../../../../examples/stacks/src/stripe.rs");
 const STRIPE_SERVICE: &str = include_str!("../../../../examples/stacks/src/services/axum_stripe.rs");
 
@@ -65,10 +68,10 @@ Shop,ShopEU,,Fee,Transaction Fees December 2026,,,,EUR,11.20,
 Shop,ShopEU,,MerchantPayout,\"TX1XT batch 4, ShopEU\",,,,EUR,830.00,
 ";
 
-/// Saves a provider's script, and the program that the guide leaves to the user.
-async fn install(folder: &Path, provider: &str, (program, lines): (&str, &str)) {
-    fs::write(folder.join("judge.sh"), block(PAGE, "Open payments in a journal", "sh")).expect("written");
-    fs::write(folder.join("audit.sh"), block(PAGE, provider, "sh")).expect("written");
+/// Saves a provider's script, and the program that it leaves to the user.
+async fn install(folder: &Path, script: &str, (program, lines): (&str, &str)) {
+    fs::write(folder.join("judge.sh"), JUDGE).expect("written");
+    fs::write(folder.join("audit.sh"), script).expect("written");
     // A file that this process has open for writing could not be run.
     let save = format!("printf '#!/bin/sh\\n%s\\n' '{lines}' > {program} && chmod +x {program}");
     assert_eq!(paste(folder, &save).await.code, 0);
@@ -130,7 +133,7 @@ impl StripeShop {
             shop.sql(statements).await;
         }
         call_stripe(&Engine::new(shop.world.store.clone())).await;
-        install(shop.folder(), "Stripe", ("fetch-report", "cat at-stripe.csv")).await;
+        install(shop.folder(), STRIPE_SCRIPT, ("fetch-report", "cat at-stripe.csv")).await;
         shop
     }
 
@@ -246,7 +249,7 @@ async fn adyen_shop() -> tempfile::TempDir {
     let folder = tempfile::tempdir().expect("a folder");
     let url = format!("sqlite://{}/shop.db", folder.path().display());
     SqliteStore::connect(&url).await.expect("a store").migrate().await.expect("tables");
-    install(folder.path(), "Adyen", ("list-booked", "cat $1")).await;
+    install(folder.path(), ADYEN_SCRIPT, ("list-booked", "cat $1")).await;
     folder
 }
 
