@@ -17,10 +17,10 @@ mod batch_of_rows;
 mod effects;
 mod first_job;
 mod held_events;
+mod holds;
 mod jobs;
 mod old_schedule;
 mod one_at_a_time;
-mod receipt;
 mod transactions;
 mod without_faults;
 
