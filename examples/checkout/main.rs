@@ -36,14 +36,14 @@ type Connection = sqlx::SqliteConnection;
 /// How long `main` waits for the background work.
 const GIVE_UP_AFTER: Duration = Duration::from_mins(10);
 
-struct Story {
+struct Shop {
     store: Store,
     router: Router,
     running: Running,
     mock: Arc<Mock>,
 }
 
-impl Story {
+impl Shop {
     async fn check_out(&self, key: &str, expected: u16) -> Result<(), BoxError> {
         let request = Request::post("/checkouts").header("idempotency-key", key);
         let request = request.header("content-type", "application/json").body(r#""a book""#.to_owned())?;
@@ -128,16 +128,16 @@ async fn main() -> Result<(), BoxError> {
         webhook_secret: SECRET.to_owned(),
     };
     let (router, service) = routes::wire(Engine::new(store.clone()), app);
-    let story = Story { store, router, running: service.start(), mock };
-    story.tell().await?;
+    let shop = Shop { store, router, running: service.start(), mock };
+    shop.tell().await?;
 
     let mut poll = tokio::time::interval(Duration::from_millis(100));
     let began = poll.tick().await;
-    while story.mock.0.lock().await.shipments.is_empty() {
+    while shop.mock.0.lock().await.shipments.is_empty() {
         assert!(poll.tick().await - began < GIVE_UP_AFTER, "the paid order was not shipped");
     }
-    story.running.stop(Duration::from_secs(5)).await;
-    let records = story.mock.0.lock().await;
+    shop.running.stop(Duration::from_secs(5)).await;
+    let records = shop.mock.0.lock().await;
     println!("sessions: {}, shipments: {}", records.sessions.len(), records.shipments.len());
     assert_eq!((records.sessions.len(), records.shipments.len()), (3, 1));
     Ok(())

@@ -7,11 +7,7 @@
 //! ```
 
 #![expect(clippy::print_stdout, reason = "it shows what happens")]
-#![expect(
-    clippy::unused_async,
-    clippy::unnecessary_wraps,
-    reason = "real calls to a provider wait, and can fail"
-)]
+#![expect(dead_code, reason = "this provider never declines or refuses")]
 
 mod answer;
 mod provider;
@@ -49,7 +45,6 @@ async fn rent(mut op: Operation, State(store): State<SqliteStore>) -> Result<Rep
     }
 }
 
-/// A real service first checks that this hold belongs to the account.
 async fn give_back(
     op: Operation,
     State(store): State<SqliteStore>,
@@ -58,7 +53,7 @@ async fn give_back(
     capture_hold(op, store, hold).await
 }
 
-/// A real service also registers a reconciliation for each keyed call, as `reconciliation.rs` does.
+/// A real service also registers a reconciliation for each keyed call, as `examples/reconciliation.rs` does.
 fn wire(engine: Engine, store: SqliteStore) -> (Router, Service<SqliteStore>) {
     let mut service = Service::new(&engine, &store, store.clone());
     service.job(RELEASE, release_hold);

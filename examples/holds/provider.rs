@@ -26,6 +26,7 @@ pub(crate) async fn cancel(_key: &str) -> Result<(), io::Error> {
     Ok(())
 }
 
+#[expect(clippy::disallowed_methods, reason = "the shop sets its own deadlines")]
 pub(crate) fn now() -> SystemTime {
     SystemTime::now()
 }

@@ -18,6 +18,7 @@ pub(crate) const RELEASE: JobName<String, (), Delayed> =
     JobName::new("release hold").longest_delay(Duration::from_hours(15 * 24));
 
 /// Ends the request, after its effect `authorize` has returned `auth`.
+#[expect(clippy::disallowed_methods, reason = "the shop sets its own deadlines")]
 pub(crate) async fn keep_hold(op: Operation, store: &SqliteStore, auth: &str) -> Result<Reply, Problem> {
     let mut tx = store.begin(op).await?;
     let id = Uuid::new_v4().to_string();
@@ -49,7 +50,8 @@ pub(crate) async fn release_hold(mut op: Operation, store: SqliteStore, id: Stri
     Ok(())
 }
 
-/// The route that is called when the car comes back.
+/// The route that is called when the car comes back. A real service stores the account with each hold, and
+/// first checks that this hold belongs to the caller.
 pub(crate) async fn capture_hold(
     mut op: Operation,
     store: SqliteStore,

@@ -78,7 +78,7 @@ impl Person {
         Self { name: name.into(), decides: false, reveals: false }
     }
 
-    /// Whether he may decide about operations and messages.
+    /// Whether he may decide about operations and messages, and stop or retry operations.
     #[must_use]
     pub fn decides(self, decides: bool) -> Self {
         Self { decides, ..self }
