@@ -11,6 +11,13 @@
 #![expect(clippy::doc_markdown, reason = "names of products are not code")]
 
 // The first definition of a link counts, so those of links.md replace the paths at the end of each page.
+// A link to an item that is off leads to the section on features.
+#[cfg_attr(
+    not(feature = "http"),
+    doc = "[api-completable]: crate#features",
+    doc = "[api-finisher]: crate#features",
+    doc = "[api-store-requests]: crate#features"
+)]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/abandoned.md")]
 pub mod abandoned {}
@@ -27,6 +34,7 @@ pub mod batches {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/charge.md")]
 pub mod charge {}
+#[cfg_attr(not(feature = "client-sqlite"), doc = "[api-sqlitejournal]: crate#features")]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/client.md")]
 pub mod client {}
@@ -48,6 +56,14 @@ pub mod in_doubt {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/jobs.md")]
 pub mod jobs {}
+#[cfg_attr(
+    not(feature = "http"),
+    doc = "[api-accept-pepper]: crate#features",
+    doc = "[api-fingerprint]: crate#features",
+    doc = "[api-header]: crate#features",
+    doc = "[api-key-in-body]: crate#features",
+    doc = "[api-recommended]: crate#features"
+)]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/keys.md")]
 pub mod keys {}
@@ -70,6 +86,12 @@ pub mod rows {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/rules.md")]
 pub mod rules {}
+#[cfg_attr(
+    not(feature = "testing"),
+    doc = "[api-run-queued]: crate#features",
+    doc = "[api-testing]: crate#features",
+    doc = "[api-trial]: crate#features"
+)]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/testing.md")]
 pub mod testing {}
