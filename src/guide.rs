@@ -11,12 +11,13 @@
 #![expect(clippy::doc_markdown, reason = "names of products are not code")]
 
 // The first definition of a link counts, so those of links.md replace the paths at the end of each page.
-// A link to an item that is off leads to the section on features.
+// For an item that needs a feature, links.md leads to the section on features, since rustdoc also resolves
+// the definitions that a page does not use.
 #[cfg_attr(
-    not(feature = "http"),
-    doc = "[api-completable]: crate#features",
-    doc = "[api-finisher]: crate#features",
-    doc = "[api-store-requests]: crate#features"
+    feature = "http",
+    doc = "[api-completable]: crate::Idempotency::completable",
+    doc = "[api-finisher]: crate::Idempotency::finisher",
+    doc = "[api-store-requests]: crate::Idempotency::store_requests"
 )]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/abandoned.md")]
@@ -34,7 +35,7 @@ pub mod batches {}
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/charge.md")]
 pub mod charge {}
-#[cfg_attr(not(feature = "client-sqlite"), doc = "[api-sqlitejournal]: crate#features")]
+#[cfg_attr(feature = "client-sqlite", doc = "[api-sqlitejournal]: crate::client::SqliteJournal")]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/client.md")]
 pub mod client {}
@@ -57,12 +58,12 @@ pub mod in_doubt {}
 #[doc = include_str!("../docs/guides/jobs.md")]
 pub mod jobs {}
 #[cfg_attr(
-    not(feature = "http"),
-    doc = "[api-accept-pepper]: crate#features",
-    doc = "[api-fingerprint]: crate#features",
-    doc = "[api-header]: crate#features",
-    doc = "[api-key-in-body]: crate#features",
-    doc = "[api-recommended]: crate#features"
+    feature = "http",
+    doc = "[api-accept-pepper]: crate::Idempotency::accept_pepper",
+    doc = "[api-fingerprint]: crate::Idempotency::fingerprint",
+    doc = "[api-header]: crate::Idempotency::header",
+    doc = "[api-key-in-body]: crate::Idempotency::key_in_body",
+    doc = "[api-recommended]: crate::Idempotency::recommended"
 )]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/keys.md")]
@@ -87,10 +88,10 @@ pub mod rows {}
 #[doc = include_str!("../docs/rules.md")]
 pub mod rules {}
 #[cfg_attr(
-    not(feature = "testing"),
-    doc = "[api-run-queued]: crate#features",
-    doc = "[api-testing]: crate#features",
-    doc = "[api-trial]: crate#features"
+    feature = "testing",
+    doc = "[api-run-queued]: crate::testing::Trial::run_queued",
+    doc = "[api-testing]: crate::testing",
+    doc = "[api-trial]: crate::testing::Trial"
 )]
 #[doc = include_str!("links.md")]
 #[doc = include_str!("../docs/guides/testing.md")]
