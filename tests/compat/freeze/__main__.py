@@ -169,7 +169,12 @@ def trait(syntax: Syntax, path: str, it: Json) -> Iterator[str]:
     lifetimes, types, predicates = syntax.generics(it["generics"])
     name, members = path + angled(lifetimes + types), []
     if it["is_dyn_compatible"] and not types:
-        yield f"fn f(_: &dyn {name}) {{}}"
+        # A trait object has to name each associated type.
+        declared: list[Json] = items(syntax.crate, it["items"])
+        associated: list[str] = [each["name"] for each in declared if "assoc_type" in each["inner"]]
+        bindings: list[str] = [f"{label} = X::{label}" for label in associated]
+        parameter: str = f"<X: {name}>" if associated else ""
+        yield f"fn f{parameter}(_: &dyn {path}{angled(lifetimes + bindings)}) {{}}"
     if it["bounds"]:
         supertraits = syntax.bounds(it["bounds"])
         yield f"fn need<X: {supertraits}>() {{}} fn f{angled([*types, f'X: {name}'])}() {{ need::<X>() }}"
