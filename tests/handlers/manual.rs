@@ -21,6 +21,7 @@ mod holds;
 mod jobs;
 mod old_schedule;
 mod one_at_a_time;
+mod receipt;
 mod transactions;
 mod without_faults;
 

@@ -56,6 +56,17 @@ async fn a_refund_that_stripe_carries_out_after_its_500_is_not_made_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refund_that_never_arrived_is_made_after_the_window() {
     let (mut world, _, path) = paid().await;
+    world.proxy.plan(Call::Refund, 100, &[Fault::LoseRequest; 3]);
+    fail_three_times(&world, &path, 100).await;
+    // No client comes back.
+    world.restart(stacks::stripe::WINDOW + PAST_LEASE).await;
+    until_it_has_ended_or_is_stopped(&world).await;
+    assert_eq!((world.proxy.counted("pages of refunds"), world.list("refunds").await.len()), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_earlier_equal_refund_is_not_taken_for_one_that_never_arrived() {
+    let (mut world, _, path) = paid().await;
     // The reconciliation must not take this refund, which has the same payment and amount.
     assert_eq!(world.post("earlier", &path, &json!(100)).await.0, 201);
     world.proxy.plan(Call::Refund, 100, &[Fault::LoseRequest; 3]);
