@@ -4,10 +4,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use idem::{
-    Error, Operation, PostgresStore, SqliteStore, StoredResponse, encryption::Keyring, engine::Completed,
+    Error, Operation, PostgresStore, SqliteStore, StoredResponse,
+    encryption::Keyring,
+    engine::{Completed, data_layer::DoneRow},
     outbox::Message,
 };
 use idem_test_kit::{OperationTx as _, TestStore};
+
+type Connection<S> = <<S as TestStore>::Database as sqlx::Database>::Connection;
 
 #[async_trait]
 pub(crate) trait Backend: TestStore {
@@ -26,6 +30,11 @@ pub(crate) trait Backend: TestStore {
 
     /// Ends with a write set, which adds the key to the table `bookings`.
     async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error>;
+
+    /// Returns the number of rows that it has inserted into the table `done`.
+    async fn insert_done(connection: &mut Connection<Self>, row: DoneRow) -> Result<u64, sqlx::Error>;
+
+    async fn read_done(&self, id: &str) -> Result<Option<String>, sqlx::Error>;
 
     async fn end(
         &self,
@@ -55,6 +64,8 @@ pub(crate) trait Backend: TestStore {
 }
 
 const BOOK: &str = "INSERT INTO bookings VALUES ($1)";
+const INSERT_DONE: &str = "INSERT INTO done VALUES ($1, $2)";
+const READ_DONE: &str = "SELECT result FROM done WHERE id = $1";
 
 #[async_trait]
 impl Backend for PostgresStore {
@@ -76,6 +87,14 @@ impl Backend for PostgresStore {
     async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error> {
         let insert = sqlx::query(BOOK).bind(op.id().key().as_str().to_owned());
         self.write_set(op).execute_one(insert).emit(with).complete(answer).await
+    }
+
+    async fn insert_done(connection: &mut Connection<Self>, row: DoneRow) -> Result<u64, sqlx::Error> {
+        Ok(sqlx::query(INSERT_DONE).bind(row.id).bind(row.result).execute(connection).await?.rows_affected())
+    }
+
+    async fn read_done(&self, id: &str) -> Result<Option<String>, sqlx::Error> {
+        sqlx::query_scalar(READ_DONE).bind(id).fetch_optional(self.pool()).await
     }
 }
 
@@ -102,5 +121,13 @@ impl Backend for SqliteStore {
     async fn book(&self, op: Operation, with: Message, answer: StoredResponse) -> Result<Completed, Error> {
         let insert = sqlx::query(BOOK).bind(op.id().key().as_str().to_owned());
         self.write_set(op).execute_one(insert).emit(with).complete(answer).await
+    }
+
+    async fn insert_done(connection: &mut Connection<Self>, row: DoneRow) -> Result<u64, sqlx::Error> {
+        Ok(sqlx::query(INSERT_DONE).bind(row.id).bind(row.result).execute(connection).await?.rows_affected())
+    }
+
+    async fn read_done(&self, id: &str) -> Result<Option<String>, sqlx::Error> {
+        sqlx::query_scalar(READ_DONE).bind(id).fetch_optional(self.pool()).await
     }
 }

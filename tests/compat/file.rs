@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-use idem::{SqliteStore, admin::Admin as _};
+use idem::{SqliteStore, admin::Admin as _, sqlite::Settings};
 use idem_test_kit::TestStore as _;
 use sqlx::{ConnectOptions as _, sqlite::SqliteConnectOptions};
 use tempfile::TempDir;
@@ -25,7 +25,8 @@ UPDATE idempotency_key_outbox SET created_at = created_at + $1, due_at = due_at 
 
 impl Shop<SqliteStore> {
     pub(crate) async fn open(folder: &Path) -> Self {
-        let store = SqliteStore::connect(&format!("sqlite://{}/shop.db", folder.display())).await.unwrap();
+        let options = SqliteConnectOptions::new().filename(folder.join("shop.db")).create_if_missing(true);
+        let store = SqliteStore::with(options, Settings::new().first_effect_with_claim()).await.unwrap();
         store.migrate().await.unwrap();
         Self::of(store)
     }

@@ -17,7 +17,9 @@ use crate::{
     backend::Backend,
     client, delayed, long_delay, queued,
     release::{Release, Snapshot},
+    sales,
     shop::{Shop, Trouble, id},
+    single,
 };
 
 const REQUESTS: [(&str, Trouble); 48] = [
@@ -79,6 +81,7 @@ async fn the_same_requests_write_the_same_bytes() {
     let mut seen = write(&shop).await;
     // Every release passes over an entry of the journal that has only a name, so notes may be added as one.
     // The sealed journal of a queued job has such a note, so only its plain first line is compared.
+    // A claim need not carry the start record of a keyed call, so keys that end right after it are left out.
     // The header that 0.1.3 stores for a nested route differs in each build.
     let columns = r#"SELECT key || ' ' || c, coalesce(v, 'NULL') FROM idempotency_key, LATERAL (VALUES
         ('identity', concat_ws(' ', scope, name, encode(fingerprint, 'hex'))),
@@ -92,7 +95,7 @@ async fn the_same_requests_write_the_same_bytes() {
             ',\{"name":"idem:notes ([^"\\]|\\.)*"\}', '') END),
         ('request', request_route || ' ' || CASE WHEN key LIKE 'nested%' THEN '' ELSE encode(request_data, 'hex') END),
         ('answer', response_code || ' ' || encode(response_headers, 'hex'))) AS columns (c, v)
-        WHERE c <> 'point' OR v IS NOT NULL
+        WHERE (c <> 'point' OR v IS NOT NULL) AND key NOT LIKE 'first%-claimed'
         UNION SELECT 'headers of ' || topic, encode(headers, 'hex') FROM idempotency_key_outbox
         WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'"#;
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
@@ -115,7 +118,8 @@ async fn the_same_requests_write_the_same_bytes_to_a_file() {
     let columns = "SELECT key, concat_ws(' ', scope, name, hex(fingerprint), status, sign(repeat_until),
             recovery_offset > 0, request_route, iif(key LIKE 'nested%', '', hex(request_data)), response_code,
             hex(response_headers))
-        FROM idempotency_key UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox
+        FROM idempotency_key WHERE key NOT LIKE 'first%-claimed'
+        UNION SELECT 'headers of ' || topic, hex(headers) FROM idempotency_key_outbox
         WHERE coalesce(order_key, '') NOT LIKE 'sealed%' AND topic NOT LIKE 'idem.job.%'";
     let rows: Vec<(String, String)> = sqlx::query_as(columns).fetch_all(shop.store.pool()).await.unwrap();
     for (name, value) in rows {
@@ -149,6 +153,15 @@ async fn write<S: Backend>(shop: &Shop<S>) -> Snapshot {
     delayed::write(shop, &mut seen).await;
     long_delay::write(shop, &mut seen).await;
     store.texts("CREATE TABLE bookings (key text)").await;
+    store.execute(sales::TABLES).await;
+    for (key, trouble) in sales::REQUESTS.into_iter().chain(single::REQUESTS) {
+        seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
+        seen.add(format!("{key} calls"), shop.calls());
+    }
+    // The ids of writes begin with a random one, so the releases' own rows pin those.
+    for result in store.texts("SELECT result FROM done").await {
+        seen.add("a result in done", result);
+    }
     for (key, trouble) in REQUESTS {
         store.age_records(Duration::from_mins(20)).await;
         seen.add(format!("{key} first answer"), shop.ask(key, trouble).await);
