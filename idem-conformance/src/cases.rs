@@ -116,7 +116,7 @@ list! { ($)
         lease_takeover_hands_over_the_point "a takeover returns the last owner's recovery point and its number"
         lease_takeover_hands_over_what_its_write_saw
             "a takeover returns the record that its own write saw, not the one of an earlier read"
-        lease_takeover_stops_at_a_mark "a takeover at the same instant as a mark does not repeat the effect"
+        lease_takeover_stops_at_a_mark "a takeover at the same instant as a start record does not repeat the effect"
         lease_takeovers_count_the_owners "every takeover raises the token by one"
         lease_of_the_taker_does_not_matter
             "only the owner's lease decides; the lease that the new owner asks for does not matter"
@@ -234,22 +234,24 @@ list! { ($)
             "a record that has ended accepts no checkpoint, not even its last one again"
         checkpoint_refuses_an_absurd_window "a window for repeating of more than ten years is refused"
         checkpoint_until_lets_run_again_in_time
-            "a new owner may repeat a marked effect until its time is over; then the operation is in doubt"
+            "a new owner may repeat a begun effect until its time is over; then the operation is in doubt"
         checkpoint_until_now_is_over_now
             "the window for repeating is over at its exact end: a window of zero is over at once"
         checkpoint_until_keeps_the_earlier_end "if two ends are given for repeating, the earlier one counts"
+        checkpoint_of_a_claim_is_whole_or_missing
+            "the start record of a claim is either ignored, or stored with its rule for repeats and returned"
         checkpoint_never_is_in_doubt_once_stale
             "an effect that may not be repeated is in doubt once the lease is over, and stays in doubt"
-        checkpoint_never_is_not_softened "no later mark or result makes such an open effect repeatable"
+        checkpoint_never_is_not_softened "no later start record or result makes such an open effect repeatable"
         checkpoint_always_closes_the_effect "once the result is recorded, the operation may be taken over again"
         checkpoint_again_leaves_the_time "marking an effect again keeps the time until which it may be repeated"
         checkpoint_again_can_be_too_late
-            "marking an effect again after that time is refused, also when the mark is sent again"
+            "a new start record after that time is refused, and so is one that is sent again"
         checkpoint_keep_never_raises
             "the result of one effect does not extend the time for repeating another open effect"
         checkpoint_doubt_dates_from_the_later_end
             "the doubt begins at the later of two ends: the lease and the time for repeating"
-        checkpoint_survives_takeover_and_retry "an open mark stays open for the next owner"
+        checkpoint_survives_takeover_and_retry "an open start record stays open for the next owner"
         checkpoint_pairs_of_one_owner_do_not_cross "of two checkpoints at the same time the higher number stays"
     }
     failure {
@@ -269,7 +271,7 @@ list! { ($)
             "a release with zero retention frees the key: the next claim begins another operation, also for another request"
         failure_refuses_absurd_retention "a retention above ten years is refused, and the claim stays valid"
         failure_meets_a_mark_in_one_order
-            "a release at the same time as a mark never frees the key of a marked effect"
+            "a release at the same time as a start record never frees the key of a begun effect"
     }
     request {
         request_is_kept_whole "the captured request comes back whole: route and bytes up to their limits"
@@ -293,6 +295,7 @@ list! { ($)
         resolve_forgets_no_recorded_effect "only a decision with an answer may forget a recorded effect"
         resolve_resumes_and_the_next_goes_on
             "an operator can give an operation in doubt a result, and the next claim continues from there"
+        resolve_notes_a_stop_and_keeps_the_doubt "after a resumption whose point `keeps_doubt`, no claim takes over"
         resolve_again_is_the_same "a decision that is sent again is recognised and writes nothing"
         resolve_by_another_decision_is_lost "a second, different decision is refused"
         resolve_is_never_taken_for_an_owners_step

@@ -245,7 +245,7 @@ impl KeyStore for Faulty {
             .await
     }
 
-    fn takes_marks(&self) -> bool {
+    fn takes_start_records(&self) -> bool {
         false // a planned fault has to meet each checkpoint
     }
 

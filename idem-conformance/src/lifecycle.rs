@@ -65,30 +65,13 @@ async fn status_tells_every_state(harness: &impl Harness) {
     }
 }
 
-fn plain(answer: &StoredResponse) -> StoredResponse {
-    if *answer == StoredResponse::expired_unfinished() { StoredResponse::expired() } else { answer.clone() }
-}
-
-/// Hides what a store may lack that was written for 0.1.2: the mark of an unfinished operation, and after a drop
-/// the end of a key under which nothing was done.
-fn allowed(mut records: Vec<Record>, is_drop: bool) -> Vec<Record> {
-    for record in records.iter_mut().filter(|record| record.is_tombstone()) {
-        let State::Completed { response, .. } = &mut record.state else { continue };
-        *response = plain(response);
-        if is_drop && *response == StoredResponse::cancelled() {
-            record.expires_at = record.claimed_at;
-        }
-    }
-    records
-}
-
 /// The key answers any request with this tombstone.
 async fn refuses(store: &dyn Admin, id: &KeyId, answer: &StoredResponse) {
     for request in [request(id), request_of(id, body("other"))] {
         let outcomes = [store.claim(&request).await.map(Some), store.look(&request).await];
         for outcome in outcomes.map(|it| it.expect("an answer")) {
             assert!(
-                matches!(&outcome, Some(ClaimOutcome::Completed(it)) if plain(it) == *answer),
+                matches!(&outcome, Some(ClaimOutcome::Completed(it)) if it == answer),
                 "{id:?}: {outcome:?}"
             );
         }
@@ -180,7 +163,7 @@ async fn old_answers_become_tombstones(harness: &impl Harness) {
     }
     assert_eq!(dropped, [0, 2, ENDED - 2, 0]);
     let expected = before.into_iter().map(|it| state::tombstone(&it).filter(|_| it.id != late).unwrap_or(it));
-    assert_eq!(allowed(scene.records().await, true), allowed(expected.collect(), true));
+    assert_eq!(scene.records().await, expected.collect::<Vec<_>>());
     let done = key("a", "done");
     assert_eq!(store.cancel_key(&done, RETENTION).await.expect("an answer"), KeyStatus::Expired);
     refuses(&*store, &done, &StoredResponse::expired()).await;
@@ -213,10 +196,7 @@ async fn erase_takes_one_scope(harness: &impl Harness) {
     assert_eq!(counts(store.erase_scope(scope, false).await.expect("an erase")), (ENDED, 1, 4, 4));
     assert_eq!(counts(store.erase_scope(scope, false).await.expect("a repeat")), (0, 0, 4, 4));
     let expected: Vec<_> = before.into_iter().map(|it| state::tombstone(&it).unwrap_or(it)).collect();
-    assert_eq!(
-        (allowed(scene.records().await, false), scene.decisions().await),
-        (allowed(expected, false), 2)
-    );
+    assert_eq!((scene.records().await, scene.decisions().await), (expected, 2));
     assert_eq!((other.records().await, other.decisions().await), (others, 3));
     for name in ["done", "called", "long"] {
         refuses(&*scene.second, &key("a", name), &StoredResponse::expired()).await;

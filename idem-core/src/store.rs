@@ -159,10 +159,9 @@ pub trait KeyStore: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns whether a claim may carry a start record. A wrapper that has to see each checkpoint keeps the
-    /// default. Not a stable interface.
-    #[doc(hidden)]
-    fn takes_marks(&self) -> bool {
+    /// Returns whether a claim may carry a [start record](ClaimRequest::start_record), which saves a commit.
+    /// The default is `false`, and a wrapper that has to see each checkpoint keeps it.
+    fn takes_start_records(&self) -> bool {
         false
     }
 }

@@ -2,17 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use async_trait::async_trait;
 use idem::{
     KeyStatus, Policy,
-    error::StoreError,
-    outbox::{
-        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, Message, MessageId,
-        OutboxStore, Relay,
-    },
+    outbox::{BatchRequest, Cursor, Depth, Message, OutboxStore, Relay},
 };
 use idem_test_kit::{Mood, TestStore};
-use uuid::Uuid;
 
 use crate::{
     fakes::Receiver,
@@ -31,7 +25,6 @@ on_this_store! {
     only_a_delayed_job_is_deferred_after_a_jump_of_the_clock
     a_cancellation_outlasts_the_longest_delay
     a_time_beyond_half_the_retention_and_an_order_key_are_refused
-    a_store_that_knows_no_delays_runs_no_job_early
 }
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -147,41 +140,4 @@ async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused<S: TestSt
     let message = monthly.message_at("k", 1, in_a_month).unwrap();
     assert!(message.not_before().is_some_and(|time| time >= in_a_month));
     assert_eq!(message.header("a", "b").unwrap().ordered_by("customer 7").unwrap_err().field(), "order key");
-}
-
-async fn a_store_that_knows_no_delays_runs_no_job_early<S: TestStore>() {
-    let shop = Shop::<S>::open().await;
-    let due = shop.payout.message_at("due", 1, SystemTime::now() - HOUR).unwrap();
-    for message in [due, delayed(&shop, "later", 2, DAY)] {
-        let payload = message.payload().clone();
-        shop.emit(Message::new(message.topic(), message.content_type(), payload).unwrap()).await;
-    }
-    let relay = Relay::without_publisher(WithoutDelays(shop.store.clone())).job(&shop.payout);
-    assert_eq!(relay.pass().await.unwrap().claimed, 2);
-    shop.elapse(23 * HOUR).await;
-    assert_eq!(relay.pass().await.unwrap().claimed, 0);
-    // Only the clock of the store has moved.
-    shop.elapse(2 * HOUR).await;
-    assert_eq!(relay.pass().await.unwrap().given_back, 1);
-    assert_eq!((shop.states().await, shop.booked().await), (vec![Ended, Waits { tries: 0 }], vec![1]));
-}
-
-/// Its claims report no delay.
-#[derive(Debug)]
-struct WithoutDelays<S>(S);
-
-#[async_trait]
-impl<S: OutboxStore> OutboxStore for WithoutDelays<S> {
-    async fn claim_messages(
-        &self,
-        request: &BatchRequest,
-        cursor: &mut Cursor,
-    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        let headers = Message::json("any", "").unwrap().encode_headers();
-        let plain = |it: &ClaimedMessage| ClaimedMessage::new(it.message().clone(), headers.clone(), false);
-        Ok(self.0.claim_messages(request, cursor).await?.map(|all| all.iter().map(plain).collect()))
-    }
-
-    idem_core::__forward!(self, &self.0 as &dyn OutboxStore => mark_published mark_failed release_messages
-        outbox_depth dead_letters emit_again retry_dead_letters discard_dead_letters);
 }

@@ -5,18 +5,12 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
 use idem::{
     BoxError, Engine, Fingerprint, Job, KeyId, Operation, Policy, Scope, StoredResponse,
-    error::StoreError,
-    outbox::{
-        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, Message, MessageId,
-        OutboxStore, Relay,
-    },
+    outbox::{Message, Relay},
     worker::Worker,
 };
 use idem_test_kit::{OperationTx as _, TestStore};
-use uuid::Uuid;
 
 use crate::{
     fakes::{Gate, Receiver},
@@ -38,7 +32,6 @@ on_this_store! {
     a_job_that_is_committed_through_the_store_starts_without_a_poll
     events_and_jobs_of_one_order_key_follow_each_other_without_a_poll
     an_event_that_a_job_emits_is_published_without_a_poll
-    a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order
 }
 
 const NEVER: Duration = Duration::from_hours(24);
@@ -242,74 +235,4 @@ async fn an_event_that_a_job_emits_is_published_without_a_poll<S: TestStore>() {
     let relay = patient(Relay::new(shop.store.clone(), receiver.clone()).job(&job)).every(NEVER);
     let _worker = Worker::new(&shop.store).with(relay).spawn();
     until(async || receiver.topics().len() == 3).await;
-}
-
-/// A store that was written before a claim could choose its topics.
-#[derive(Debug)]
-struct Older<S>(S);
-
-#[async_trait]
-impl<S: OutboxStore> OutboxStore for Older<S> {
-    async fn claim_messages(
-        &self,
-        request: &BatchRequest,
-        cursor: &mut Cursor,
-    ) -> Result<Option<Vec<ClaimedMessage>>, StoreError> {
-        let mut known = BatchRequest::new(request.limit, request.lease);
-        known.token = request.token;
-        known.paused_topics.clone_from(&request.paused_topics);
-        self.0.claim_messages(&known, cursor).await
-    }
-
-    async fn mark_published(
-        &self,
-        token: Uuid,
-        ids: &[MessageId],
-        keep: Duration,
-    ) -> Result<u64, StoreError> {
-        self.0.mark_published(token, ids, keep).await
-    }
-
-    async fn mark_failed(&self, token: Uuid, failed: &[FailedMessage]) -> Result<Vec<MessageId>, StoreError> {
-        self.0.mark_failed(token, failed).await
-    }
-
-    async fn release_messages(&self, token: Uuid, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.0.release_messages(token, ids).await
-    }
-
-    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
-        OutboxStore::outbox_depth(&self.0).await
-    }
-
-    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
-        OutboxStore::dead_letters(&self.0, limit).await
-    }
-
-    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        OutboxStore::emit_again(&self.0, ids).await
-    }
-
-    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        OutboxStore::retry_dead_letters(&self.0, ids).await
-    }
-
-    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        OutboxStore::discard_dead_letters(&self.0, ids).await
-    }
-}
-
-async fn a_store_that_ignores_the_topics_of_a_claim_loses_nothing_and_keeps_the_order<S: TestStore>() {
-    let (shop, receiver) = (Shop::<S>::open().await, Receiver::default());
-    let (job, seen) = alternating(&shop, &receiver).await;
-    let relay = patient(Relay::new(Older(shop.store.clone()), receiver.clone()).job(&job).job(&shop.payout));
-    assert_eq!(relay.pass().await.unwrap().published, 12);
-    assert_eq!(*seen.lock().unwrap(), [1, 2, 3, 4, 5, 6]);
-
-    for number in 0..40 {
-        shop.emit(Message::json(format!("topic.{number}"), "").unwrap()).await;
-        shop.queue(&number.to_string(), number).await;
-    }
-    let report = relay.pass().await.unwrap();
-    assert_eq!((report.published, report.failed, receiver.topics().len()), (80, 0, 46));
 }

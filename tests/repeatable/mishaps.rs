@@ -98,8 +98,8 @@ impl Hook for Mishaps {
         result
     }
 
-    fn takes_marks(&self) -> bool {
-        self.0.store.takes_marks()
+    fn takes_start_records(&self) -> bool {
+        self.0.store.takes_start_records()
     }
 }
 

@@ -91,7 +91,7 @@ impl KeyStore for Faulty {
         let claiming = async {
             let outcome = self.store.claim(request).await?;
             // This is noted before a fault strikes, since the process may die without the reply.
-            if let (ClaimOutcome::Claimed(claim), Some(_)) = (&outcome, &request.mark)
+            if let (ClaimOutcome::Claimed(claim), Some(_)) = (&outcome, &request.start_record)
                 && claim.fence().token == 1
                 && claim.point().is_some()
             {
@@ -168,8 +168,8 @@ impl KeyStore for Faulty {
         self.store.identity()
     }
 
-    fn takes_marks(&self) -> bool {
-        self.may_take_marks && self.store.takes_marks()
+    fn takes_start_records(&self) -> bool {
+        self.may_take_marks && self.store.takes_start_records()
     }
 }
 

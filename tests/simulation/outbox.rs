@@ -83,6 +83,11 @@ impl OutboxStore for Timeless {
         let _io = self.host.io();
         self.store.discard_dead_letters(ids).await
     }
+
+    async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        let _io = self.host.io();
+        self.store.discard_messages(ids).await
+    }
 }
 
 impl fmt::Debug for Timeless {

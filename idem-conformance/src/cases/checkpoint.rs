@@ -142,6 +142,21 @@ pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
     assert!(repeat_until(bench, &id).await < first, "an earlier end counts");
 }
 
+pub(super) async fn checkpoint_of_a_claim_is_whole_or_missing(bench: &Bench) {
+    for repeat in [Repeat::Until(LEASE), Repeat::Never] {
+        let (id, start_record) = (bench.id(), point(1, "charging"));
+        let mut carrying = request(&id).again();
+        carrying.start_record = bench.store.takes_start_records().then(|| (start_record.clone(), repeat));
+        let owner = bench.take_by(&Arc::new(carrying)).await;
+        let record = bench.record(&id).await.expect("there is a record");
+        assert_eq!(owner.point(), record.point.as_ref(), "the claim returns what is stored");
+        assert!(owner.point().is_none_or(|it| *it == start_record));
+        bench.elapse(2 * LEASE).await;
+        let is_in_doubt = matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. });
+        assert_eq!(is_in_doubt, owner.point().is_some(), "{repeat:?}");
+    }
+}
+
 pub(super) async fn checkpoint_never_is_in_doubt_once_stale(bench: &Bench) {
     let (id, _) = bench.charging(Repeat::Never).await;
     assert!(matches!(bench.ask(&id).await, ClaimOutcome::InProgress { .. }), "its owner is at work");

@@ -65,6 +65,14 @@ pub(super) async fn resolve_resumes_and_the_next_goes_on(bench: &Bench) {
     assert_eq!(next.fence().token, seen.token + 2);
 }
 
+pub(super) async fn resolve_notes_a_stop_and_keeps_the_doubt(bench: &Bench) {
+    let Doubt { id, seen, .. } = doubt(bench).await;
+    assert_eq!(bench.resolve(&seen, &Decision::Resume(point(2, "stopped").with_doubt(true))).await, Ok(()));
+    let record = bench.record(&id).await.expect("there is a record");
+    assert_eq!((record.checkpoint, record.repeat_until), (2, RepeatUntil::Never));
+    assert!(matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. }));
+}
+
 pub(super) async fn resolve_again_is_the_same(bench: &Bench) {
     for decision in decisions() {
         let Doubt { id, seen, .. } = doubt(bench).await;

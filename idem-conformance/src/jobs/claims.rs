@@ -69,9 +69,6 @@ pub(super) async fn jobs_claim_leaves_paused_topics(scene: &Scene) {
 }
 
 pub(super) async fn jobs_claim_takes_only_its_topics(scene: &Scene) {
-    if !scene.has_only_topics().await {
-        return;
-    }
     scene.add([ordered("other", "k"), ordered("a_e", "k")]).await;
     let [wanted, ..] = scene.add(SIMILAR_TOPICS.map(event)).await;
     let [odd] = scene.add([event(ODD_TOPIC)]).await;

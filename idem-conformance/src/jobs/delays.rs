@@ -12,25 +12,18 @@ const EARLY: &str = "a job runs before its time; check the unit of `not_before`,
 const LATE: &str = "a job's time has come; check the unit of `not_before`, `remaining_delay`, and that \
     the store's clock starts at the time of day";
 
-/// Returns whether the store keeps back the delayed jobs, which have to be its only unpublished messages.
-///
-/// If it does not, the relay defers them by its own clock. No harness moves that clock, so the case skips.
-pub(super) async fn keeps_delays(scene: &Scene) -> bool {
+/// Checks that the store keeps back the delayed jobs, which have to be its only unpublished messages.
+pub(super) async fn assert_kept_back(scene: &Scene) {
     let report = scene.relay().pass().await.expect("a pass");
     assert_eq!(scene.take_runs(), [0; 0], "{EARLY}");
-    if report.claimed > 0 {
-        scene.skip("not_before");
-    }
-    report.claimed == 0
+    assert_eq!(report.claimed, 0, "a job is claimed before its `not_before`");
 }
 
 pub(super) async fn jobs_delay_is_kept(scene: &Scene) {
     // The longest delay does not fit into 32 bits of milliseconds.
     let delays = [(1, HOUR), (2, WEEK), (3, 400 * DAY)];
     scene.add(delays.map(|(number, delay)| scene.delayed(number, delay))).await;
-    if !keeps_delays(scene).await {
-        return;
-    }
+    assert_kept_back(scene).await;
     let mut elapsed = Duration::ZERO;
     for (number, delay) in delays {
         scene.elapse(delay.saturating_sub(elapsed + SLACK)).await;
@@ -53,9 +46,7 @@ pub(super) async fn jobs_delay_in_the_past_means_now(scene: &Scene) {
 
 pub(super) async fn jobs_delay_outlasts_an_early_claim(scene: &Scene) {
     let all = scene.add([1, 2, 3].map(|number| scene.delayed(number, WEEK))).await;
-    if !keeps_delays(scene).await {
-        return;
-    }
+    assert_kept_back(scene).await;
     scene.elapse(DAY).await;
     scene.outbox.emit_again(&all).await.expect("a write");
     let [released, dead, _abandoned] = all;
@@ -76,9 +67,7 @@ pub(super) async fn jobs_delay_outlasts_an_early_claim(scene: &Scene) {
 
 pub(super) async fn jobs_delay_is_no_backlog(scene: &Scene) {
     let [overdue, _] = scene.add([scene.delayed(1, DAY), scene.delayed(2, WEEK)]).await;
-    if !keeps_delays(scene).await {
-        return;
-    }
+    assert_kept_back(scene).await;
     scene.elapse(HOUR).await;
     let depth = scene.depth().await;
     assert_eq!((depth.waiting, depth.oldest), (0, Duration::ZERO), "a job waits before its time");
@@ -100,9 +89,7 @@ pub(super) async fn jobs_delay_survives_a_copy(scene: &Scene) {
     let message = scene.delayed(1, WEEK);
     let time = message.not_before().expect("a time");
     let [original] = scene.add([message]).await;
-    if !keeps_delays(scene).await {
-        return;
-    }
+    assert_kept_back(scene).await;
     let rows = scene.keys.export_rows(Table::Outbox, None).await;
     let Some(mut rows) = scene.optional("export_rows", rows) else { return };
     let [Row::Message(row)] = &mut rows[..] else { panic!("one job is exported as {rows:?}") };

@@ -20,7 +20,7 @@ pub trait JobHarness: OutboxHarness {
     /// Whether a case may be skipped for lack of this ability, which has the name that "skipped" prints.
     ///
     /// By default any may be missing. Allow only those that your store leaves out on purpose, so that losing
-    /// another one fails its case. A store may always lack `failing_events`, which is newer than this hook.
+    /// another one fails its case.
     fn may_lack(&self, _ability: &str) -> bool {
         true
     }

@@ -11,7 +11,7 @@ use idem_core::{
 use tokio::time::timeout;
 
 use super::{
-    delays::keeps_delays,
+    delays::assert_kept_back,
     scene::{DAY, HOUR, SLACK, Scene, WEEK, event, failure, last_failure, ordered, sorted},
     transactions::finish,
 };
@@ -21,7 +21,7 @@ type Wait = for<'a> fn(&'a dyn OutboxStore, &'a mut Cursor) -> BoxFuture<'a, ()>
 
 pub(super) async fn jobs_relay_runs_each_once(scene: &Scene) {
     scene.add([scene.delayed(9, WEEK)]).await;
-    let has_delays = keeps_delays(scene).await;
+    assert_kept_back(scene).await;
     scene.hooks.add(vec![scene.job(8)], false).await;
     let [_, announcement, ..] = scene.add([scene.job(1), event("t"), scene.job(2), scene.job(1)]).await;
     let (publisher, mut events) = MemoryPublisher::bounded(100);
@@ -34,18 +34,13 @@ pub(super) async fn jobs_relay_runs_each_once(scene: &Scene) {
     assert_eq!(sorted(&scene.take_runs()), [1, 2], "the committed jobs that are due");
     let received: Vec<_> = from_fn(|| events.try_recv().ok()).map(|it| it.id()).collect();
     assert_eq!(received, [announcement], "the publisher gets the event, and no job");
-    if has_delays {
-        scene.elapse(4 * DAY + SLACK).await;
-        scene.runs(&[9], "the delayed job, after its week").await;
-        let depth = scene.depth().await;
-        assert_eq!((depth.waiting, depth.dead), (0, 0), "no message is left");
-    }
+    scene.elapse(4 * DAY + SLACK).await;
+    scene.runs(&[9], "the delayed job, after its week").await;
+    let depth = scene.depth().await;
+    assert_eq!((depth.waiting, depth.dead), (0, 0), "no message is left");
 }
 
 pub(super) async fn jobs_relay_passes_a_backlog(scene: &Scene) {
-    if !scene.has_only_topics().await {
-        return;
-    }
     let [dead] = scene.add([ordered("t", "blocked")]).await;
     scene.fail(&scene.hold().await, &[last_failure(dead, 1)]).await;
     // A store may remember where a backlog of 2,000 ends, and begin its later searches there.
@@ -109,12 +104,8 @@ pub(super) async fn jobs_in_progress_means_not_ended(scene: &Scene) {
     for (scope, name) in [("jobs", "failed"), ("jobs", "completed"), ("jobs", "new"), ("other", "running")] {
         assert!(!is_in_progress(key(scope, name)).await, "it is true for the key `{name}` in `{scope}`");
     }
-    let with_lease = is_in_progress(key("jobs", "running")).await;
-    for name in ["expired lease", "in doubt"] {
-        assert_eq!(is_in_progress(key("jobs", name)).await, with_lease, "it differs for the key `{name}`");
-    }
-    if !with_lease {
-        scene.skip("is_in_progress");
+    for name in ["running", "expired lease", "in doubt"] {
+        assert!(is_in_progress(key("jobs", name)).await, "it is false for the key `{name}`");
     }
 }
 

@@ -31,8 +31,6 @@ pub(super) const WEEK: Duration = Duration::from_hours(7 * 24);
 pub(super) const SLACK: Duration = PATIENCE;
 /// A store that returns so many empty batches in a row would keep a relay busy for ever.
 const MAX_EMPTY_BATCHES: usize = 100;
-/// A released harness does not know these abilities, so its `may_lack` cannot allow them.
-const LATER_ABILITIES: [&str; 1] = ["failing_events"];
 
 pub(super) struct Scene {
     pub(super) hooks: Arc<dyn Hooks>,
@@ -71,8 +69,7 @@ impl Scene {
 
     /// Says that a check is left out, or fails if the harness does not allow that.
     pub(super) fn skip(&self, ability: &'static str) {
-        let is_allowed = LATER_ABILITIES.contains(&ability) || self.hooks.may_lack(ability);
-        assert!(is_allowed, "`{ability}` is missing or has no effect, against `may_lack`");
+        assert!(self.hooks.may_lack(ability), "`{ability}` is missing or has no effect, against `may_lack`");
         Trail::current().say(&format!("skipped, since the store or its harness lacks `{ability}`"));
         lock(&self.skipped).push(ability);
     }
@@ -185,17 +182,6 @@ impl Scene {
 
     pub(super) async fn depth(&self) -> Depth {
         self.outbox.outbox_depth().await.expect("a read")
-    }
-
-    /// Returns whether the store obeys `only_topics`, and skips if not. The outbox has to be empty.
-    pub(super) async fn has_only_topics(&self) -> bool {
-        self.add([event("other")]).await;
-        let is_obeyed = self.drain(&only(&["wanted"])).await.is_empty();
-        self.drain(&any_topic()).await;
-        if !is_obeyed {
-            self.skip("only_topics");
-        }
-        is_obeyed
     }
 
     pub(super) fn relay(&self) -> Relay {

@@ -77,6 +77,7 @@ pub(super) async fn jobs_finish_commits_result_and_jobs(scene: &Scene) {
 
     let claim = any_topic();
     let emitted = ids(&scene.claim(&claim).await);
+    assert_eq!(emitted.len(), 2, "two of the emitted jobs are due, and one has a `not_before`");
     scene.fail(&claim, &emitted.iter().map(|id| last_failure(*id, 1)).collect::<Vec<_>>()).await;
     for letter in scene.outbox.dead_letters(100).await.expect("a read") {
         assert_eq!(letter.operation, Some(record.operation), "the operation of a dead letter");
@@ -87,9 +88,6 @@ pub(super) async fn jobs_finish_commits_result_and_jobs(scene: &Scene) {
     }
     scene.outbox.retry_dead_letters(&emitted).await.expect("a write");
     scene.runs(&[1, 2], "the emitted jobs that are due").await;
-    if emitted.len() > 2 {
-        return scene.skip("not_before");
-    }
     scene.elapse(DAY + SLACK).await;
     scene.runs(&[3], "the emitted job whose time has come").await;
 }

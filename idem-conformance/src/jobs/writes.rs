@@ -164,8 +164,7 @@ pub(super) async fn jobs_discard_takes_dead_letters(scene: &Scene) {
 
 pub(super) async fn jobs_discard_takes_the_unpublished(scene: &Scene) {
     let delayed = scene.add([scene.delayed(1, DAY)]).await;
-    let discarded = scene.outbox.discard_messages(&delayed).await;
-    let Some(discarded) = scene.optional("discard_messages", discarded) else { return };
+    let discarded = scene.outbox.discard_messages(&delayed).await.expect("a write");
     assert_eq!(discarded, 1, "a delayed job can be discarded before its time");
     let messages = Messages::arrange(scene).await;
     scene.outbox.discard_messages(&[]).await.expect("a write of nothing");

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Point {
     Claim,
-    /// A write of marks and results.
+    /// A write of start records and results.
     Checkpoint,
     Call,
     Step,

@@ -41,6 +41,8 @@ macro_rules! defects {
                         | Self::ReleaseWithoutCompare
                         | Self::ResolveWithoutCompare
                         | Self::ResolveForgetsEffects
+                        | Self::ResolveEndsDoubt
+                        | Self::StartRecordRepeats
                         | Self::SweepPicksThenDeletes
                         | Self::SweepCountsPicks
                         | Self::WedgedByDrop
@@ -195,6 +197,8 @@ defects! {
     RequestForgottenByCheckpoint "deletes the captured request on a checkpoint" [request_survives_what_ends_nothing]
     RequestForgottenByDecision "deletes the captured request on every decision" [request_goes_with_a_decided_answer]
 
+    StartRecordRepeats "stores the start record of a claim without its rule for repeats" [checkpoint_of_a_claim_is_whole_or_missing]
+
     // Renewals.
     RenewWithoutFence "renews without checking the fence"
         [fence_after_a_takeover_is_lost ambiguity_late_renewal_lands_nowhere]
@@ -280,6 +284,7 @@ defects! {
     ResolveClampsSpans "clamps the retention of a decision" [resolve_refuses_absurd_retention]
     ResolveKeepsMark "leaves the mark open after a decision"
         [resolve_resumes_and_the_next_goes_on resolve_completes]
+    ResolveEndsDoubt "ends the doubt with a decision that only notes a stop" [resolve_notes_a_stop_and_keeps_the_doubt]
     ResolveForgetsRetention "does not keep a decided answer for its retention" [resolve_counts_retention_from_the_decision]
     ResolveFailKeepsPoint "keeps the recovery point of an operation that was declared not done" [resolve_fails_and_the_next_starts_anew]
     ResolveFailFreesNumbers "counts checkpoints from 1 again after an operation was declared not done" [resolve_fails_and_the_next_starts_anew]

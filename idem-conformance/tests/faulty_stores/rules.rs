@@ -46,7 +46,13 @@ impl Rules {
             clamped.retention = request.retention.min(MAX_SPAN);
             return self.claim(row, &clamped, now);
         }
-        let Some(row) = row else { return claimed(self.first(None, request, now), Origin::New) };
+        let Some(row) = row else {
+            let mut record = self.first(None, request, now);
+            if let Some((point, _)) = &request.start_record {
+                (record.checkpoint, record.point) = (point.checkpoint(), Some(point.clone()));
+            }
+            return claimed(record, Origin::New);
+        };
         if self.expired(row, now) {
             return claimed(self.first(Some(row), request, now), Origin::Expired);
         }

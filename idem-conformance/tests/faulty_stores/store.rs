@@ -102,6 +102,10 @@ impl KeyStore for FaultyStore {
         self.claim_by_defect(request).await
     }
 
+    fn takes_start_records(&self) -> bool {
+        self.wrong(Defect::StartRecordRepeats)
+    }
+
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
         self.step(&request.id, |row, now| self.shared.rules.look(row, request, now))
     }

@@ -306,6 +306,11 @@ impl Rules {
         if !self.wrong(Defect::ResolveKeepsMark) {
             record.repeat_until = RepeatUntil::Always;
         }
+        if matches!(decision, Decision::Resume(point) if point.keeps_doubt())
+            && !self.wrong(Defect::ResolveEndsDoubt)
+        {
+            record.repeat_until = RepeatUntil::Never;
+        }
         if self.wrong(Defect::ResolveForgetsRetention) {
             record.expires_at = row.expires_at;
         }

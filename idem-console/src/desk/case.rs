@@ -134,8 +134,7 @@ impl Case {
         self.record.sealed().iter().any(|value| value.field == field)
     }
 
-    /// Whether it is a job. Not a stable interface.
-    #[doc(hidden)]
+    /// Whether it is a job.
     pub fn is_job(&self) -> bool {
         self.record.id.scope().as_str().starts_with(Scope::JOB_PREFIX)
     }

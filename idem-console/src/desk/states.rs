@@ -29,16 +29,14 @@ pub(crate) fn meaning(state: &str) -> Option<&'static str> {
 }
 
 impl Condition {
-    /// The name on pages and in the command's text. Not a stable interface.
-    #[doc(hidden)]
+    /// The name on pages and in the command's text.
     pub const fn state_name(self) -> &'static str {
         if matches!(self, Self::Abandoned) { ABANDONED } else { self.words() }
     }
 }
 
 impl Case {
-    /// The name of its state on pages and in the command's text. Not a stable interface.
-    #[doc(hidden)]
+    /// The name of its state on pages and in the command's text.
     pub fn state_name(&self) -> &'static str {
         let is_abandoned = self.condition() == Condition::Abandoned && !self.is_blocked();
         if is_abandoned { ABANDONED } else { self.words() }

@@ -53,8 +53,7 @@ impl Case {
             .collect()
     }
 
-    /// Says in a list that such calls exist. Not a stable interface.
-    #[doc(hidden)]
+    /// Says in a list that such calls exist.
     pub fn unsettled_note(&self) -> Option<String> {
         match &self.unsettled_calls(false)[..] {
             [] => None,

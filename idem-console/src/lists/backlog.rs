@@ -63,8 +63,7 @@ pub struct Listed {
     pub first_open: Option<String>,
     /// The handler's reference for that effect, or the last reference if no effect is open.
     pub reference: Option<String>,
-    /// The reference of a call that was found not done, for the command's table. Not a stable interface.
-    #[doc(hidden)]
+    /// The reference of a call that was found not done, for the command's table.
     #[serde(skip)]
     pub next_reference: Option<String>,
     /// The seconds since the operation began. Unlike `for_seconds`, no retry resets them.

@@ -42,8 +42,7 @@ pub struct Report {
     pub sealed: Vec<String>,
     /// Whether the key is cancelled, so that nothing was done. The state is then `completed`.
     pub cancelled: bool,
-    /// The events as people read them. Not a stable interface.
-    #[doc(hidden)]
+    /// The events as people read them.
     #[serde(skip)]
     pub timeline: Vec<(String, String)>,
     /// The calls that were open when the operation was given its response. Not a stable interface.

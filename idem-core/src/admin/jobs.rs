@@ -51,8 +51,7 @@ pub struct JobListing {
 }
 
 impl StoredMessage {
-    /// Returns the cursor of this message in a list of jobs. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the cursor of this message in a list of jobs.
     pub fn place_in_list(&self) -> (SystemTime, i64, Uuid) {
         (self.dead_at.unwrap_or(self.due_at), self.position, self.id)
     }

@@ -36,8 +36,7 @@ pub struct Listing {
     pub records: Vec<Record>,
     /// The [cursor](Filter::before) of the next call, or `None` if no older record can match.
     pub next: Option<(SystemTime, OperationId)>,
-    /// The names of the damaged records that this page leaves out. Not a stable interface.
-    #[doc(hidden)]
+    /// The names of the damaged records that this page leaves out.
     pub unreadable: Vec<String>,
 }
 

@@ -50,8 +50,7 @@ impl Notes {
         self.order.as_deref()
     }
 
-    /// Returns whether the operator's last command was a stop. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns whether the operator's last command was a stop.
     pub const fn is_held(&self) -> bool {
         self.is_held
     }
@@ -67,8 +66,7 @@ impl Notes {
         self.effects.get(effect).is_some_and(Entry::is_finding)
     }
 
-    /// Returns the effects with a finding that no run has followed yet. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the effects with a finding that no run has followed yet.
     pub fn findings(&self) -> Vec<String> {
         let has_finding = |entry: &&Entry| entry.is_finding() || entry.was_refused && entry.is_blank();
         self.effects.values().filter(has_finding).map(|entry| entry.name.clone()).collect()

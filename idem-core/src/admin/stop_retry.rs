@@ -11,7 +11,7 @@ use crate::{
     error::ErrorKind,
     fingerprint::Fingerprints,
     journal::{Journal, Open, OperatorCommand, REPEATABLE},
-    store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, RepeatUntil, State},
+    store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, State},
 };
 
 /// The lease of the claim under which a command is written. If the command fails after its claim, the next
@@ -65,23 +65,15 @@ async fn apply_command(store: &dyn Admin, seen: &Record, stop: bool, text: Strin
     let mut journal = record.journal()?;
     let request =
         ClaimRequest::new(seen.id.clone(), Fingerprints::new(seen.fingerprint), LEASE, seen.retention())?;
-    let mut outcome = store.claim(&request).await?;
-    let mut noted_checkpoint = None;
+    let outcome = store.claim(&request).await?;
     if matches!(outcome, ClaimOutcome::InDoubt { .. }) {
-        // A store may take this decision as the end of the doubt, until the second write below restores it.
-        // That is safe, because no release of idem runs a journal whose open effects must not be repeated.
         journal.forbid_repeats();
         journal.resume(None);
         let at = if stop { 0 } else { unix_seconds(store_time(store).await?.ok_or_else(busy)?) };
-        journal.tries = journal.tries.after(OperatorCommand { stop, text: text.clone(), at });
+        journal.tries = journal.tries.after(OperatorCommand { stop, text, at });
         let point = journal.point(&journal.last_name())?.with_doubt(true);
-        noted_checkpoint = Some(point.checkpoint());
         let decided = Decided::new("idem", "only to note a stop or a retry; it stays in doubt")?;
-        store.resolve(&record, &Decision::Resume(point), &decided, seen.retention()).await?;
-        if find_in_progress().await?.repeat_until == RepeatUntil::Never {
-            return Ok(());
-        }
-        outcome = store.claim(&request).await?;
+        return Ok(store.resolve(&record, &Decision::Resume(point), &decided, seen.retention()).await?);
     }
     let ClaimOutcome::Claimed(claim) = outcome else { return Err(busy()) };
     if claim.origin() != Origin::TakenOver {
@@ -92,13 +84,7 @@ async fn apply_command(store: &dyn Admin, seen: &Record, stop: bool, text: Strin
         return Err(busy());
     }
     let at = unix_seconds(find_in_progress().await?.claimed_at);
-    write_command(
-        store,
-        &claim,
-        OperatorCommand { stop, text, at },
-        noted_checkpoint == Some(claim.checkpoint()),
-    )
-    .await
+    write_command(store, &claim, OperatorCommand { stop, text, at }).await
 }
 
 /// Returns the time of the store's clock, which `Admin` reveals only through the list of stuck operations.
@@ -117,17 +103,11 @@ fn unix_seconds(time: SystemTime) -> u64 {
 }
 
 /// Commits the command in a checkpoint, and then gives up the lease.
-async fn write_command(
-    store: &dyn Admin,
-    claim: &Claim,
-    command: OperatorCommand,
-    is_in_doubt: bool,
-) -> Result<(), Error> {
+async fn write_command(store: &dyn Admin, claim: &Claim, command: OperatorCommand) -> Result<(), Error> {
     let mut journal = Journal::decode(claim.checkpoint(), claim.point())?;
     journal.resume(None);
     journal.tries = journal.tries.after(command);
-    let repeat =
-        if is_in_doubt || journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
+    let repeat = if journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
     // The record of a repeatable handler expires only under its name.
     let is_repeatable = claim.point().is_some_and(|point| point.name().ends_with(REPEATABLE));
     let name = if is_repeatable { REPEATABLE.to_owned() } else { journal.last_name() };

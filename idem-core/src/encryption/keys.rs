@@ -1,6 +1,4 @@
 //! [`KeyStore`] for an encrypted store: seals what the engine writes, and opens what the engine reads.
-//!
-//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -77,10 +75,10 @@ impl<S: KeyStore> Encrypted<S> {
 impl<S: KeyStore> KeyStore for Encrypted<S> {
     async fn claim(&self, request: &ClaimRequest) -> Result<ClaimOutcome, StoreError> {
         let (id, mut sealed_request) = (&request.id, None);
-        if self.keyring.seals() && (request.request.is_some() || request.mark.is_some()) {
+        if self.keyring.seals() && (request.request.is_some() || request.start_record.is_some()) {
             let sealed = sealed_request.insert(ClaimRequest { attempt: request.attempt, ..request.again() });
             sealed.request = sealed.request.take().map(|it| it.seal(&self.keyring, id));
-            if let Some((start_record, _)) = &mut sealed.mark {
+            if let Some((start_record, _)) = &mut sealed.start_record {
                 *start_record = self.seal_point(id, start_record, "claim")?;
             }
         }
@@ -113,7 +111,7 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>, StoreError> {
         // The plain content is left out, because a remote store might be sent the whole request.
         let without_content =
-            ClaimRequest { attempt: request.attempt, request: None, mark: None, ..request.again() };
+            ClaimRequest { attempt: request.attempt, request: None, start_record: None, ..request.again() };
         self.store
             .look(&without_content)
             .await?
@@ -155,5 +153,5 @@ impl<S: KeyStore> KeyStore for Encrypted<S> {
         encrypted::fits_into(self.store.max_recovery_data().min(RecoveryPoint::MAX_LONG_DATA))
     }
 
-    crate::__forward!(self, self.store => renew release ended identity takes_marks);
+    crate::__forward!(self, self.store => renew release ended identity takes_start_records);
 }

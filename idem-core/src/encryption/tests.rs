@@ -77,7 +77,8 @@ fn open_point(id: &KeyId, point: &RecoveryPoint) -> Option<RecoveryPoint> {
 }
 
 fn open_message(outgoing: Outgoing, block: &[u8]) -> Option<Outgoing> {
-    let claimed = ClaimedMessage::new(outgoing, block.to_vec(), false).open(&keyring());
+    let claimed =
+        ClaimedMessage::new(outgoing, block.to_vec(), false, std::time::Duration::ZERO).open(&keyring());
     claimed.is_readable().then(|| claimed.message().clone())
 }
 

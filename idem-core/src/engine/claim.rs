@@ -1,6 +1,4 @@
 //! Claims a key and starts its run.
-//!
-//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::sync::Arc;
 
@@ -174,7 +172,8 @@ impl<E: Send + 'static> Unclaimed<E> {
             work,
             ..
         } = self;
-        let (start_record, blank) = ClaimedStartRecord::of(&claim, request.mark.take(), asked).unzip();
+        let (start_record, blank) =
+            ClaimedStartRecord::of(&claim, request.start_record.take(), asked).unzip();
         let read = blank.map_or_else(|| Journal::decode(claim.checkpoint(), claim.point()), Ok);
         let mut journal = read.as_ref().cloned().unwrap_or_else(|_| Journal::unread(claim.checkpoint()));
         journal.resume(route);

@@ -1,6 +1,4 @@
 //! A claim whose reply was lost: it may be committed, although no work has started.
-//!
-//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::sync::Arc;
 
@@ -31,7 +29,7 @@ pub(super) fn not_started(request: &ClaimRequest, message: &'static str) -> Erro
 #[expect(clippy::disallowed_methods, reason = "the permit bounds and drains this task")]
 pub(super) fn withdraw(store: Arc<dyn KeyStore>, mut request: ClaimRequest, policy: Policy, permit: Permit) {
     // The repeat carries no start record: if it begins the operation, no call will follow.
-    let Some(requested) = request.mark.take() else { return };
+    let Some(requested) = request.start_record.take() else { return };
     let withdrawing = async move {
         let last = Instant::now() + policy.max_execution;
         let (claim, sent) = loop {

@@ -21,7 +21,7 @@ pub struct ClaimedMessage {
     pub(super) was_abandoned: bool,
     /// The stored headers do not decode.
     pub(super) is_damaged: bool,
-    pub(super) remaining_delay: Option<Duration>,
+    remaining_delay: Duration,
     /// Why the content must not be published: it cannot be decrypted, or a strict keyring refuses it as
     /// plain.
     pub(super) unopened: Option<Unopened>,
@@ -32,7 +32,15 @@ pub struct ClaimedMessage {
 impl ClaimedMessage {
     /// Adds the [encoded headers](super::Message::encode_headers) to a message, whose tries are those before
     /// this claim. `was_abandoned` says that the last claim ended without a result.
-    pub fn new(message: Outgoing, headers: impl Into<Bytes>, was_abandoned: bool) -> Self {
+    ///
+    /// `remaining_delay` is how far [the message's time](super::Message::not_before) lies ahead of the
+    /// store's clock. It is zero if that time has come, or if the message has none.
+    pub fn new(
+        message: Outgoing,
+        headers: impl Into<Bytes>,
+        was_abandoned: bool,
+        remaining_delay: Duration,
+    ) -> Self {
         let decoded = StoredResponse::from_columns(200, headers, Bytes::new());
         let (is_damaged, mut plain) = (decoded.is_err(), decoded.ok());
         let sealed = plain.take_if(|content| content.envelope().is_some());
@@ -41,18 +49,15 @@ impl ClaimedMessage {
             message: with_headers(message, plain.as_ref()),
             was_abandoned,
             is_damaged,
-            remaining_delay: None,
+            remaining_delay,
             unopened: value.map(Unopened::NoKey),
             sealed,
         }
     }
 
-    /// Reports how far [the message's time](super::Message::not_before) lies ahead of the store's clock; zero
-    /// if it has come, or if there is none. Without this report, the relay judges a delayed job by its own
-    /// clock.
-    #[must_use]
-    pub fn remaining_delay(self, delay: Duration) -> Self {
-        Self { remaining_delay: Some(delay), ..self }
+    /// Returns the rest of the delay that the store has reported.
+    pub fn remaining_delay(&self) -> Duration {
+        self.remaining_delay
     }
 
     #[cfg(all(test, feature = "encryption"))]

@@ -201,8 +201,8 @@ impl Message {
 
     /// The time of a [delayed job](crate::Job::message_at), in whole microseconds and not before 1970.
     ///
-    /// A store may ignore it. Otherwise it keeps the message back until then, counts its age from then, and
-    /// reports [the rest of the delay](super::ClaimedMessage::remaining_delay) with each claim.
+    /// A store keeps the message back until then, counts its age from then, and reports [the rest of the
+    /// delay](super::ClaimedMessage::new) with each claim.
     pub fn not_before(&self) -> Option<SystemTime> {
         self.not_before
     }

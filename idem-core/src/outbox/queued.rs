@@ -144,8 +144,7 @@ pub(super) fn job_name(message: &Outgoing) -> Option<String> {
 }
 
 impl Message {
-    /// Returns whether this message queues a job. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns whether this message queues a job.
     pub fn is_job(&self) -> bool {
         self.content_type().starts_with(CONTENT_TYPE_PREFIX)
     }
@@ -168,11 +167,7 @@ impl QueuedJob {
 
     /// Returns the rest of the delay, if the message was claimed before the job's time.
     pub(super) fn remaining_delay(&self, claimed: &ClaimedMessage) -> Option<Duration> {
-        let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(self.not_before?));
-        #[expect(clippy::disallowed_methods, reason = "only for a store that tells nothing of its own clock")]
-        let by_own_clock =
-            || time.map_or(MAX_SPAN, |it| it.duration_since(SystemTime::now()).unwrap_or_default());
-        let delay = claimed.remaining_delay.unwrap_or_else(by_own_clock);
-        (!delay.is_zero()).then(|| delay.min(MAX_SPAN))
+        let delay = claimed.remaining_delay();
+        (self.not_before.is_some() && !delay.is_zero()).then(|| delay.min(MAX_SPAN))
     }
 }

@@ -22,8 +22,7 @@ pub struct BatchRequest {
     /// that ignores this field makes new messages wait behind the messages for an unreachable receiver.
     pub first_tries: Vec<String>,
     /// If this field is set, all other topics are left out, like paused ones. A relay claims its jobs in this
-    /// way. If a store ignores the field, the relay releases the other messages, and then pauses their
-    /// topics.
+    /// way.
     pub only_topics: Option<Vec<String>>,
 }
 

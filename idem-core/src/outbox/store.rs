@@ -61,16 +61,12 @@ use crate::{KeyId, error::StoreError, store::OperationId};
 ///
 /// | without | what happens |
 /// |---|---|
-/// | `not_before` and `remaining_delay`, which go together | The relay defers a delayed job by its own clock, through `mark_failed` without a try, and the job counts as waiting. **Do not copy delayed jobs out of such a store,** because they can run early in the target. |
-/// | `only_topics` | The relay releases the other messages, and pauses their topics. |
 /// | `first_tries` | New messages of a failing topic wait for the end of its pause. |
 /// | `wait_for_jobs`, `wait_for_messages` | New messages wait for the relay's next poll. |
 /// | `key_status` | A job that is still open after its last try becomes a dead letter. |
-/// | `is_in_progress` | A job that is stopped becomes a dead letter after its last try. |
 /// | `list_jobs`, `find_messages` | The console has no page of jobs, and a crash test cannot read the queued ones. |
 /// | `failing_events` | The console shows only the number and the age of waiting events, and not why they fail. |
 /// | `cancel_key` | No job can be cancelled. |
-/// | `discard_messages` | The console cannot remove a cancelled or unreadable job. |
 ///
 /// # Errors
 /// Each call is atomic and committed before it returns. It fails with `Unavailable` if nothing was done, and
@@ -129,12 +125,10 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
         pending::<()>().await;
     }
 
-    /// Returns whether the key has a record that has not ended, whether or not its lease is over; by default
-    /// `false`. A relay asks this after the last try of a job whose status is `NeedsRetry`. If that job is
-    /// stopped and has not failed, its message does not become a dead letter.
-    async fn is_in_progress(&self, _id: &KeyId) -> Result<bool, StoreError> {
-        Ok(false)
-    }
+    /// Returns whether the key has a record that has not ended, whether or not its lease is over. A relay
+    /// asks this after the last try of a job whose status is `NeedsRetry`. If that job is stopped and has not
+    /// failed, its message does not become a dead letter.
+    async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError>;
 
     /// Returns the number of waiting messages whose `created_at` has come, the time since the earliest of
     /// these, and the number of dead letters.
@@ -157,10 +151,8 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
     async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 
     /// Deletes unpublished messages, even if a relay holds them, and returns their number. An operator needs
-    /// it to end a queued job. The default returns `Invalid`.
-    async fn discard_messages(&self, _ids: &[MessageId]) -> Result<u64, StoreError> {
-        Err(StoreError::unsupported("discard_messages"))
-    }
+    /// it to end a queued job.
+    async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError>;
 }
 
 /// A store's own state between two calls of a relay.
@@ -213,8 +205,7 @@ impl FailedMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Depth {
     /// Messages that are not published yet, including those that a relay is publishing. Counted up to
-    /// 100 000. Postgres and SQLite count a [delayed job](crate::Job::message_at) only from its time on, also
-    /// for its age.
+    /// 100 000. A [delayed job](crate::Job::message_at) counts only from its time on, also for its age.
     pub waiting: u64,
     /// Dead letters. Counted up to 100 000.
     pub dead: u64,

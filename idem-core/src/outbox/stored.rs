@@ -1,5 +1,7 @@
 //! Reads the content of a stored message as a relay would, for operators.
 
+use std::time::Duration;
+
 use super::{
     ClaimedMessage, Outgoing,
     queued::{QueuedJob, topic_of},
@@ -30,8 +32,7 @@ impl StoredMessage {
         Ok((KeyId::new(scope, key), queued.input.get().to_owned()))
     }
 
-    /// Returns the topic of the jobs with this name. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the topic of the jobs with this name.
     pub fn topic_of_job(name: &str) -> String {
         topic_of(name)
     }
@@ -49,6 +50,6 @@ impl StoredMessage {
     fn as_claimed(&self) -> ClaimedMessage {
         let message = Outgoing::new(self.id.into(), &self.topic, &self.content_type, self.payload.clone());
         let message = self.order_key.iter().fold(message, Outgoing::ordered_by);
-        ClaimedMessage::new(message, self.headers.clone(), false)
+        ClaimedMessage::new(message, self.headers.clone(), false, Duration::ZERO)
     }
 }

@@ -14,9 +14,7 @@ mod write;
 use std::time::{Duration, SystemTime};
 
 pub use record::{Record, RepeatUntil, State};
-#[doc(hidden)]
-pub use tombstone::erased_failure;
-pub use tombstone::{TOMBSTONE, cancel, dropped, status, tombstone};
+pub use tombstone::{TOMBSTONE, cancel, dropped, erased_failure, status, tombstone};
 pub use write::{Command, check_claim, check_renewal, check_resolve, check_span, write};
 
 use crate::{

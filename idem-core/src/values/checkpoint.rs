@@ -135,13 +135,14 @@ impl RecoveryPoint {
         self.needs_sync
     }
 
-    pub(crate) fn with_doubt(self, keeps_doubt: bool) -> Self {
+    /// Sets [`keeps_doubt`](Self::keeps_doubt), which is `false` by default.
+    #[must_use]
+    pub fn with_doubt(self, keeps_doubt: bool) -> Self {
         Self { keeps_doubt, ..self }
     }
 
-    /// Returns whether a decision with this point only notes a stop or a retry, so that the operation stays
-    /// in doubt. If a store ignores this, a second write restores the doubt. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns whether a decision with this point only notes a stop or a retry. The store then keeps the
+    /// operation in doubt, with [`RepeatUntil::Never`](crate::store::RepeatUntil::Never).
     pub fn keeps_doubt(&self) -> bool {
         self.keeps_doubt
     }

@@ -26,8 +26,7 @@ impl Scope {
     /// btree entry.
     pub const MAX: usize = 1024;
 
-    /// Precedes the name of a job in its scope and its route. Not a stable interface.
-    #[doc(hidden)]
+    /// Precedes the name of a job in its scope and its route.
     pub const JOB_PREFIX: &str = "idem:job ";
 
     /// Creates the scope of an account id: text, a number or a UUID. Use a tuple for several parts:

@@ -151,9 +151,7 @@ impl StoredResponse {
         )
     }
 
-    /// The response of a tombstone whose operation had failed after a repeatable call. Not a stable
-    /// interface.
-    #[doc(hidden)]
+    /// The response of a tombstone whose operation had failed after a repeatable call.
     pub fn expired_unfinished() -> Self {
         Self::expired().header("idem-unfinished", "true")
     }

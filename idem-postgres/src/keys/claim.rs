@@ -1,7 +1,5 @@
 //! The claim. One statement decides most claims. For the others, a second statement writes the row that the
 //! first one found.
-//!
-//! The `mark` of a claim is a start record that is committed together with it.
 
 use std::time::Duration;
 
@@ -118,8 +116,9 @@ pub(crate) async fn look(
 
 /// Decodes the result of the first statement. Without a row, the claim has to start again.
 fn read_found(rows: &[PgRow], request: &ClaimRequest) -> Result<Found, StoreError> {
-    rows.first()
-        .map_or(Ok(Found::Again), |row| judge(row, &request.id, request.mark.as_ref().map(|it| &it.0)))
+    rows.first().map_or(Ok(Found::Again), |row| {
+        judge(row, &request.id, request.start_record.as_ref().map(|it| &it.0))
+    })
 }
 
 /// Takes an operation over. Like the next two functions, it returns `None` if the row no longer has the fence

@@ -115,7 +115,7 @@ impl KeyStore for Unencrypted {
         }
     }
 
-    fn takes_marks(&self) -> bool {
+    fn takes_start_records(&self) -> bool {
         true
     }
 

@@ -238,7 +238,6 @@ fn claimed_message(row: &Columns<'_>) -> Result<ClaimedMessage, StoreError> {
         None => message,
     };
     let was_abandoned = row.value("was_abandoned")?;
-    let claimed = ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, was_abandoned);
-    let delay = u64::try_from(row.value::<i64>("delay")?).unwrap_or_default();
-    Ok(claimed.remaining_delay(Duration::from_micros(delay)))
+    let delay = Duration::from_micros(u64::try_from(row.value::<i64>("delay")?).unwrap_or_default());
+    Ok(ClaimedMessage::new(message, row.value::<Vec<u8>>("headers")?, was_abandoned, delay))
 }

@@ -1,6 +1,4 @@
 //! What single and batched claims share: the start record that they carry, and the outcome that they get.
-//!
-//! The `mark` of a claim is a start record that is committed together with it.
 
 use idem_core::{
     KeyId,
@@ -40,7 +38,7 @@ pub(crate) struct StartRecord {
 
 impl StartRecord {
     pub(crate) fn of(connections: &Connections, request: &ClaimRequest) -> Self {
-        match request.mark.clone() {
+        match request.start_record.clone() {
             Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
             // While a synchronous standby is away, claims are committed and not confirmed. With the start
             // record of an at-most-once effect, each such claim would end in doubt.

@@ -175,7 +175,7 @@ async fn a_new_record_takes_its_first_mark() {
             ("keyed", Repeat::Until(HOUR * 6), "created_at + interval '6 hours'"),
         ] {
             let mut request = asks(scope, key);
-            request.mark = Some((point.clone(), repeat));
+            request.start_record = Some((point.clone(), repeat));
             assert_eq!(take(&rig.store, &request).await.point(), Some(&point));
             assert_eq!(rig.store.find(&request.id).await.unwrap().unwrap().point.as_ref(), Some(&point));
             assert_eq!(

@@ -177,8 +177,8 @@ fn claimed(row: &SqliteRow, now: i64) -> Result<ClaimedMessage, Failure> {
         message = message.ordered_by(key);
     }
     let was_abandoned = row.try_get::<Option<&str>, _>("token")?.is_some();
-    let claimed = ClaimedMessage::new(message.tried(row.try_get("tries")?), bytes("headers")?, was_abandoned);
-    Ok(claimed.remaining_delay(span(row.try_get::<i64, _>("created_at")? - now)))
+    let delay = span(row.try_get::<i64, _>("created_at")? - now);
+    Ok(ClaimedMessage::new(message.tried(row.try_get("tries")?), bytes("headers")?, was_abandoned, delay))
 }
 
 struct Times<'s>(&'s SqliteStore);

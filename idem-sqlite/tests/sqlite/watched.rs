@@ -63,7 +63,7 @@ impl Hook for Watched {
     async fn look(&self, request: &ClaimRequest) -> Result<Option<ClaimOutcome>> {
         self.0.look(request).await
     }
-    fn takes_marks(&self) -> bool {
-        self.0.takes_marks()
+    fn takes_start_records(&self) -> bool {
+        self.0.takes_start_records()
     }
 }

@@ -50,7 +50,7 @@ macro_rules! forward {
             }
 
             /// By default no start record goes with a claim, so that the hook sees each as a checkpoint.
-            fn takes_marks(&self) -> bool {
+            fn takes_start_records(&self) -> bool {
                 false
             }
         }
@@ -69,8 +69,8 @@ macro_rules! forward {
                 self.0.store().max_recovery_data()
             }
 
-            fn takes_marks(&self) -> bool {
-                self.0.takes_marks()
+            fn takes_start_records(&self) -> bool {
+                self.0.takes_start_records()
             }
         }
 

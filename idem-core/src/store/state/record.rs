@@ -130,14 +130,12 @@ impl Record {
             .collect()
     }
 
-    /// Returns the key that a call of this effect is given. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the key that a call of this effect is given.
     pub fn provider_key(&self, effect: &str) -> ProviderKey {
         ProviderKey::new(&self.id, self.fingerprint, effect, self.renewals(effect))
     }
 
-    /// Returns the keys of this effect that an operator has replaced. Not a stable interface.
-    #[doc(hidden)]
+    /// Returns the keys of this effect that an operator has replaced.
     pub fn replaced_keys(&self, effect: &str) -> Vec<ProviderKey> {
         let renewals = self.renewals(effect);
         let key = |nth| ProviderKey::new(&self.id, self.fingerprint, effect, nth);
@@ -150,16 +148,12 @@ impl Record {
         point.and_then(|_| self.journal().ok()).map_or(0, |journal| journal.renewals(effect))
     }
 
-    /// Returns every key that a call may have been given, also those that were replaced. Not a stable
-    /// interface.
-    #[doc(hidden)]
+    /// Returns every key that a call may have been given, also those that were replaced.
     pub fn provider_keys(&self) -> Vec<ProviderKey> {
         self.keys_of_effects().into_iter().map(|(_, key)| key).collect()
     }
 
-    /// Returns each of the [`provider_keys`](Self::provider_keys) with the name of its effect. Not a stable
-    /// interface.
-    #[doc(hidden)]
+    /// Returns each of the [`provider_keys`](Self::provider_keys) with the name of its effect.
     pub fn keys_of_effects(&self) -> Vec<(String, ProviderKey)> {
         let journal = self.journal().unwrap_or_default();
         // The limit of 1,000 guards against a count of renewals that somebody has edited.

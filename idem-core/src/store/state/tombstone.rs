@@ -155,9 +155,7 @@ pub fn tombstone(record: &Record) -> Option<Record> {
     Some(without_content(record, State::Completed { response, ended_at }))
 }
 
-/// Returns the response of the [`tombstone`] of a record that had failed after a call. Not a stable
-/// interface.
-#[doc(hidden)]
+/// Returns the response of the [`tombstone`] of a record that had failed after a call.
 pub fn erased_failure(scope: &Scope) -> StoredResponse {
     if scope.as_str().starts_with(JOB) {
         StoredResponse::expired_unfinished()

@@ -15,7 +15,7 @@ pub(super) async fn only_a_new_record_gets_the_mark_of_its_claim() {
             [("keyed", Some(Repeat::Until(RETENTION))), ("never", Some(Repeat::Never)), ("none", None)]
         {
             let mut request = asks(&id(&format!("{way}-{name}")));
-            request.mark = repeat.map(|repeat| (point(1), repeat));
+            request.start_record = repeat.map(|repeat| (point(1), repeat));
             let claim = claimed(rig.store.claim(&request).await);
             let record = rig.record(&request.id).await.unwrap();
             let expected = match repeat {
@@ -32,7 +32,7 @@ pub(super) async fn only_a_new_record_gets_the_mark_of_its_claim() {
         }
         rig.elapse(LEASE).await;
         let mut takeover = asks(&id(&format!("{way}-none")));
-        takeover.mark = Some((point(1), Repeat::Never));
+        takeover.start_record = Some((point(1), Repeat::Never));
         assert_eq!(claimed(rig.store.claim(&takeover).await).point(), None);
         rig.store.always_group();
     }

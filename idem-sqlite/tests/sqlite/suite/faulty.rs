@@ -102,20 +102,13 @@ async fn a_store_without_optional_abilities_passes_and_is_told_what_it_lacks() {
     for (case, _) in suites::jobs::CASES {
         skipped.extend(suites::jobs::__run_on(case, Faulty::with(Defect::Minimal, true)).await);
     }
-    let lacking = "add_marker add_slowly commit_in_work damage_record discard_messages failing_events \
-        find_messages finish_job first_tries is_in_progress key_status list_jobs not_before only_topics wait_for_jobs";
+    let lacking = "add_marker add_slowly commit_in_work damage_record failing_events find_messages finish_job \
+        first_tries key_status list_jobs wait_for_jobs";
     assert_eq!(skipped, lacking.split(' ').collect());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[should_panic = "`not_before` is missing or has no effect"]
+#[should_panic = "`failing_events` is missing or has no effect"]
 async fn a_skip_fails_if_the_harness_does_not_allow_it() {
-    suites::jobs::__run_on("jobs_delay_is_kept", Faulty::with(Defect::Minimal, false)).await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_harness_that_allows_no_skip_may_still_lack_an_ability_of_a_later_release() {
-    let store = Faulty::with(Defect::Minimal, false);
-    let skipped = suites::jobs::__run_on("jobs_failing_events_are_listed", store).await;
-    assert_eq!(skipped, ["failing_events"]);
+    suites::jobs::__run_on("jobs_failing_events_are_listed", Faulty::with(Defect::Minimal, false)).await;
 }

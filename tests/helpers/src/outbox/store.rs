@@ -183,8 +183,8 @@ fn claimed(row: &Row, now: i64) -> ClaimedMessage {
     if let Some(key) = stored.order_key() {
         message = message.ordered_by(key);
     }
-    ClaimedMessage::new(message.tried(row.tries), stored.encode_headers(), row.token.is_some())
-        .remaining_delay(span(row.created_at - now))
+    let delay = span(row.created_at - now);
+    ClaimedMessage::new(message.tried(row.tries), stored.encode_headers(), row.token.is_some(), delay)
 }
 
 /// Converts microseconds to a duration, which is zero for a negative number.

@@ -24,15 +24,9 @@ use crate::outbox::{
 /// A topic prefetches as many jobs as it has started and finished successfully within this sliding window.
 const PREFETCH_WINDOW: Duration = Duration::from_millis(200);
 
-/// The maximum number of foreign topics, such as those of events, that a claim leaves out.
-const MAX_FOREIGN_TOPICS: usize = 1000;
-
 pub(super) struct Queues<'r> {
     relay: &'r Relay,
     topics: BTreeMap<String, Queue>,
-    /// Topics without a job of this relay, which a store has returned because it ignores
-    /// [`BatchRequest::only_topics`].
-    foreign_topics: BTreeSet<String>,
     /// The cursor of a search that returned an empty list, and so has to be continued.
     search_cursor: Cursor,
     /// The last claim has finished a search, so a backlog has the next claim. Searches that take longer than
@@ -124,14 +118,7 @@ impl<'r> Queues<'r> {
             let job = LimitedJob { runner: Arc::clone(runner), limit: relay.job_limits.get(name).cloned() };
             topics.entry(topic).or_default().jobs.push(job);
         }
-        Self {
-            relay,
-            topics,
-            foreign_topics: BTreeSet::new(),
-            search_cursor: Cursor::default(),
-            has_just_searched: false,
-            started: 0,
-        }
+        Self { relay, topics, search_cursor: Cursor::default(), has_just_searched: false, started: 0 }
     }
 
     /// Includes every topic that had nothing due in the next search.
@@ -199,10 +186,8 @@ impl<'r> Queues<'r> {
             }
             topics.push(topic.clone());
         }
-        let other_jobs = self.topics.keys().filter(|topic| !topics.contains(topic));
         let request = BatchRequest {
             skip_dead_letters: relay.skip_dead_letters,
-            paused_topics: other_jobs.chain(&self.foreign_topics).cloned().collect(),
             only_topics: Some(topics),
             ..BatchRequest::new(u32::try_from(limit).unwrap_or(u32::MAX).min(relay.batch), relay.lease)
         };
@@ -220,10 +205,8 @@ impl<'r> Queues<'r> {
         let messages = || sequences.iter().flatten().map(ClaimedMessage::message);
         let seen: BTreeSet<_> = messages().map(|it| it.topic().to_owned()).collect();
         let is_full = messages().count() >= request.limit as usize;
-        // With an empty list, the store asks for another call. A claim that returned only events must not be
-        // repeated without a pause.
-        let claims_again =
-            sequences.is_empty() || is_full && seen.iter().any(|it| self.topics.contains_key(it));
+        // With an empty list, the store asks for another call.
+        let claims_again = sequences.is_empty() || is_full;
         self.has_just_searched &= !claims_again;
         for topic in request.only_topics.iter().flatten().filter(|_| claims_again) {
             let Some(queue) = self.topics.get_mut(topic) else { continue };
@@ -256,17 +239,10 @@ impl<'r> Queues<'r> {
         Added { unhandled, may_have_more: !claims_again }
     }
 
-    /// Plans the attempt for a claimed message. Returns `None` if the message is left to this relay's event
-    /// loop, or to another relay.
+    /// Plans the attempt for a claimed message. Returns `None` if the message is left to another relay.
     fn plan_attempt(&mut self, claimed: &ClaimedMessage, has_more: bool) -> Option<Attempt> {
         let message = &claimed.message;
-        let Some(queue) = self.topics.get_mut(message.topic()) else {
-            if self.foreign_topics.len() >= MAX_FOREIGN_TOPICS {
-                self.foreign_topics.clear();
-            }
-            self.foreign_topics.insert(message.topic().to_owned());
-            return None;
-        };
+        let queue = self.topics.get_mut(message.topic())?;
         let reason = match Attempt::plan(self.relay, claimed) {
             Ok(attempt) => return Some(attempt),
             Err(reason) => reason,

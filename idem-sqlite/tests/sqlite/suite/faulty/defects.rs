@@ -73,6 +73,8 @@ pub(super) enum Defect {
     FinishesWith201,
     EmitsInPlain,
     WorkCommits,
+    ReportsNoDelay,
+    NothingIsInProgress,
     /// No defect: the store and its harness have nothing that is optional.
     Minimal,
 }

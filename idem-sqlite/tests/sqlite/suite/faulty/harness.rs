@@ -17,7 +17,6 @@ use crate::suite::Sqlite;
 
 const EXPIRE: &str = "; CREATE TRIGGER expire AFTER UPDATE ON idempotency_key_outbox
     BEGIN DELETE FROM idempotency_key_outbox WHERE expires_at < unixepoch() * 1000000; END";
-const DUE_NOW: &str = "created_at = unixepoch() * 1000000, due_at = unixepoch() * 1000000";
 
 tokio::task_local! {
     /// The defect of the store that is started next.
@@ -44,7 +43,6 @@ fn setup(defect: Defect) -> String {
         Defect::KeepsItsExpiry => {
             trigger("UPDATE", "expires_at = old.expires_at", "expires_at ISNULL") + EXPIRE
         }
-        Defect::Minimal => trigger("INSERT", DUE_NOW, "content_type GLOB '*.v2+json'"),
         Defect::Record(set) => ["INSERT", "UPDATE"]
             .map(|write| {
                 format!(

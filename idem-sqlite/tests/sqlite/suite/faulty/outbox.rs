@@ -27,11 +27,10 @@ use crate::rig::answer;
 const UNPUBLISHED: &str = "SELECT count(*) FROM idempotency_key_outbox WHERE published_at ISNULL";
 const ABOVE_THE_CLAIMED: &str = "SELECT count(*) FROM idempotency_key_outbox
     WHERE seq > (SELECT ifnull(max(seq), -1) FROM idempotency_key_outbox WHERE tries > 0)";
-const HELD: &str = "SELECT id FROM idempotency_key_outbox WHERE token NOTNULL";
 
-/// Returns the message as a store without delays reports it. It has its headers already.
-fn claimed(message: &Outgoing, was_abandoned: bool) -> ClaimedMessage {
-    ClaimedMessage::new(message.clone(), answer().encode_headers(), was_abandoned)
+/// Reports a message that was not abandoned. It has its headers already.
+fn claimed(message: &Outgoing, remaining_delay: Duration) -> ClaimedMessage {
+    ClaimedMessage::new(message.clone(), answer().encode_headers(), false, remaining_delay)
 }
 
 impl FaultyStore {
@@ -73,11 +72,10 @@ impl OutboxStore for FaultyStore {
             return Ok(None);
         }
         if let Some((_, batch)) = self.memory().last_batch.take_if(|(token, _)| *token != request.token) {
-            return Ok(Some(batch.iter().map(|it| claimed(it, false)).collect()));
+            return Ok(Some(batch.iter().map(|it| claimed(it, Duration::ZERO)).collect()));
         }
         let mut request = request.clone();
         let mut paused = Vec::new();
-        let mut held: Vec<String> = Vec::new();
         match self.defect {
             Defect::Request(change) => change(&mut request),
             Defect::PassesThePaused => paused = take(&mut request.paused_topics),
@@ -86,11 +84,7 @@ impl OutboxStore for FaultyStore {
                     StoreError::new(StoreErrorKind::Unavailable, "relay").because("lock wait timeout")
                 );
             }
-            Defect::Minimal => {
-                request.only_topics = None;
-                request.first_tries.clear();
-                held = sqlx::query_scalar(HELD).fetch_all(self.inner.pool()).await.unwrap();
-            }
+            Defect::Minimal => request.first_tries.clear(),
             _ => {}
         }
         let Some(mut batch) = self.inner.claim_messages(&request, &mut Cursor::default()).await? else {
@@ -102,9 +96,10 @@ impl OutboxStore for FaultyStore {
             Defect::ClaimsTwice if !batch.is_empty() => {
                 self.memory().last_batch = Some((request.token, messages.cloned().collect()));
             }
-            Defect::Minimal | Defect::NeverAbandoned => {
-                batch = messages.map(|it| claimed(it, held.contains(&it.id().to_string()))).collect();
+            Defect::NeverAbandoned => {
+                batch = batch.iter().map(|it| claimed(it.message(), it.remaining_delay())).collect();
             }
+            Defect::ReportsNoDelay => batch = messages.map(|it| claimed(it, Duration::ZERO)).collect(),
             _ => {}
         }
         Ok(Some(batch))
@@ -140,7 +135,7 @@ impl OutboxStore for FaultyStore {
     async fn is_in_progress(&self, id: &KeyId) -> Result<bool, StoreError> {
         match self.defect {
             Defect::AnyRecordIsInProgress => Ok(self.inner.find(id).await?.is_some()),
-            Defect::Minimal => Ok(false),
+            Defect::NothingIsInProgress => Ok(false),
             _ => self.inner.is_in_progress(id).await,
         }
     }
@@ -167,7 +162,6 @@ impl OutboxStore for FaultyStore {
     }
 
     async fn discard_messages(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.optional("discard_messages")?;
         self.delete_more("discard_messages").await;
         self.inner.discard_messages(ids).await
     }
