@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use idem::{
-    Engine, Job, MemoryStore,
+    JobName,
     admin::{
         Search,
         copy::{Row, StoredMessage},
@@ -17,9 +17,8 @@ const AT_ONCE: u32 = 1000;
 /// Of ten messages, two are events, and the jobs of the others are due, failing, dead or scheduled.
 pub(crate) async fn fill(store: &impl Search, messages: u32) {
     let (_, now) = store.place().await.expect("the time");
-    let engine = Engine::new(MemoryStore::new());
-    let jobs = ["payout", "receipt", "renewal"].map(|name| Job::new(&engine, name, async |_, _: u32| Ok(())));
-    let message = |(number, job): (u32, &Job<u32, ()>)| {
+    let jobs = ["payout", "receipt", "renewal"].map(JobName::new);
+    let message = |(number, job): (u32, &JobName<u32>)| {
         let message = job.message(number, number).expect("a message");
         let mut it = StoredMessage::default();
         it.id = Uuid::new_v4();

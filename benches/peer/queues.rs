@@ -10,7 +10,7 @@ use std::{
 
 use graphile_worker::{IntoTaskHandlerResult, LocalQueueConfig, TaskHandler, WorkerContext, WorkerOptions};
 use idem::{
-    Engine, Job, Operation, PostgresStore,
+    Engine, Job, JobName, Operation, PostgresStore,
     outbox::Relay,
     worker::{Running, Worker},
 };
@@ -28,6 +28,7 @@ const CONNECTIONS: u32 = 32;
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
 
 /// `graphile_worker` runs a job at least once, so its row needs the primary key.
+const PAYOUT: JobName<Payout> = JobName::new("payout");
 const INSERT: &str = "INSERT INTO payouts VALUES ($1) ON CONFLICT DO NOTHING";
 const ADD_JOBS: &str = "SELECT count(*) FROM graphile_worker.add_jobs(ARRAY(
     SELECT ('payout', job::json, NULL, clock_timestamp(), NULL, NULL, NULL, NULL)::graphile_worker.job_spec
@@ -116,14 +117,14 @@ impl Queue {
     /// Queues jobs in one transaction. Returns the moment before its commit.
     pub(crate) async fn add(&self, jobs: &[Payout]) -> Instant {
         let mut tx = self.pool.begin().await.expect("a transaction");
-        let Runner::Idem { store, job, .. } = &self.runner else {
+        let Runner::Idem { store, .. } = &self.runner else {
             let texts: Vec<_> = jobs.iter().map(|it| serde_json::to_string(it).expect("JSON")).collect();
             sqlx::query(ADD_JOBS).bind(texts).execute(&mut *tx).await.expect("queued");
             let committing = Instant::now();
             tx.commit().await.expect("committed");
             return committing;
         };
-        let messages: Vec<_> = jobs.iter().map(|it| job.message(it.id, *it).expect("a message")).collect();
+        let messages: Vec<_> = jobs.iter().map(|it| PAYOUT.message(it.id, *it).expect("a message")).collect();
         store.outbox().add_all(&mut tx, messages).await.expect("queued");
         let committing = Instant::now();
         store.commit(tx).await.expect("committed");
@@ -199,8 +200,7 @@ impl Queue {
 async fn idem(pool: PgPool, way: Way) -> Runner {
     let store = PostgresStore::new(pool).await.expect("a store");
     store.migrate().await.expect("the tables");
-    let own = store.clone();
-    let job = Job::new(&Engine::new(store.clone()), "payout", async move |op: Operation, payout: Payout| {
+    let job = PAYOUT.job(&Engine::new(store.clone()), store.clone(), async move |op: Operation, own, payout: Payout| {
         payout.call_provider().await;
         let insert = sqlx::query(INSERT).bind(payout.id);
         if way == Way::IdemWriteSet {

@@ -14,7 +14,7 @@ use std::{
 
 use figures::{Spread, rate, take_turns};
 use idem::{
-    Effect, Engine, Job, Operation, PostgresStore, SqliteStore,
+    Effect, Engine, Job, JobName, Operation, PostgresStore, SqliteStore,
     outbox::{OutboxStore, Relay},
 };
 use idem_test_support::Postgres;
@@ -66,8 +66,9 @@ macro_rules! measure_on {
         store.migrate().await.expect("the tables");
         sqlx::query("CREATE TABLE payouts (cents bigint)").execute(store.pool()).await.expect("a table");
         let own = store.clone();
+        let name: JobName<i64> = JobName::new("payout");
         let job =
-            Job::new(&Engine::new(store.clone()), "payout", async move |mut op: Operation, cents: i64| {
+            name.job(&Engine::new(store.clone()), (), async move |mut op: Operation, (), cents: i64| {
                 op.effect("pay", Effect::keyed(Duration::from_hours(6)), async |_| Ok(())).await?;
                 let mut tx = own.begin(op).await?;
                 sqlx::query("INSERT INTO payouts VALUES ($1)").bind(cents).execute(&mut *tx).await?;
@@ -75,7 +76,7 @@ macro_rules! measure_on {
             });
         let queue = async |jobs: usize| {
             for _ in 0..jobs / AT_ONCE {
-                let messages = (0..AT_ONCE).map(|_| job.message(new_key(), 500).expect("a message"));
+                let messages = (0..AT_ONCE).map(|_| name.message(new_key(), 500).expect("a message"));
                 let mut tx = store.pool().begin().await.expect("a transaction");
                 store.outbox().add_all(&mut tx, messages).await.expect("queued");
                 tx.commit().await.expect("committed");
@@ -92,14 +93,13 @@ macro_rules! poll_on {
         for store in &stores {
             store.migrate().await.expect("the tables");
         }
-        let job =
-            |store: &_| Job::new(&Engine::new(Clone::clone(store)), "renewal", async |_, (): ()| Ok(()));
+        let name = JobName::<()>::new("renewal").longest_delay(Duration::from_hours(15 * 24));
+        let job = |store: &_| name.job(&Engine::new(Clone::clone(store)), (), async |_, (), ()| Ok(()));
         let jobs = stores.each_ref().map(job);
         for _ in 0..$plan.delayed / AT_ONCE {
             let time =
                 || SystemTime::now() + Duration::from_hours(24 + u64::from(Uuid::new_v4().as_bytes()[0]));
-            let messages =
-                (0..AT_ONCE).map(|_| jobs[0].message_at(new_key(), (), time()).expect("a message"));
+            let messages = (0..AT_ONCE).map(|_| name.message_at(new_key(), (), time()).expect("a message"));
             let mut tx = stores[0].pool().begin().await.expect("a transaction");
             stores[0].outbox().add_all(&mut tx, messages).await.expect("queued");
             tx.commit().await.expect("committed");

@@ -13,7 +13,7 @@ use std::{
 
 use async_trait::async_trait;
 use idem_core::{
-    BoxError, Engine, KeyId,
+    BoxError, KeyId,
     admin::{
         Admin, Counts, Filter, JobFilter, JobListing, Listing, LoggedDecision, Wanted, copy::StoredMessage,
     },
@@ -71,7 +71,7 @@ impl Demo {
         }
         let all = demo.all().await?;
         let orders: Vec<_> = all.iter().skip(40).filter_map(emitted).map(|(record, ..)| record).collect();
-        *demo.jobs() = jobs::queued(&Engine::new(demo.store.clone()), &orders, demo.now())?;
+        *demo.jobs() = jobs::queued(&orders, demo.now())?;
         Ok(demo)
     }
 

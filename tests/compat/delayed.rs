@@ -11,7 +11,7 @@ use crate::{
     backend::Backend,
     queued::{PREFIXES, queue, relay},
     release::Snapshot,
-    shop::{INPUT, Shop, Trouble, id},
+    shop::{INPUT, Shop, Trouble, WEEKLY, id},
 };
 
 const OVERDUE: &str = "queued-overdue";
@@ -40,7 +40,7 @@ pub(crate) async fn write<S: Backend>(shop: &Shop<S>, seen: &mut Snapshot) {
         let job = shop.queued_job();
         for (key, time) in [(OVERDUE, past), (DELAYED, future), (CANCELLED, future)] {
             let key = format!("{prefix}{key}");
-            let message = job.message_at(&key, INPUT.to_owned(), time).unwrap();
+            let message = WEEKLY.message_at(&key, INPUT.to_owned(), time).unwrap();
             // Only a fixed time gives the same bytes in each run.
             if time == past {
                 let content = (message.topic(), message.content_type(), message.payload());

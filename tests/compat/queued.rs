@@ -7,7 +7,7 @@ use idem::{KeyStatus, outbox::Relay};
 use crate::{
     backend::Backend,
     release::Snapshot,
-    shop::{INPUT, Shop, Trouble, id},
+    shop::{INPUT, Shop, Trouble, WEEKLY, id},
 };
 
 /// Jobs that a relay has tried once, each with the relay's `max_tries`.
@@ -65,7 +65,7 @@ pub(crate) async fn queue<S: Backend>(
     order_key: Option<String>,
     seen: &mut Snapshot,
 ) {
-    let mut message = shop.queued_job().message(key, INPUT.to_owned()).unwrap();
+    let mut message = WEEKLY.message(key, INPUT.to_owned()).unwrap();
     if let Some(order_key) = order_key {
         message = message.ordered_by(order_key).unwrap();
     }

@@ -7,6 +7,7 @@ use idem::{
     outbox::{Message, OutboxStore, Relay},
     worker::Worker,
 };
+use idem_test_kit::name_of;
 use idem_test_kit::{Dialect, Execute as _, TestStore, on_both};
 
 use crate::{
@@ -75,7 +76,7 @@ async fn polls_find_new_messages_beside_the_backlog_and_a_pass_finds_late_commit
     let worker = Worker::new(&shop.store).with(relay.clone()).spawn();
     keep_busy(&shop, &receiver, 0..5).await;
     commit_late(&shop, Message::json("late", "").unwrap()).await;
-    commit_late(&shop, shop.payout.message("late", 99).unwrap()).await;
+    commit_late(&shop, name_of(&shop.payout).message("late", 99).unwrap()).await;
     keep_busy(&shop, &receiver, 5..10).await;
     worker.stop(Duration::from_mins(1)).await;
 

@@ -3,9 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use idem::{
-    KeyStatus, Policy,
+    KeyStatus,
     outbox::{BatchRequest, Cursor, Depth, Message, OutboxStore, Relay},
 };
+use idem_test_kit::name_of;
 use idem_test_kit::{Mood, TestStore};
 
 use crate::{
@@ -24,7 +25,7 @@ on_this_store! {
     an_early_message_is_no_dead_letter_after_the_death_of_a_relay
     only_a_delayed_job_is_deferred_after_a_jump_of_the_clock
     a_cancellation_outlasts_the_longest_delay
-    a_time_beyond_half_the_retention_and_an_order_key_are_refused
+    a_delayed_job_has_no_order_key
 }
 
 const HOUR: Duration = Duration::from_hours(1);
@@ -35,7 +36,7 @@ async fn shops<S: TestStore>() -> [Shop<S>; 2] {
 }
 
 fn delayed(shop: &Shop<impl TestStore>, key: &str, cents: i64, by: Duration) -> Message {
-    shop.payout.message_at(key, cents, SystemTime::now() + by).unwrap()
+    name_of(&shop.payout).message_at(key, cents, SystemTime::now() + by).unwrap()
 }
 
 async fn depth(shop: &Shop<impl TestStore>) -> Depth {
@@ -45,8 +46,9 @@ async fn depth(shop: &Shop<impl TestStore>) -> Depth {
 async fn a_job_runs_at_its_time_and_a_time_in_the_past_means_now<S: TestStore>() {
     for shop in shops::<S>().await {
         shop.emit(delayed(&shop, "in a week", 7, 7 * DAY)).await;
-        shop.emit(shop.payout.message_at("yesterday", 1, SystemTime::now() - DAY).unwrap()).await;
-        shop.emit(shop.payout.message_at("before 1970", 2, SystemTime::UNIX_EPOCH - DAY).unwrap()).await;
+        shop.emit(name_of(&shop.payout).message_at("yesterday", 1, SystemTime::now() - DAY).unwrap()).await;
+        shop.emit(name_of(&shop.payout).message_at("before 1970", 2, SystemTime::UNIX_EPOCH - DAY).unwrap())
+            .await;
         assert!(depth(&shop).await.oldest < HOUR);
 
         let relay = Relay::new(shop.store.clone(), Receiver::default()).job(&shop.payout);
@@ -129,15 +131,10 @@ async fn a_cancellation_outlasts_the_longest_delay<S: TestStore>() {
     }
 }
 
-async fn a_time_beyond_half_the_retention_and_an_order_key_are_refused<S: TestStore>() {
+async fn a_delayed_job_has_no_order_key<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let in_a_month = SystemTime::now() + 31 * DAY;
-    for time in [SystemTime::now() + 15 * DAY + HOUR, in_a_month, in_a_month + 365_000 * DAY] {
-        let error = shop.payout.message_at("k", 1, time).unwrap_err().to_string();
-        assert!(error.contains("`Job::policy`") && error.contains("1296000 seconds"), "{error}");
-    }
-    let monthly = shop.payout.clone().policy(Policy::default().retention(62 * DAY));
-    let message = monthly.message_at("k", 1, in_a_month).unwrap();
+    let message = name_of(&shop.payout).message_at("k", 1, in_a_month).unwrap();
     assert!(message.not_before().is_some_and(|time| time >= in_a_month));
     assert_eq!(message.header("a", "b").unwrap().ordered_by("customer 7").unwrap_err().field(), "order key");
 }

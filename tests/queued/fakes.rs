@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use idem::{
-    BoxError, Engine, Job,
+    BoxError, Engine, Job, JobName,
     outbox::{Outgoing, Publisher},
 };
 use tokio::sync::watch;
@@ -17,9 +17,8 @@ pub(crate) struct Gate {
 }
 
 impl Gate {
-    pub(crate) fn job(&self, engine: &Engine, name: &str) -> Job<u32, ()> {
-        let gate = self.clone();
-        Job::new(engine, name, async move |_, input: u32| {
+    pub(crate) fn job(&self, engine: &Engine, name: JobName<u32>) -> Job<u32, ()> {
+        name.job(engine, self.clone(), async |_, gate, input| {
             gate.begun.lock().unwrap().push(input);
             gate.is_open.subscribe().wait_for(|is_open| *is_open).await?;
             Ok(())

@@ -12,6 +12,7 @@ use idem::{
     outbox::{Message, Outgoing, Publisher, Relay},
     worker::Worker,
 };
+use idem_test_kit::name_of;
 use idem_test_support::{patient, postgres, rounds};
 use sqlx::PgPool;
 use tokio::{
@@ -156,7 +157,7 @@ async fn process() {
         let accept = async move |op: Operation| -> Result<_, BoxError> {
             let mut tx = store.begin(op).await?;
             sqlx::query("INSERT INTO accepted VALUES ($1)").bind(number).execute(&mut *tx).await?;
-            tx.emit(payout.message(number, number)?).await?;
+            tx.emit(name_of(&payout).message(number, number)?).await?;
             tx.emit(Message::json("payout.accepted", &number)?).await?;
             Ok(tx.complete(StoredResponse::new(202, "")?).await?)
         };

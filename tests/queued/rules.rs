@@ -10,6 +10,7 @@ use idem::{
     worker::{Finding, Worker},
 };
 use idem_console::{Choice, Desk};
+use idem_test_kit::name_of;
 use idem_test_kit::{Mood, OperationTx as _, TestStore};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
@@ -61,13 +62,13 @@ async fn a_job_runs_once_after_the_commit_of_a_step_or_a_response_and_never_afte
     let shop = Shop::<S>::open().await;
     let (store, job) = (shop.store.clone(), shop.payout.clone());
     let accept = async move |mut op: Operation| -> Result<_, BoxError> {
-        let in_step = job.message("step", 1)?;
+        let in_step = name_of(&job).message("step", 1)?;
         store.emit_in_step(&mut op, "reserve", in_step, ()).await?;
         let mut tx = store.begin(op).await?;
-        tx.emit(job.message("rolled back", 2)?).await?;
+        tx.emit(name_of(&job).message("rolled back", 2)?).await?;
         let mut tx = store.begin(tx.rollback().await).await?;
         for _ in 0..2 {
-            tx.emit(job.message(("end", 7), 3)?).await?;
+            tx.emit(name_of(&job).message(("end", 7), 3)?).await?;
         }
         Ok(tx.complete(StoredResponse::new(202, "")?).await?)
     };
@@ -90,7 +91,7 @@ async fn a_webhook_that_is_delivered_twice_pays_once_although_the_provider_refus
     for _ in 0..2 {
         let mut tx = shop.store.pool().begin().await.unwrap();
         if shop.store.once(&mut tx, "payments", "evt_1").await {
-            shop.store.add(&mut tx, shop.payout.message("ch_1", 500).unwrap()).await;
+            shop.store.add(&mut tx, name_of(&shop.payout).message("ch_1", 500).unwrap()).await;
         }
         shop.store.commit(tx).await.unwrap();
         shop.later(&relay).await;
@@ -125,7 +126,7 @@ async fn a_relay_with_a_slow_job_holds_no_event_that_it_cannot_publish<S: TestSt
     let engine = Engine::new(shop.store.clone());
     // The other relay makes its pass while this job runs.
     let slow = Job::new(&engine, "slow", async move |_, (): ()| Ok(events.pass().await?.published));
-    shop.emit(slow.message("a", ()).unwrap()).await;
+    shop.emit(name_of(&slow).message("a", ()).unwrap()).await;
     shop.emit(event()).await;
     let patient = shop.relay().job(&slow).lease(Duration::from_hours(1)).within(Duration::from_mins(20));
     assert_eq!(patient.pass().await.unwrap().published, 1);
@@ -252,7 +253,7 @@ async fn another_input_or_a_payload_that_is_no_job_is_a_dead_letter_at_once<S: T
         let shop = Shop::<S>::open().await;
         shop.payout.run("a", 500).await.unwrap();
         let message = match why {
-            "another input" => shop.payout.message("a", 700),
+            "another input" => name_of(&shop.payout).message("a", 700),
             _ => Message::new("t", "application/vnd.idem.job.v1+json", "\"secret\""),
         };
         shop.emit(message.unwrap()).await;
@@ -282,7 +283,7 @@ async fn a_release_whose_input_has_a_new_field_goes_on_with_the_job<S: TestStore
     let same = pay.clone();
     let old = Job::new(&engine, "fee", move |op, _: Old| async move { pay(op).await });
     let new = Job::new(&engine, "fee", move |op, _: New| async move { same(op).await });
-    shop.emit(old.message("a", Old { cents: 5 }).unwrap()).await;
+    shop.emit(name_of(&old).message("a", Old { cents: 5 }).unwrap()).await;
     shop.bank.books().mood = Mood::HidesPayment;
     assert_eq!(shop.later(&shop.relay().job(&old)).await.failed, 1);
     shop.bank.books().mood = Mood::Pays;
@@ -300,7 +301,7 @@ async fn a_job_that_outlasts_the_wait_goes_on_and_is_found_ended<S: TestStore>()
         gates.1.acquire().await?.forget();
         Ok(op.effect("pay", KEYED, async |key| bank.pay(key.hex(), "a fee".to_owned()).await).await?)
     });
-    shop.emit(slow.message("a", ()).unwrap()).await;
+    shop.emit(name_of(&slow).message("a", ()).unwrap()).await;
     let relay = Relay::without_publisher(shop.store.clone()).job(&slow).max_tries(u32::MAX);
     // On a busy machine, the wait may end before the claim.
     while begun.available_permits() == 0 {
@@ -325,7 +326,7 @@ async fn a_relay_that_is_stopped_begins_no_further_job_and_records_its_batch<S: 
         Ok(gates.1.acquire().await.map(drop)?)
     });
     for key in 0..3 {
-        shop.emit(slow.message(key, ()).unwrap()).await;
+        shop.emit(name_of(&slow).message(key, ()).unwrap()).await;
     }
     let patience = Duration::from_mins(20);
     let relay = shop.relay().job(&slow).concurrency(1).lease(3 * patience).within(patience);
@@ -340,7 +341,7 @@ async fn a_draining_engine_uses_up_no_try<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let engine = Engine::new(shop.store.clone());
     let job = Job::new(&engine, "late", async |_, (): ()| Ok(()));
-    shop.emit(job.message("a", ()).unwrap()).await;
+    shop.emit(name_of(&job).message("a", ()).unwrap()).await;
     engine.drain(Duration::ZERO).await;
     assert_eq!(shop.relay().job(&job).max_tries(1).pass().await.unwrap().given_back, 1);
     assert_eq!(shop.states().await, [Waits { tries: 0 }]);
@@ -422,7 +423,7 @@ async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
         (job("a").policy(hasty), "k".into(), (String::new(), 1.0), Some("lease")),
         (job(&longest), "ü".repeat(512), ("\"".repeat(130_000), 0.1), None),
     ] {
-        let message = job.message(&key, input.clone());
+        let message = name_of(&job).message(&key, input.clone());
         assert_eq!(message.as_ref().err().map(idem::error::Invalid::field), refused);
         if let Ok(message) = message {
             shop.emit(message).await;

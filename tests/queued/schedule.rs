@@ -6,10 +6,11 @@ use std::{
 };
 
 use idem::{
-    BoxError, Engine, Fingerprint, Job, KeyId, Operation, Policy, Scope, StoredResponse,
+    BoxError, Engine, Fingerprint, Job, JobName, KeyId, Operation, Policy, Scope, StoredResponse,
     outbox::{Message, Relay},
     worker::Worker,
 };
+use idem_test_kit::name_of;
 use idem_test_kit::{OperationTx as _, TestStore};
 
 use crate::{
@@ -42,7 +43,7 @@ fn event() -> Message {
 
 async fn queue_many(shop: &Shop<impl TestStore>, job: &Job<u32, ()>, count: u32) {
     let mut tx = shop.store.pool().begin().await.unwrap();
-    let messages: Vec<_> = (0..count).map(|key| job.message(key, key).unwrap()).collect();
+    let messages: Vec<_> = (0..count).map(|key| name_of(job).message(key, key).unwrap()).collect();
     shop.store.add_all(&mut tx, messages).await;
     tx.commit().await.unwrap();
 }
@@ -54,7 +55,7 @@ async fn count(shop: &Shop<impl TestStore>, state: State) -> usize {
 async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let gate = Gate::default();
-    let slow = gate.job(&Engine::new(shop.store.clone()), "slow");
+    let slow = gate.job(&Engine::new(shop.store.clone()), JobName::new("slow"));
     queue_many(&shop, &slow, 1).await;
     for number in 0..30 {
         shop.queue(&number.to_string(), number).await;
@@ -71,7 +72,7 @@ async fn jobs_of_later_batches_run_and_are_recorded_beside_a_slow_one<S: TestSto
 async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let (gate, receiver) = (Gate::default(), Receiver::default());
-    let hanging = gate.job(&Engine::new(shop.store.clone()), "hanging");
+    let hanging = gate.job(&Engine::new(shop.store.clone()), JobName::new("hanging"));
     queue_many(&shop, &hanging, 10_000).await;
     let relay = patient(Relay::new(shop.store.clone(), receiver.clone()).job(&hanging));
     let _worker = Worker::new(&shop.store).with(relay.every(Duration::from_millis(100))).spawn();
@@ -85,7 +86,7 @@ async fn a_backlog_that_hangs_holds_up_no_event_and_is_not_claimed_ahead<S: Test
 async fn a_job_of_another_name_gets_a_place_beside_a_backlog_that_hangs<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let gate = Gate::default();
-    let hanging = gate.job(&Engine::new(shop.store.clone()).max_running(10_000), "hanging");
+    let hanging = gate.job(&Engine::new(shop.store.clone()).max_running(10_000), JobName::new("hanging"));
     queue_many(&shop, &hanging, 10_000).await;
     let relay = shop.relay().job(&hanging).concurrency(2).within(Duration::from_millis(100));
     let _worker = Worker::new(&shop.store).with(relay.every(Duration::from_millis(100))).spawn();
@@ -119,9 +120,9 @@ async fn names_take_turns_and_the_longest_due_job_of_each_starts_first<S: TestSt
 async fn the_limit_of_a_job_counts_its_runs_until_they_really_end<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let gate = Gate::default();
-    let mail = gate.job(&Engine::new(shop.store.clone()), "mail");
+    let mail = gate.job(&Engine::new(shop.store.clone()), JobName::new("mail").concurrency(2));
     queue_many(&shop, &mail, 9).await;
-    let relay = shop.relay().job(&mail).job_concurrency(&mail, 2);
+    let relay = shop.relay().job(&mail);
     let hasty = relay.clone().within(Duration::from_millis(100));
     // On a busy machine, the wait may end before the claim.
     until(async || hasty.pass().await.is_ok() && gate.begun().len() >= 2).await;
@@ -141,7 +142,7 @@ async fn an_engine_with_few_permits_uses_up_no_try<S: TestStore>() {
         let engine = Engine::new(shop.store.clone());
         let engine = if is_per_scope { engine.max_running_per_scope(2) } else { engine.max_running(2) };
         let gate = Gate::default();
-        let job = gate.job(&engine, "limited");
+        let job = gate.job(&engine, JobName::new("limited"));
         queue_many(&shop, &job, 40).await;
         let relay = patient(shop.relay().job(&job)).max_tries(1);
 
@@ -164,7 +165,7 @@ async fn a_job_that_is_committed_through_the_store_starts_without_a_poll<S: Test
     let _worker = Worker::new(&shop.store).with(patient(shop.relay()).every(NEVER)).spawn();
     let engine = Engine::new(shop.store.clone());
     for number in 0..9 {
-        let (store, message) = (shop.store.clone(), shop.payout.message(number, number).unwrap());
+        let (store, message) = (shop.store.clone(), name_of(&shop.payout).message(number, number).unwrap());
         if number % 3 == 0 {
             let mut tx = store.pool().begin().await.unwrap();
             store.add(&mut tx, message).await;
@@ -203,7 +204,7 @@ async fn alternating(
     });
     for number in 0..6 {
         shop.emit(event().ordered_by("order").unwrap()).await;
-        shop.emit(job.message(number, number).unwrap().ordered_by("order").unwrap()).await;
+        shop.emit(name_of(&job).message(number, number).unwrap().ordered_by("order").unwrap()).await;
     }
     (job, seen)
 }

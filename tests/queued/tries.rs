@@ -10,12 +10,13 @@ use std::{
 };
 
 use idem::{
-    Effect, Engine, Job, Operation, Scope,
+    Effect, Engine, Job, JobName, Operation, Scope,
     admin::{self, Decided},
     outbox::{OutboxStore, Relay},
     store::Record,
     worker::Worker,
 };
+use idem_test_kit::name_of;
 use idem_test_kit::{Mood, TestStore};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Barrier;
@@ -79,7 +80,7 @@ async fn an_input_that_only_a_newer_release_reads_waits_for_that<S: TestStore>()
     let engine = Engine::new(shop.store.clone());
     let old = shop.relay().job(&Job::new(&engine, "fee", async |_, _: Old| Ok(()))).max_tries(2);
     let new = Job::new(&engine, "fee", async |_, _: New| Ok(()));
-    let message = |key| new.message(key, New { note: "secret".to_owned() }).unwrap();
+    let message = |key| name_of(&new).message(key, New { note: "secret".to_owned() }).unwrap();
     shop.emit(message("a")).await;
     old.pass().await.unwrap();
     assert_eq!(shop.states().await, [Waits { tries: 1 }]);
@@ -97,7 +98,7 @@ async fn after_its_last_try_an_open_job_belongs_to_the_worker_and_holds_its_orde
     let shop = Shop::<S>::open().await;
     shop.bank.books().mood = Mood::HidesPayment;
     for (key, cents) in [("a", 500), ("b", 700)] {
-        shop.emit(shop.payout.message(key, cents).unwrap().ordered_by("Ann").unwrap()).await;
+        shop.emit(name_of(&shop.payout).message(key, cents).unwrap().ordered_by("Ann").unwrap()).await;
     }
     let relay = shop.relay().max_tries(2);
     shop.later(&relay).await;
@@ -205,7 +206,7 @@ async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_wor
         let killer = killer.policy(
             idem::Policy::default().lease(Duration::from_mins(30)).max_execution(Duration::from_hours(1)),
         );
-        shop.emit(killer.message("a", ()).unwrap()).await;
+        shop.emit(name_of(&killer).message("a", ()).unwrap()).await;
         for _ in 0..9 {
             let before = runs.load(SeqCst).max(returns_first.into());
             dies(&shop, shop.relay().job(&killer), || runs.load(SeqCst) > before).await;
@@ -219,9 +220,9 @@ async fn a_job_that_kills_its_process_is_left_to_an_operator_like_one_of_the_wor
 async fn jobs_that_have_died_together_resume_one_at_a_time<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let gate = Gate::default();
-    let dying = gate.job(&Engine::new(shop.store.clone()), "job");
+    let dying = gate.job(&Engine::new(shop.store.clone()), JobName::new("job"));
     for key in 0..4 {
-        shop.emit(dying.message(key, key).unwrap()).await;
+        shop.emit(name_of(&dying).message(key, key).unwrap()).await;
     }
     assert!(dies(&shop, shop.relay().job(&dying), || gate.begun().len() == 4).await);
 
@@ -246,9 +247,9 @@ async fn jobs_that_have_died_together_resume_one_at_a_time<S: TestStore>() {
 async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_together<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let (gate, engine) = (Gate::default(), Engine::new(shop.store.clone()));
-    let dropped = gate.job(&engine, "job");
+    let dropped = gate.job(&engine, JobName::new("job"));
     for key in 0..3 {
-        shop.emit(dropped.message(key, key).unwrap()).await;
+        shop.emit(name_of(&dropped).message(key, key).unwrap()).await;
     }
     let relay = patient(shop.relay().job(&dropped));
     let drain = async {
@@ -261,7 +262,7 @@ async fn jobs_that_a_clean_stop_has_dropped_or_an_operator_has_retried_resume_to
     let second = shop.store.find(&dropped.id(1).unwrap()).await.unwrap().unwrap();
     admin::retry(&shop.store, &second, &decided()).await.unwrap();
 
-    let next = gate.job(&Engine::new(shop.store.clone()), "job");
+    let next = gate.job(&Engine::new(shop.store.clone()), JobName::new("job"));
     let relay = patient(shop.relay().job(&next));
     let together = async {
         until(async || gate.begun().len() == 6).await;
@@ -279,7 +280,7 @@ async fn jobs_that_have_failed_resume_together_and_are_never_stopped<S: TestStor
     });
     shop.bank.books().mood = Mood::HidesPayment;
     for key in 0..3 {
-        shop.emit(job.message(key, ()).unwrap()).await;
+        shop.emit(name_of(&job).message(key, ()).unwrap()).await;
     }
     shop.store.execute("UPDATE idempotency_key_outbox SET tries = 10").await;
     let relay = shop.relay().job(&job).lease(Duration::from_mins(4)).within(Duration::from_mins(1));

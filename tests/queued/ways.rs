@@ -11,6 +11,7 @@ use idem::{
     postgres::driver::TokioPostgres,
     worker::Worker,
 };
+use idem_test_kit::name_of;
 use sqlx::ConnectOptions as _;
 
 use crate::shop::{Shop, State::Ended, patient, until};
@@ -30,7 +31,7 @@ async fn version_1_keeps_its_bytes() {
     let shop = Shop::<SqliteStore>::open().await;
     let payload = r#"{"name":"pay out","key":"[\"order\",7]","input":500}"#;
     let stored = Message::new("idem.job.pay_out", "application/vnd.idem.job.v1+json", payload).unwrap();
-    assert_eq!(shop.payout.message(("order", 7), 500).unwrap(), stored);
+    assert_eq!(name_of(&shop.payout).message(("order", 7), 500).unwrap(), stored);
     shop.emit(stored).await;
     shop.relay().pass().await.unwrap();
     assert_eq!(shop.booked().await, [500]);
@@ -41,7 +42,7 @@ async fn version_2_keeps_its_bytes() {
     let shop = Shop::<SqliteStore>::open().await;
     let payload = r#"{"name":"pay out","key":"k","input":500,"not_before":1700000000000001}"#;
     let time = SystemTime::UNIX_EPOCH + Duration::new(1_700_000_000, 1);
-    let message = shop.payout.message_at("k", 500, time).unwrap();
+    let message = name_of(&shop.payout).message_at("k", 500, time).unwrap();
     assert_eq!(
         (message.topic(), message.content_type()),
         ("idem.job.pay_out", "application/vnd.idem.job.v2+json")
@@ -59,7 +60,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     let relay = patient(shop.relay()).every(Duration::from_hours(24));
     let _worker = Worker::new(&shop.store).with(relay).spawn();
     let ended = async || until(async || shop.states().await.iter().all(|it| *it == Ended)).await;
-    let (store, message) = (shop.store.clone(), shop.payout.message("write set", 1).unwrap());
+    let (store, message) = (shop.store.clone(), name_of(&shop.payout).message("write set", 1).unwrap());
     let accept = async move |op: Operation| -> Result<_, BoxError> {
         Ok(store.write_set(op).emit(message).complete(StoredResponse::new(202, "")?).await?)
     };
@@ -70,7 +71,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
     ended().await;
 
     let mut tx = shop.store.transaction_with(TokioPostgres::begin(connect(&shop), |it| it)).await.unwrap();
-    tx.emit(shop.payout.message("driver", 2).unwrap()).await.unwrap();
+    tx.emit(name_of(&shop.payout).message("driver", 2).unwrap()).await.unwrap();
     tx.commit().await.unwrap();
 
     ended().await;
@@ -81,7 +82,7 @@ async fn a_write_set_and_another_driver_queue_jobs() {
 async fn a_step_a_write_set_and_another_driver_keep_the_time_of_a_job() {
     let shop = Shop::<PostgresStore>::open().await.with_key();
     let tomorrow = SystemTime::now() + DAY;
-    let delayed = |cents: i64| shop.payout.message_at(cents, cents, tomorrow).unwrap();
+    let delayed = |cents: i64| name_of(&shop.payout).message_at(cents, cents, tomorrow).unwrap();
     let (store, in_step, at_end) = (shop.store.clone(), delayed(1), delayed(2));
     let accept = async move |mut op: Operation| -> Result<_, BoxError> {
         store.step(&mut op, "reserve", async |tx| Ok(tx.emit(in_step).await.map(drop)?)).await?;
@@ -107,8 +108,8 @@ async fn a_copy_keeps_the_time_of_a_job_in_both_directions() {
     let to = Shop::<PostgresStore>::open().await.with_key();
     let back = Shop::<SqliteStore>::open().await.with_key();
     let tomorrow = SystemTime::now() + DAY;
-    from.emit(from.payout.message_at("waits", 1, tomorrow).unwrap()).await;
-    let early = from.emit(from.payout.message_at("is due early", 2, tomorrow).unwrap()).await;
+    from.emit(name_of(&from.payout).message_at("waits", 1, tomorrow).unwrap()).await;
+    let early = from.emit(name_of(&from.payout).message_at("is due early", 2, tomorrow).unwrap()).await;
     from.store.emit_again(&[early]).await.unwrap();
     copy::run(&from.store, &to.store, |_, _, _| ()).await.unwrap();
     let report = to.relay().pass().await.unwrap();

@@ -7,11 +7,7 @@ use idem::{error::Invalid, prelude::*};
 use idem_test_kit::{Execute as _, OperationTx as _, TestStore};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    bank::BankClient,
-    process::Release,
-    wiring::{self, RENEWAL},
-};
+use crate::{bank::BankClient, process::Release, wiring::RENEWAL};
 
 pub(super) const TABLE: &str = "CREATE TABLE payments (what text)";
 
@@ -33,30 +29,14 @@ pub(super) const fn days(days: u64) -> Duration {
     Duration::from_hours(24 * days)
 }
 
+/// It outlasts the default retention.
+const PERIOD: Duration = days(59);
+
+pub(super) fn renewal(due: Due, delay: Duration) -> Result<Message, Invalid> {
+    RENEWAL.message_at(due.clone(), due, SystemTime::now() + delay)
+}
+
 impl<S: TestStore> App<S> {
-    /// Returns the job of a release that is wired by hand.
-    pub(super) fn job_by_hand(&self) -> Option<Job<Due, ()>> {
-        match self.release {
-            Release::ByHand => Some(wiring::renewal(self)),
-            Release::Service => None,
-            Release::BackWithName => Some(wiring::renewal_with_name(self)),
-            Release::BackWithoutName => Some(wiring::renewal_without_name(self)),
-        }
-    }
-
-    pub(super) fn message(&self, due: Due, delay: Duration) -> Result<Message, Invalid> {
-        let time = SystemTime::now() + delay;
-        match self.job_by_hand() {
-            Some(job) => job.message_at(due.clone(), due, time),
-            None => RENEWAL.message_at(due.clone(), due, time),
-        }
-    }
-
-    /// Both periods outlast the default retention. The first release would refuse the later one.
-    fn period(&self) -> Duration {
-        if self.release == Release::ByHand { days(44) } else { days(59) }
-    }
-
     async fn charge(&self, op: &mut Operation, what: String) -> Result<(), idem::Error> {
         let keyed = Effect::keyed(Duration::from_hours(6));
         op.effect("charge", keyed, async |key| self.bank.charge(key.hex(), what).await).await
@@ -72,7 +52,7 @@ pub(super) async fn join<S: TestStore>(
     app.charge(&mut op, what.clone()).await?;
     let mut tx = app.store.begin(op).await?;
     tx.execute_with("INSERT INTO payments VALUES ($1)", what).await?;
-    tx.emit(app.message((member, 1), app.period())?).await?;
+    tx.emit(renewal((member, 1), PERIOD)?).await?;
     // The response says which release has finished the request.
     Ok(tx.complete(StoredResponse::new(201, format!("{:?}", app.release))?).await?.into())
 }
@@ -86,7 +66,7 @@ pub(super) async fn renew(
     app.charge(&mut op, what.clone()).await?;
     let mut tx = app.store.begin(op).await?;
     tx.execute_with("INSERT INTO payments VALUES ($1)", what).await?;
-    tx.emit(app.message((member, period + 1), app.period())?).await?;
+    tx.emit(renewal((member, period + 1), PERIOD)?).await?;
     Ok(tx.finish(()).await?)
 }
 

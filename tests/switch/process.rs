@@ -18,15 +18,12 @@ pub(crate) const LISTENING: &str = "listening on ";
 pub(crate) enum Release {
     ByHand,
     Service,
-    BackWithName,
-    BackWithoutName,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Settings {
     pub(crate) database: String,
     pub(crate) bank: String,
-    pub(crate) is_encrypted: bool,
 }
 
 pub(crate) struct Process {

@@ -8,12 +8,12 @@ use axum::{
     middleware::map_request,
     routing::post,
 };
-use idem::{encryption::Keyring, prelude::*};
+use idem::prelude::*;
 use idem_test_kit::{Dialect, TestStore, on_both};
 use tokio::{io::AsyncReadExt as _, net::TcpListener};
 
 use crate::{
-    app::{Account, App, Due},
+    app::{self, Account, App, Due},
     bank::BankClient,
     process::{LISTENING, Release, SETTINGS, Settings},
     wiring::{self, RENEWAL},
@@ -43,19 +43,16 @@ async fn serve<S: TestStore>() {
 async fn try_to_serve<S: TestStore>() -> Result<(), BoxError> {
     tracing_subscriber::fmt().with_max_level(tracing::Level::ERROR).with_writer(io::stderr).init();
     let (release, settings): (Release, Settings) = serde_json::from_str(&env::var(SETTINGS)?)?;
-    let mut store = S::connect(&settings.database).await?;
-    if settings.is_encrypted {
-        store = store.encrypted(Keyring::new(&[7; 32])?);
-    }
+    let store = S::connect(&settings.database).await?;
     let app = App { engine: Engine::new(store.clone()), store, bank: BankClient::at(settings.bank), release };
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     println!("{LISTENING}{}", listener.local_addr()?);
     let terminated = async { _ = tokio::io::stdin().read_u8().await };
     let with_times = |worker: Worker| worker.grace(GRACE).every(Duration::from_secs(1));
 
-    if let Some(renewal) = app.job_by_hand() {
-        let (router, worker) = wiring::by_hand(&app, &renewal);
-        let router = with_controls(router, &app, &renewal);
+    if release == Release::ByHand {
+        let (router, worker) = wiring::by_hand(&app);
+        let router = with_controls(router, &app, &RENEWAL.job(&app.engine, app.clone(), app::renew));
         let worker = with_times(worker);
         let running = worker.spawn();
         axum::serve(listener, router).with_graceful_shutdown(terminated).await?;
@@ -91,16 +88,12 @@ async fn cancel<S: TestStore>(
     State(app): State<App<S>>,
     Extension(Account(member)): Extension<Account>,
 ) -> &'static str {
-    let status = match app.job_by_hand() {
-        Some(job) => job.cancel((member, 1)).await,
-        None => RENEWAL.cancel(&app.engine, (member, 1)).await,
-    };
-    status.unwrap().name()
+    RENEWAL.cancel(&app.engine, (member, 1)).await.unwrap().name()
 }
 
 async fn queue<S: TestStore>(State(app): State<App<S>>, Extension(Account(member)): Extension<Account>) {
     let mut tx = app.store.pool().begin().await.unwrap();
-    app.store.add(&mut tx, app.message((member, 1), Duration::ZERO).unwrap()).await;
+    app.store.add(&mut tx, app::renewal((member, 1), Duration::ZERO).unwrap()).await;
     app.store.commit(tx).await.unwrap();
 }
 

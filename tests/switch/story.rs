@@ -1,4 +1,4 @@
-//! Each release is killed with open requests and jobs, and the next one takes over.
+//! The release that is wired by hand is killed with open requests and jobs, and the service takes over.
 //!
 //! The time moves only while no server runs, so the order alone decides who finishes an operation.
 
@@ -17,45 +17,28 @@ use crate::{
     server::{GRACE, test_name},
 };
 
+const JOIN: &str = "/v1/members";
+
 on_both! {
-    each_key_is_charged_and_booked_once_through_every_switch
-    each_key_is_charged_and_booked_once_with_encryption_under_a_nested_router
+    each_key_is_charged_and_booked_once_through_the_switch
 }
 
-const SWITCHES: [(Release, Release); 4] = [
-    (Release::ByHand, Release::Service),
-    (Release::Service, Release::BackWithName),
-    (Release::BackWithName, Release::Service),
-    (Release::Service, Release::BackWithoutName),
-];
-
-async fn each_key_is_charged_and_booked_once_through_every_switch<S: TestStore>() {
-    switch_and_go_back::<S>("/members", false).await;
-}
-
-async fn each_key_is_charged_and_booked_once_with_encryption_under_a_nested_router<S: TestStore>() {
-    switch_and_go_back::<S>("/v1/members", true).await;
-}
-
-async fn switch_and_go_back<S: TestStore>(path: &'static str, is_encrypted: bool) {
+async fn each_key_is_charged_and_booked_once_through_the_switch<S: TestStore>() {
     let (store, place) = S::open().await;
     store.execute(TABLE).await;
     let bank = Bank::default();
-    let settings =
-        Settings { database: place.url().to_owned(), bank: bank::serve(&bank).await, is_encrypted };
-    let mut club = Story { store, bank, settings, path, paid: BTreeMap::new(), cancelled: BTreeSet::new() };
-    for (old, new) in SWITCHES {
-        let members = Members::of(old, new);
-        club.kill_after_the_charges(old, &members).await;
-        club.finish_by_retries(old, new, &members).await;
-        club.finish_by_worker(new, &members).await;
-        club.pass_a_period(new).await;
-    }
-    // The successors that the last release has queued run too.
-    club.pass_a_period(Release::BackWithoutName).await;
+    let settings = Settings { database: place.url().to_owned(), bank: bank::serve(&bank).await };
+    let mut club = Story { store, bank, settings, paid: BTreeMap::new(), cancelled: BTreeSet::new() };
+    let members = Members::new();
+    club.kill_after_the_charges(&members).await;
+    club.finish_by_retries(&members).await;
+    club.finish_by_worker(&members).await;
+    club.pass_a_period().await;
+    // The successors that the service has queued run too.
+    club.pass_a_period().await;
 }
 
-/// The members who join before one switch. Each is named for what happens to its request or first renewal.
+/// The members who join before the switch. Each is named for what happens to its request or first renewal.
 struct Members {
     waiting: String,
     cancelled_before: String,
@@ -68,17 +51,16 @@ struct Members {
 }
 
 impl Members {
-    fn of(old: Release, new: Release) -> Self {
-        let name = |fate: &str| format!("{old:?} to {new:?}: {fate}");
+    fn new() -> Self {
         Self {
-            waiting: name("waiting"),
-            cancelled_before: name("cancelled before"),
-            cancelled_after: name("cancelled after"),
-            run_early: name("run early"),
-            retried_request: name("retried request"),
-            abandoned_request: name("abandoned request"),
-            killed_in_relay: name("killed in relay"),
-            killed_in_run: name("killed in run"),
+            waiting: "waiting".to_owned(),
+            cancelled_before: "cancelled before".to_owned(),
+            cancelled_after: "cancelled after".to_owned(),
+            run_early: "run early".to_owned(),
+            retried_request: "retried request".to_owned(),
+            abandoned_request: "abandoned request".to_owned(),
+            killed_in_relay: "killed in relay".to_owned(),
+            killed_in_run: "killed in run".to_owned(),
         }
     }
 }
@@ -87,22 +69,21 @@ struct Story<S> {
     store: S,
     bank: Bank,
     settings: Settings,
-    path: &'static str,
     /// For how many periods each member should have been charged.
     paid: BTreeMap<String, u32>,
     cancelled: BTreeSet<String>,
 }
 
 impl<S: TestStore> Story<S> {
-    async fn kill_after_the_charges(&mut self, old: Release, members: &Members) {
-        let server = self.start(old).await;
+    async fn kill_after_the_charges(&mut self, members: &Members) {
+        let server = self.start(Release::ByHand).await;
         for (path, member) in [
-            (self.path, &members.waiting),
-            (self.path, &members.cancelled_before),
-            (self.path, &members.cancelled_after),
-            (self.path, &members.killed_in_relay),
-            (self.path, &members.killed_in_run),
-            (self.path, &members.run_early),
+            (JOIN, &members.waiting),
+            (JOIN, &members.cancelled_before),
+            (JOIN, &members.cancelled_after),
+            (JOIN, &members.killed_in_relay),
+            (JOIN, &members.killed_in_run),
+            (JOIN, &members.run_early),
             ("/run", &members.run_early),
         ] {
             server.post(path, member).await;
@@ -112,8 +93,8 @@ impl<S: TestStore> Story<S> {
 
         self.bank.books().mood = Mood::Hangs;
         let open = [
-            (self.path, &members.retried_request),
-            (self.path, &members.abandoned_request),
+            (JOIN, &members.retried_request),
+            (JOIN, &members.abandoned_request),
             ("/queue", &members.killed_in_relay),
             ("/run", &members.killed_in_run),
         ];
@@ -128,11 +109,11 @@ impl<S: TestStore> Story<S> {
     }
 
     /// The leases end, and the worker's grace does not. So only the client and the relay try again.
-    async fn finish_by_retries(&mut self, old: Release, new: Release, members: &Members) {
+    async fn finish_by_retries(&mut self, members: &Members) {
         self.store.elapse(GRACE / 4).await;
-        let server = self.start(new).await;
-        assert_eq!(server.post(self.path, &members.retried_request).await, format!("{new:?}"));
-        assert_eq!(server.post(self.path, &members.waiting).await, format!("{old:?}"), "it is no replay");
+        let server = self.start(Release::Service).await;
+        assert_eq!(server.post(JOIN, &members.retried_request).await, "Service");
+        assert_eq!(server.post(JOIN, &members.waiting).await, "ByHand", "it is no replay");
         self.cancel(&server, &members.cancelled_after).await;
         let open = [&members.abandoned_request, &members.killed_in_run];
         until("the relay has finished its job", async || self.has_booked_all_but(&open).await).await;
@@ -140,21 +121,21 @@ impl<S: TestStore> Story<S> {
         self.audit(&open).await;
     }
 
-    async fn finish_by_worker(&self, new: Release, members: &Members) {
+    async fn finish_by_worker(&self, members: &Members) {
         self.store.elapse(GRACE).await;
-        let server = self.start(new).await;
+        let server = self.start(Release::Service).await;
         until("the worker has finished the rest", async || self.has_booked_all_but(&[]).await).await;
-        assert_eq!(server.post(self.path, &members.abandoned_request).await, format!("{new:?}"));
+        assert_eq!(server.post(JOIN, &members.abandoned_request).await, "Service");
         server.stop().await;
         self.audit(&[]).await;
     }
 
     /// Every waiting message becomes due, including those whose jobs were cancelled or have run early.
-    async fn pass_a_period(&mut self, release: Release) {
+    async fn pass_a_period(&mut self) {
         let due = self.waiting_messages().await;
         self.store.elapse(days(60)).await;
         self.bank.forget_keys();
-        let server = self.start(release).await;
+        let server = self.start(Release::Service).await;
         until("the due jobs have ended", async || self.waiting_messages().await.is_disjoint(&due)).await;
         server.stop().await;
         let active: Vec<_> = self.paid.keys().filter(|it| !self.cancelled.contains(*it)).cloned().collect();

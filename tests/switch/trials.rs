@@ -10,7 +10,7 @@ use crate::{
     app::{Account, App, TABLE, booked},
     bank::BankClient,
     process::Release,
-    wiring::{by_hand, renewal},
+    wiring::by_hand,
 };
 
 async fn join(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
@@ -21,7 +21,7 @@ async fn join(trial: &Trial<SqliteHarness>) -> Result<(), BoxError> {
         App { store, engine: trial.engine(), bank: BankClient::Fake(bank.clone()), release: Release::ByHand };
     let request = Request::post("/v1/members").header("idempotency-key", "order-42").body(String::new())?;
 
-    let (router, worker) = by_hand(&app, &renewal(&app));
+    let (router, worker) = by_hand(&app);
     trial.worker(worker);
     let router = router.layer(Extension(Account("ann".to_owned())));
     assert_eq!(trial.send(&router, &request).await.status(), 201);

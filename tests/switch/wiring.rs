@@ -6,13 +6,9 @@ use idem_test_kit::TestStore;
 
 use crate::app::{Account, App, Due, days, join, renew};
 
-pub(super) fn renewal(app: &App<impl TestStore>) -> Job<Due, ()> {
-    let state = app.clone();
-    let job = Job::new(&app.engine, "renewal", move |op, due| renew(op, state, due));
-    job.policy(Policy::default().retention(days(90)))
-}
+pub(super) const RENEWAL: JobName<Due, (), Delayed> = JobName::new("renewal").longest_delay(days(60));
 
-pub(super) fn by_hand(app: &App<impl TestStore>, renewal: &Job<Due, ()>) -> (Router, Worker) {
+pub(super) fn by_hand(app: &App<impl TestStore>) -> (Router, Worker) {
     let idem = Idempotency::recommended(app.engine.clone(), |request| {
         Scope::new(&request.extensions.get::<Account>()?.0).ok()
     });
@@ -26,12 +22,11 @@ pub(super) fn by_hand(app: &App<impl TestStore>, renewal: &Job<Due, ()>) -> (Rou
     let members = Router::new().route("/members", post(join));
     let router = members.clone().nest("/v1", members).with_state(app.clone());
 
-    let relay = Relay::without_publisher(app.store.clone()).job(renewal);
-    let worker = worker.job(renewal).with(relay);
+    let renewal = RENEWAL.job(&app.engine, app.clone(), renew);
+    let relay = Relay::without_publisher(app.store.clone()).job(&renewal);
+    let worker = worker.job(&renewal).with(relay);
     (router, worker)
 }
-
-pub(super) const RENEWAL: JobName<Due, (), Delayed> = JobName::new("renewal").longest_delay(days(60));
 
 pub(super) fn service<S: TestStore>(app: &App<S>) -> (Router, Service<App<S>>) {
     let mut service = Service::new(&app.engine, &app.store, app.clone());
@@ -41,12 +36,4 @@ pub(super) fn service<S: TestStore>(app: &App<S>) -> (Router, Service<App<S>>) {
     let nested = service.route_under("/v1", "POST /members", idem.resumable(join));
     let router = members.nest("/v1", nested).with_state(app.clone());
     (router, service)
-}
-
-pub(super) fn renewal_with_name(app: &App<impl TestStore>) -> Job<Due, ()> {
-    RENEWAL.job(&app.engine, app.clone(), renew)
-}
-
-pub(super) fn renewal_without_name(app: &App<impl TestStore>) -> Job<Due, ()> {
-    renewal(app).policy(Policy::default().retention(days(120)))
 }

@@ -12,6 +12,7 @@ use idem::{
     outbox::{Cursor, Message, OutboxStore as _, Relay},
     testing::crash_test,
 };
+use idem_test_kit::name_of;
 use sqlx::{Database, Encode, Type, encode::IsNull};
 
 use super::{Harness, Store, harness, store_of};
@@ -160,7 +161,7 @@ async fn a_queued_job_wakes_the_relay_and_commits_its_result_with_its_row() {
     assert!(store.wait_for_jobs(&mut cursor).now_or_never().is_none());
 
     let (running, op) = Running::start(store.clone(), "k").await;
-    let writes = store.write_set(op).emit(job.message("parcel", "book".to_owned()).unwrap());
+    let writes = store.write_set(op).emit(name_of(&job).message("parcel", "book".to_owned()).unwrap());
     running.end(writes.complete(response()).await).await.unwrap();
     tokio::time::timeout(Duration::from_mins(1), store.wait_for_jobs(&mut cursor)).await.unwrap();
 

@@ -37,9 +37,7 @@ pub(super) async fn jobs_delay_is_kept(scene: &Scene) {
 
 pub(super) async fn jobs_delay_in_the_past_means_now(scene: &Scene) {
     let times = [(1, SystemTime::UNIX_EPOCH), (2, SystemTime::UNIX_EPOCH + 10_000 * DAY)];
-    scene
-        .add(times.map(|(number, time)| scene.payout.message_at(number, number, time).expect("valid")))
-        .await;
+    scene.add(times.map(|(number, time)| scene.name.message_at(number, number, time).expect("valid"))).await;
     assert_about(scene.depth().await.oldest, Duration::ZERO, "the age of a job that was just added");
     scene.runs(&[1, 2], LATE).await;
 }

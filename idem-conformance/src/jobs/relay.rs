@@ -4,7 +4,7 @@ use std::{iter::from_fn, pin::pin, time::Duration};
 
 use futures_util::future::{BoxFuture, Either, select};
 use idem_core::{
-    Effect, Fault, Job, Operation,
+    Effect, Fault, JobName, Operation,
     outbox::{Cursor, MemoryPublisher, OutboxStore},
     store::Repeat,
 };
@@ -73,14 +73,15 @@ pub(super) async fn jobs_relay_keeps_open_jobs(scene: &Scene) {
     if scene.optional("key_status", scene.keys.key_status(&key("jobs", "any")).await).is_none() {
         return;
     }
-    let job: Job<u32, u32> = Job::new(&scene.engine, "charge", async |mut op: Operation, number: u32| {
+    let name: JobName<u32, u32> = JobName::new("charge");
+    let job = name.job(&scene.engine, (), async |mut op: Operation, (), number| {
         if number == 1 {
             let call = async |_| Err::<(), _>(Fault::unknown("no reply"));
             op.effect("charge", Effect::at_most_once(), call).await?;
         }
         Err("the job fails".into())
     });
-    let [_open, failed] = scene.add([1, 2].map(|number| job.message(number, number).expect("valid"))).await;
+    let [_open, failed] = scene.add([1, 2].map(|number| name.message(number, number).expect("valid"))).await;
     for _ in 0..3 {
         scene.relay().job(&job).max_tries(2).pass().await.expect("a pass");
         scene.elapse(HOUR).await;

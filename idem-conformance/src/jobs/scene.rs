@@ -7,7 +7,7 @@ use std::{
 };
 
 use idem_core::{
-    Engine, Fingerprint, Job, KeyId, Policy,
+    Delayed, Engine, Fingerprint, Job, JobName, KeyId,
     admin::{Admin, Search},
     error::{StoreError, StoreErrorKind},
     outbox::{
@@ -39,6 +39,7 @@ pub(super) struct Scene {
     pub(super) engine: Engine,
     /// A job that notes each of its runs, and whose key is its input.
     pub(super) payout: Job<u32, u32>,
+    pub(super) name: JobName<u32, u32, Delayed>,
     runs: Arc<Mutex<Vec<u32>>>,
     search: Option<Arc<dyn Search>>,
     skipped: Mutex<Vec<&'static str>>,
@@ -58,13 +59,12 @@ impl Scene {
         let engine = Engine::new(Arc::clone(&keys));
         let runs = Arc::new(Mutex::new(Vec::new()));
         let noted = Arc::clone(&runs);
-        let payout = Job::new(&engine, "payout", async move |_, number: u32| {
+        let name = JobName::new("payout").longest_delay(500 * DAY);
+        let payout = name.job(&engine, noted, async |_, noted, number| {
             lock(&noted).push(number);
             Ok(number)
         });
-        // The retention limits the delay.
-        let payout = payout.policy(Policy::default().retention(1000 * DAY));
-        Self { hooks, keys, outbox, engine, payout, runs, search, skipped: Mutex::default() }
+        Self { hooks, keys, outbox, engine, payout, name, runs, search, skipped: Mutex::default() }
     }
 
     /// Says that a check is left out, or fails if the harness does not allow that.
@@ -99,12 +99,12 @@ impl Scene {
     }
 
     pub(super) fn job(&self, number: u32) -> Message {
-        self.payout.message(number, number).expect("a message")
+        self.name.message(number, number).expect("a message")
     }
 
     /// Call it before any time has elapsed, since a harness may move its clock or the stored times.
     pub(super) fn delayed(&self, number: u32, delay: Duration) -> Message {
-        self.payout.message_at(number, number, time_of_day() + delay).expect("a message")
+        self.name.message_at(number, number, time_of_day() + delay).expect("a message")
     }
 
     pub(super) async fn add<const N: usize>(&self, messages: [Message; N]) -> [MessageId; N] {

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use idem_core::{
-    BoxError, Engine, Job,
+    BoxError, JobName, KeyId, Scope,
     admin::copy::StoredMessage,
     store::{__private::Sentence, Record},
 };
@@ -16,11 +16,7 @@ const MINUTE: Duration = Duration::from_mins(1);
 const DAY: Duration = Duration::from_hours(24);
 
 /// Lets each of these orders queue one job.
-pub(super) fn queued(
-    engine: &Engine,
-    orders: &[&Record],
-    now: SystemTime,
-) -> Result<Vec<StoredMessage>, BoxError> {
+pub(super) fn queued(orders: &[&Record], now: SystemTime) -> Result<Vec<StoredMessage>, BoxError> {
     let mut messages = Vec::new();
     for (order, number) in orders.iter().zip(0_u32..15) {
         let (name, tries, cause) = match number {
@@ -30,9 +26,8 @@ pub(super) fn queued(
             9..13 => ("receipt", 20, "the template is missing"),
             _ => ("shipping label", 20, "the address has no postcode"),
         };
-        let job = Job::new(engine, name, async |_, _: String| Ok(()));
         let key = format!("{name} for {}", order.id.key().as_str());
-        let message = job.message(&key, order.id.key().as_str().to_owned())?;
+        let message = JobName::<_>::new(name).message(&key, order.id.key().as_str().to_owned())?;
 
         let mut it = StoredMessage::default();
         it.id = Uuid::new_v4();
@@ -49,9 +44,8 @@ pub(super) fn queued(
         };
         it.due_at = if tries > 0 { now + MINUTE } else { it.created_at };
         it.tries = tries;
-        it.error = (tries > 0)
-            .then(|| Ok::<_, BoxError>(format!("{}: {}{cause}", job.id(&key)?.name(), Sentence::Retry)))
-            .transpose()?;
+        let id = KeyId::new(Scope::new(format!("{}{name}", Scope::JOB_PREFIX))?, key.parse()?);
+        it.error = (tries > 0).then(|| format!("{}: {}{cause}", id.name(), Sentence::Retry));
         it.dead_at = (tries == 20).then(|| now - MINUTE * (20 - number));
         messages.push(it);
     }

@@ -16,8 +16,8 @@ use crate::{
 /// The name of a job, with the types of its input `I` and its result `O`.
 ///
 /// Declare one constant for each job. Any code can queue the job with it, and
-/// [`Service::job`](crate::service::Service::job) gives the name its work. Messages, keys and provider keys
-/// are those of a [`Job`] with the same name.
+/// [`Service::job`](crate::service::Service::job) gives the name its work. Its keys and provider keys are
+/// those of a [`Job`] with the same name.
 ///
 /// ```
 /// use std::time::{Duration, SystemTime};
@@ -33,11 +33,21 @@ use crate::{
 /// let renewal = RENEWAL.message_at(("subscription 7", 2, 0), 7, next_year)?;
 /// # Ok::<_, idem_core::BoxError>(())
 /// ```
+///
+/// If a name is known only at run time, make it once at the start, and keep it in your state:
+///
+/// ```
+/// # use idem_core::JobName;
+/// # let provider = "acme";
+/// let payout: JobName<u64> = JobName::new(format!("payout through {provider}").leak());
+/// assert_eq!(payout.message("invoice 7", 500)?.topic(), "idem.job.payout_through_acme");
+/// # Ok::<_, idem_core::BoxError>(())
+/// ```
 pub struct JobName<I, O = (), D = ()> {
     name: &'static str,
     policy: fn() -> Policy,
     concurrency: Option<usize>,
-    longest_delay: Option<Duration>,
+    longest_delay: Duration,
     of: PhantomData<fn(I, D) -> O>,
 }
 
@@ -60,7 +70,13 @@ impl<I, O> JobName<I, O> {
     /// Creates a name of at most 246 bytes. It is stored with each key, so **under another name every key
     /// runs again**. It stands for one job in the whole table, over all services that share it.
     pub const fn new(name: &'static str) -> Self {
-        Self { name, policy: Policy::default, concurrency: None, longest_delay: None, of: PhantomData }
+        Self {
+            name,
+            policy: Policy::default,
+            concurrency: None,
+            longest_delay: Duration::ZERO,
+            of: PhantomData,
+        }
     }
 
     /// Declares how far away the time of [`message_at`](JobName::message_at) may be. There is no default.
@@ -71,7 +87,7 @@ impl<I, O> JobName<I, O> {
     /// a longer delay before you use it, and do not shorten it while jobs wait.**
     pub const fn longest_delay(self, delay: Duration) -> JobName<I, O, Delayed> {
         let Self { name, policy, concurrency, .. } = self;
-        JobName { name, policy, concurrency, longest_delay: Some(delay), of: PhantomData }
+        JobName { name, policy, concurrency, longest_delay: delay, of: PhantomData }
     }
 }
 
@@ -83,9 +99,12 @@ impl<I, O, D> JobName<I, O, D> {
         Self { policy, ..self }
     }
 
-    /// Limits how many runs of this job a relay has at once, as
-    /// [`Relay::job_concurrency`](crate::outbox::Relay::job_concurrency) does; at least 1. By default one job
-    /// may take all slots.
+    /// Limits how many runs of this job a relay and its clones have at once; at least 1. A run counts until
+    /// it has really ended, also after [`within`](crate::outbox::Relay::within). The job's other messages
+    /// wait without a try.
+    ///
+    /// By default one job may take all [slots](crate::outbox::Relay::concurrency). Other processes and the
+    /// worker do not count.
     #[must_use]
     pub const fn concurrency(self, runs: usize) -> Self {
         Self { concurrency: Some(runs), ..self }
@@ -129,8 +148,12 @@ where
     I: Serialize + DeserializeOwned + Send + 'static,
     O: Serialize + DeserializeOwned + 'static,
 {
-    /// Returns the message that queues this job, as [`Job::message`] does. Emit it with your rows:
-    /// `tx.emit(PAYOUT.message(key, input)?)`.
+    /// Returns the message that queues this job. Emit it with your rows:
+    /// `tx.emit(PAYOUT.message(key, input)?)`. After the commit, a relay that has the job runs it with this
+    /// key and input.
+    ///
+    /// Several messages with one key and input run the job once, for as long as the key is kept. The topic is
+    /// `idem.job.` and the job's name, with `_` for each space.
     ///
     /// # Errors
     /// [`Invalid`] if [`Job::run`] would refuse the name, the key, the input or the policy.
@@ -139,9 +162,20 @@ where
         encode::queued(&self.scope(), &self.effective_policy(), key, input)?.encode()
     }
 
-    /// Like [`message`](Self::message), but the job runs only once `time` has come, as with
-    /// [`Job::message_at`]. It compiles only for a name that declares its
-    /// [longest delay](JobName::longest_delay).
+    /// Like [`message`](Self::message), but the job runs only once `time` has come, by the store's clock. A
+    /// time in the past means now. The types of `chrono`, `time` and `jiff` convert into [`SystemTime`]. It
+    /// compiles only for a name that declares its [longest delay](JobName::longest_delay).
+    ///
+    /// To move a job, raise a version in your row and queue the job under it, in one transaction. The job's
+    /// first step has to take that row, as "Moving a job" in the guide on jobs shows.
+    ///
+    /// * Until its time, no gauge, alert or check counts a delayed job as waiting.
+    /// * A job that was moved stays in `idem jobs` until its old time, beside its replacement.
+    /// * Spread the times of many jobs, by a millisecond or more. A relay cannot skip a backlog that is due
+    ///   at the very same time as the jobs that it looks for, such as midnight, so each claim reads that
+    ///   backlog again.
+    /// * Erasing an account leaves the delayed jobs that the account's requests have queued, and reports them
+    ///   as unpublished messages.
     ///
     /// **If a customer chooses the time, build the message before the charge,** and emit it afterwards. An
     /// error after the charge leaves the charge unbooked until a deploy allows the delay.
@@ -158,9 +192,8 @@ where
     where
         D: AllowsDelay,
     {
-        let policy = self.effective_policy();
-        let queued = encode::queued(&self.scope(), &policy, key, input)?;
-        encode::delayed(queued, time.into(), &policy, self.longest_delay)
+        let queued = encode::queued(&self.scope(), &self.effective_policy(), key, input)?;
+        encode::delayed(queued, time.into(), self.longest_delay)
     }
 
     /// Builds the job, with the settings of this name. `work` gets a clone of `state` in each run, and

@@ -105,7 +105,7 @@ impl Message {
     ///
     /// # Errors
     /// [`Invalid`] unless it is 1 to 255 bytes without control characters, and for a
-    /// [delayed job](crate::Job::message_at).
+    /// [delayed job](crate::JobName::message_at).
     #[doc(alias = "order key")]
     pub fn ordered_by(mut self, key: impl Into<String>) -> Result<Self, Invalid> {
         if self.not_before.is_some() {
@@ -199,7 +199,7 @@ impl Message {
         self.order_key.as_deref()
     }
 
-    /// The time of a [delayed job](crate::Job::message_at), in whole microseconds and not before 1970.
+    /// The time of a [delayed job](crate::JobName::message_at), in whole microseconds and not before 1970.
     ///
     /// A store keeps the message back until then, counts its age from then, and reports [the rest of the
     /// delay](super::ClaimedMessage::new) with each claim.

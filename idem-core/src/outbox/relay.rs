@@ -101,7 +101,7 @@ const GAUGE_INTERVAL: Duration = Duration::from_secs(10);
 ///
 /// # Jobs
 ///
-/// A relay runs a [queued job](crate::Job::message) that it [has](Self::job), and never gives one to a
+/// A relay runs a [queued job](crate::JobName::message) that it [has](Self::job), and never gives one to a
 /// publisher. The message counts as published when the job has ended or is cancelled.
 ///
 /// | if | the relay |
@@ -253,7 +253,7 @@ impl Relay {
 
     /// Sets how many events are published at the same time, and how many jobs run beside them. Default: 16;
     /// at least 1. A job that outlasts [`within`](Self::within) no longer counts, so only the engine and
-    /// [`job_concurrency`](Self::job_concurrency) limit those.
+    /// [`JobName::concurrency`](crate::JobName::concurrency) limit those.
     #[must_use]
     pub fn concurrency(mut self, messages: usize) -> Self {
         self.concurrency = messages.max(1);

@@ -118,7 +118,7 @@ pub trait OutboxStore: Debug + Send + Sync + 'static {
         pending::<()>().await;
     }
 
-    /// Returns when this process may have committed a [job](crate::Job::message); by default never. A relay
+    /// Returns when this process may have committed a [job](crate::JobName::message); by default never. A relay
     /// that has jobs calls it again and again with one `cursor`, and then looks for them before its next
     /// poll. The method must not return at once again and again.
     async fn wait_for_jobs(&self, _cursor: &mut Cursor) {
@@ -205,7 +205,7 @@ impl FailedMessage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Depth {
     /// Messages that are not published yet, including those that a relay is publishing. Counted up to
-    /// 100 000. A [delayed job](crate::Job::message_at) counts only from its time on, also for its age.
+    /// 100 000. A [delayed job](crate::JobName::message_at) counts only from its time on, also for its age.
     pub waiting: u64,
     /// Dead letters. Counted up to 100 000.
     pub dead: u64,

@@ -7,6 +7,7 @@ use idem::{
     outbox::{Message, MessageId, OutboxStore as _, Relay},
     worker::Running,
 };
+use idem_test_kit::name_of;
 use tokio::time::sleep;
 
 use crate::fixture::{Broker, Fixture, HOUR, MILLISECOND, SECOND};
@@ -52,7 +53,9 @@ impl Backlog {
 
     /// Commits an event and a job that were added `age` ago, and lets the relay poll for a second.
     async fn commit(&self, age: Duration) {
-        for message in [Message::json("new", "").unwrap(), self.job.message(age.as_secs(), 0).unwrap()] {
+        for message in
+            [Message::json("new", "").unwrap(), name_of(&self.job).message(age.as_secs(), 0).unwrap()]
+        {
             self.fixture.outbox.add_late(message, age).unwrap();
         }
         sleep(SECOND).await;

@@ -11,6 +11,7 @@ use idem::{
     store::{ClaimOutcome, ClaimRequest},
 };
 use idem_test_helpers::{Hook, Hooked};
+use idem_test_kit::name_of;
 
 use crate::fixture::Fixture;
 
@@ -39,10 +40,10 @@ async fn queued_jobs_with_one_name_and_different_inputs_are_different_handlers()
     let relay = || Relay::without_publisher(fixture.outbox.clone());
 
     for key in [1, 2] {
-        fixture.outbox.add(of_numbers.message(key, 500).unwrap()).unwrap();
+        fixture.outbox.add(name_of(&of_numbers).message(key, 500).unwrap()).unwrap();
         relay().job(&of_numbers).pass().await.unwrap();
     }
-    fixture.outbox.add(of_texts.message(3, "500".to_owned()).unwrap()).unwrap();
+    fixture.outbox.add(name_of(&of_texts).message(3, "500".to_owned()).unwrap()).unwrap();
     relay().job(&of_texts).pass().await.unwrap();
 
     let handlers = handlers.lock().unwrap();

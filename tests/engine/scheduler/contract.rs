@@ -11,6 +11,7 @@ use idem::{
     outbox::{Message, MessageId, OutboxStore as _},
 };
 use idem_test_helpers::outbox::MemoryOutbox;
+use idem_test_kit::name_of;
 use tokio::time::sleep;
 
 use crate::fixture::{Fixture, HOUR, MILLISECOND, SECOND};
@@ -87,7 +88,7 @@ async fn a_delayed_job_neither_counts_nor_runs_before_its_time() {
     let fixture = Fixture::new();
     let outbox = &fixture.outbox;
     let job = fixture.job("renewal", SECOND);
-    let id = outbox.add(job.message_at(0, 0, outbox.time() + HOUR).unwrap()).unwrap();
+    let id = outbox.add(name_of(&job).message_at(0, 0, outbox.time() + HOUR).unwrap()).unwrap();
     let relay = fixture.relay().job(&job);
     sleep(3599 * SECOND).await;
     assert_eq!(relay.pass().await.unwrap().claimed, 0);

@@ -14,6 +14,7 @@ use idem::{
     worker::{Running, Worker},
 };
 use idem_test_helpers::outbox::MemoryOutbox;
+use idem_test_kit::name_of;
 use tokio::time::sleep;
 
 pub(crate) const MILLISECOND: Duration = Duration::from_millis(1);
@@ -53,7 +54,9 @@ impl Fixture {
     }
 
     pub(crate) fn queue(&self, job: &Job<u32, ()>, count: u32) -> Vec<MessageId> {
-        (0..count).map(|number| self.outbox.add(job.message(number, number).unwrap()).unwrap()).collect()
+        (0..count)
+            .map(|number| self.outbox.add(name_of(&job).message(number, number).unwrap()).unwrap())
+            .collect()
     }
 
     pub(crate) fn relay(&self) -> Relay {

@@ -6,6 +6,7 @@ use idem::{
     Job,
     outbox::{Message, OutboxStore as _, Relay},
 };
+use idem_test_kit::name_of;
 use tempfile::NamedTempFile;
 use tokio::time::sleep;
 use tracing::{Dispatch, Level, subscriber::NoSubscriber};
@@ -25,7 +26,7 @@ async fn each_line_about_a_job_has_its_name_and_neither_its_key_nor_its_input() 
     let failing: Job<String, ()> =
         Job::new(&fixture.engine, "send mail", async |_, _| Err("no route".into()));
     let slow = fixture.job("slow", SECOND);
-    outbox.add(failing.message("secret-key", "secret-input".to_owned()).unwrap()).unwrap();
+    outbox.add(name_of(&failing).message("secret-key", "secret-input".to_owned()).unwrap()).unwrap();
     outbox.add(Message::new("event", "text/plain", "invalid").unwrap()).unwrap();
     fixture.queue(&fixture.job("unknown", SECOND), 1);
     let taken = fixture.queue(&slow, 1);

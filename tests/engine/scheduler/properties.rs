@@ -10,10 +10,8 @@ use std::{
 };
 
 use fastrand::Rng;
-use idem::{
-    Job,
-    outbox::{OutboxStore as _, Relay},
-};
+use idem::JobName;
+use idem::outbox::{OutboxStore as _, Relay};
 use idem_test_helpers::{
     outbox::{Action, Entry},
     rounds,
@@ -114,7 +112,9 @@ async fn play(plan: &Plan) -> (Vec<Run>, Vec<Entry>) {
     for (name, Name { limit, jobs }) in plan.names.iter().enumerate() {
         let planned = Arc::new(jobs.clone());
         let runs = Arc::clone(&runs);
-        let job = Job::new(&engine, &format!("name{name}"), async move |_, number: usize| {
+        let unlimited: JobName<usize> = JobName::new(format!("name{name}").leak());
+        let job_name = limit.map_or(unlimited, |runs| unlimited.concurrency(runs));
+        let job = job_name.job(&engine, (), async move |_, (), number| {
             let PlannedJob { duration, failures, .. } = planned[number];
             let began = Instant::now();
             runs.lock().unwrap().push(Run { name, number, began, ended: began + duration });
@@ -123,11 +123,8 @@ async fn play(plan: &Plan) -> (Vec<Run>, Vec<Entry>) {
             if count <= failures { Err("the provider is away".into()) } else { Ok(()) }
         });
         relay = relay.job(&job);
-        if let Some(limit) = limit {
-            relay = relay.job_concurrency(&job, *limit);
-        }
         for (number, planned) in jobs.iter().enumerate() {
-            let mut message = job.message(number, number).unwrap();
+            let mut message = job_name.message(number, number).unwrap();
             if let Some(key) = planned.order_key {
                 message = message.ordered_by(key.to_string()).unwrap();
             }

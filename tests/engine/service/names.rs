@@ -28,20 +28,16 @@ fn relay(club: &Club) -> Relay {
 }
 
 #[tokio::test]
-async fn the_messages_of_a_name_are_those_of_a_job() {
-    let job = by_hand(&Club::open().await);
-    let time = in_days(3);
-    let input = || "Zoë".to_owned();
-    for key in
-        serde_json::json!(["ann", 7, ["ann", 2, 0], "Zoë", "sha256:1", "k".repeat(300)]).as_array().unwrap()
-    {
-        assert_eq!(RENEWAL.message(key, input()).unwrap(), job.message(key, input()).unwrap());
-        assert_eq!(
-            RENEWAL.message_at(key, input(), time).unwrap(),
-            job.message_at(key, input(), time).unwrap()
-        );
+async fn a_name_that_is_known_only_at_run_time_queues_its_job() {
+    let club = Club::open().await;
+    for country in ["de", "fr"] {
+        let name = JobName::new(format!("renewal in {country}").leak());
+        club.emit(name.message(1, format!("ann in {country}")).unwrap()).await;
+        let relay = relay(&club).job(&name.job(&club.engine, club.clone(), renew));
+        assert_eq!(relay.pass().await.unwrap().published, 1);
     }
-    assert_eq!(RENEWAL.message("", input()).unwrap_err().field(), "key");
+    assert_eq!(club.booked().await, ["ann in de", "ann in fr"]);
+    assert_eq!(RENEWAL.message("", String::new()).unwrap_err().field(), "key");
 }
 
 #[tokio::test]
@@ -57,26 +53,16 @@ async fn a_job_from_a_name_and_one_by_hand_resume_each_other_under_one_provider_
     }
 }
 
-#[tokio::test]
-async fn a_time_beyond_the_declared_delay_is_refused_with_the_name_and_both_spans() {
-    let club = Club::open().await;
-    let job = by_name(&club).policy(Policy::default().retention(days(3000)));
+#[test]
+fn a_time_beyond_the_declared_delay_is_refused_with_the_name_and_both_spans() {
     assert!(RENEWAL.message_at(1, String::new(), in_days(399)).is_ok());
-    assert!(by_name(&club).message_at(1, String::new(), in_days(399)).is_ok());
     let time = in_days(412) + Duration::from_hours(13);
-    for refused in [RENEWAL.message_at(1, String::new(), time), job.message_at(1, String::new(), time)] {
-        let text = refused.unwrap_err().to_string();
-        assert!(
-            text.starts_with("time must be at most 400 days away for the job `renewal`, but is 412.5"),
-            "{text}"
-        );
-        assert!(text.contains("raise the `longest_delay`"), "{text}");
-    }
-    let text = by_hand(&club).message_at(1, String::new(), time).unwrap_err().to_string();
+    let text = RENEWAL.message_at(1, String::new(), time).unwrap_err().to_string();
     assert!(
-        text.starts_with("time must be at most 1296000 seconds away, half of the job's retention"),
+        text.starts_with("time must be at most 400 days away for the job `renewal`, but is 412.5"),
         "{text}"
     );
+    assert!(text.contains("raise the `longest_delay`"), "{text}");
 }
 
 #[tokio::test]

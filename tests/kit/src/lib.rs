@@ -24,4 +24,5 @@ pub use bank::{Bank, Books, Mood};
 #[cfg(feature = "postgres")]
 pub use idem_postgres::PostgresStore;
 pub use idem_sqlite::SqliteStore;
+pub use idem_test_helpers::name_of;
 pub use store::{Dialect, Execute, OperationTx, Place, TestStore, Value};

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::name_of;
 use idem_core::{
     Effect, Engine, Job, Operation,
     encryption::Keyring,
@@ -77,7 +78,7 @@ impl<S: TestStore> Shop<S> {
 
     /// Queues a payout.
     pub async fn queue(&self, key: &str, cents: i64) {
-        self.emit(self.payout.message(key, cents).unwrap()).await;
+        self.emit(name_of(&self.payout).message(key, cents).unwrap()).await;
     }
 
     /// Lets time pass for the store.

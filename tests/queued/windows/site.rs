@@ -9,6 +9,7 @@ use idem::{
     worker::Worker,
 };
 use idem_test_kit::Bank;
+use idem_test_kit::name_of;
 use idem_test_support::{Database, postgres};
 use sqlx::{AssertSqlSafe, PgPool};
 
@@ -89,9 +90,9 @@ impl Site {
         // The copies of one job have the same key, so all but one are replays.
         let original = match backlog {
             Backlog::Events => Message::new("down", "text/plain", "x".repeat(500)).unwrap(),
-            Backlog::MissingJob => missing.message("one", ()).unwrap(),
+            Backlog::MissingJob => name_of(&missing).message("one", ()).unwrap(),
             Backlog::Renewals | Backlog::DeadLetter | Backlog::FailingJobs => {
-                self.renewal.message("one", ()).unwrap()
+                name_of(&self.renewal).message("one", ()).unwrap()
             }
         };
         self.emit(original).await;
@@ -123,7 +124,7 @@ impl Site {
     }
 
     pub(super) async fn queue_payout(&self, number: i64) {
-        self.emit(self.payout.message(number.to_string(), number).unwrap()).await;
+        self.emit(name_of(&self.payout).message(number.to_string(), number).unwrap()).await;
     }
 
     pub(super) async fn queue_payouts(&self, count: i64) {
@@ -135,7 +136,7 @@ impl Site {
     /// Adds payouts with order keys, and spreads their due times over those of the backlog.
     pub(super) async fn scatter_ordered_payouts(&self) {
         for number in 0..ORDERED_PAYOUTS {
-            let message = self.payout.message(number.to_string(), number).unwrap();
+            let message = name_of(&self.payout).message(number.to_string(), number).unwrap();
             self.emit(message.ordered_by(format!("seller {}", number % ORDER_KEYS)).unwrap()).await;
         }
         self.sql(format!(

@@ -7,6 +7,7 @@ use std::{
 };
 
 use idem::{MemoryStore, worker::Worker};
+use idem_test_support::name_of;
 use tokio::time::sleep;
 
 use super::{World, calm::ROUND};
@@ -61,9 +62,9 @@ impl World<'_> {
                 let id = app.story.id(key);
                 let is_delayed = app.story.on.has(F::DelayedJobs);
                 let message = if is_delayed {
-                    service.job.message_at(id.key().as_str(), input, SystemTime::UNIX_EPOCH).unwrap()
+                    name_of(&service.job).message_at(id.key().as_str(), input, SystemTime::UNIX_EPOCH).unwrap()
                 } else {
-                    service.job.message(id.key().as_str(), input).unwrap().ordered_by(order_key).unwrap()
+                    name_of(&service.job).message(id.key().as_str(), input).unwrap().ordered_by(order_key).unwrap()
                 };
                 let delay = DELAYS[key.purchase % DELAYS.len()];
                 // Such a message is due at once, as after `emit_again`.

@@ -24,6 +24,7 @@ use axum::{
 };
 use idem::{Job, encryption::Keyring, outbox::OutboxStore};
 use idem_console::{Console, Desk, Person, utc};
+use idem_test_kit::name_of;
 use tower::ServiceExt as _;
 
 use super::*;
@@ -112,7 +113,9 @@ async fn the_list_has_each_state_in_pages_and_hides_keys_and_inputs(incident: In
     shop.pass(&["pay out"], 20).await;
     shop.emit([Message::json("order.paid", "").expect("an event")]).await;
     let later = |key| {
-        shop.job("pay out").message_at(key, "secret".to_owned(), SystemTime::now() + DAY).expect("a message")
+        name_of(&shop.job("pay out"))
+            .message_at(key, "secret".to_owned(), SystemTime::now() + DAY)
+            .expect("a message")
     };
     shop.emit(["key-a", "key-b", "key-c"].map(later)).await;
     shop.queue("mail", "key-waiting", "secret").await;
@@ -151,7 +154,8 @@ async fn a_cancelled_job_never_runs_and_one_that_has_begun_stays(incident: Incid
     shop.queue("payout", "refused", "429").await;
     shop.queue("payout", "begun", "call").await;
     shop.pass(&["payout"], 20).await;
-    let delayed = shop.job("payout").message_at("delayed", "late".to_owned(), SystemTime::now() + 14 * DAY);
+    let delayed =
+        name_of(&shop.job("payout")).message_at("delayed", "late".to_owned(), SystemTime::now() + 14 * DAY);
     shop.emit([delayed.expect("a message")]).await;
 
     incident.tells(&["stop", "refused", "--why", "fraud", "--yes"], 3, &["idem jobs cancel"]).await;
@@ -185,7 +189,7 @@ async fn a_job_behind_many_others_is_not_called_gone(incident: Incident) {
     let job = shop.job("renewal");
     let tomorrow = SystemTime::now() + DAY;
     let at = |key: u64| {
-        job.message_at(key, String::new(), tomorrow + Duration::from_secs(key)).expect("a message")
+        name_of(&job).message_at(key, String::new(), tomorrow + Duration::from_secs(key)).expect("a message")
     };
     shop.emit((0..10_010).map(at)).await;
     assert_eq!(incident.json(&["jobs"]).await["counts_are_partial"], true);
@@ -256,8 +260,9 @@ async fn dead_letters_are_retried_although_the_jobs_cannot_be_listed(incident: I
 async fn a_sealed_job_needs_the_keyring_or_is_discarded(incident: Incident) {
     let (shop, with_key) = Shop::encrypted(&incident).await;
     shop.queue("payout", "first", "secret").await;
-    let ordered =
-        shop.job("payout").message("second", "secret".to_owned()).and_then(|it| it.ordered_by("customer"));
+    let ordered = name_of(&shop.job("payout"))
+        .message("second", "secret".to_owned())
+        .and_then(|it| it.ordered_by("customer"));
     shop.emit([ordered.expect("a message")]).await;
 
     assert_eq!(incident.jobs(&["--reveal", &with_key], "key").await, ["first", "second"]);
@@ -278,7 +283,7 @@ async fn a_check_fails_for_a_job_that_is_overdue(incident: Incident) {
     let shop = Shop::of(&incident).await;
     let check = async |code| incident.tells(&["--check", "--waiting", "1h"], code, &[]).await;
     shop.emit([Message::json("order.paid", "").expect("an event")]).await;
-    let delayed = shop.job("payout").message_at("k", "429".to_owned(), SystemTime::now() + DAY);
+    let delayed = name_of(&shop.job("payout")).message_at("k", "429".to_owned(), SystemTime::now() + DAY);
     shop.emit([delayed.expect("a message")]).await;
     shop.elapse(DAY + Duration::from_mins(30)).await;
     check(0).await;

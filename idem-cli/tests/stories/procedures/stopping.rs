@@ -6,6 +6,7 @@ use std::{
 };
 
 use idem::{BoxError, Fingerprint, JobName, KeyId, Operation, Policy, Scope, StoredResponse, outbox::Relay};
+use idem_test_kit::name_of;
 
 use super::{
     paste,
@@ -33,7 +34,7 @@ async fn queue(service: &Tutorial, account: &str, key: &'static str, delay: Dura
     let payout = PAYOUT.job(&service.engine, Arc::clone(&service.bank), pay_out);
     let work = async move |op: Operation| {
         let mut tx = store.begin(op).await?;
-        tx.emit(payout.message_at(key, (), SystemTime::now() + delay)?).await?;
+        tx.emit(name_of(&payout).message_at(key, (), SystemTime::now() + delay)?).await?;
         tx.emit(NOTICE.message(key, ())?).await?;
         Ok::<_, BoxError>(tx.complete(StoredResponse::json(202, &())?).await?)
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
+use idem_test_kit::name_of;
 
 use super::*;
 
@@ -57,7 +58,7 @@ impl Queued {
     }
 
     fn row(&self, shop: &Shop, now: SystemTime) -> Row {
-        let message = shop.job(self.job).message(&self.key, String::new()).expect("a message");
+        let message = name_of(&shop.job(self.job)).message(&self.key, String::new()).expect("a message");
         let mut row = StoredMessage::default();
         row.id = self.id;
         message.topic().clone_into(&mut row.topic);

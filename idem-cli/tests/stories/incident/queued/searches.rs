@@ -1,6 +1,7 @@
 //! A search finds a customer's jobs, and says what it has not seen.
 
 use super::*;
+use idem_test_kit::name_of;
 
 on_both! {
     a_key_with_a_second_job_behind_a_backlog_is_refused
@@ -65,7 +66,7 @@ async fn a_common_part_does_not_hide_the_job_with_that_whole_key() {
     let incident = Incident::on_sqlite().await;
     let shop = Shop::of(&incident).await;
     let renewal = shop.job("renewal");
-    shop.emit((0..120).map(|id| renewal.message((id, 7), String::new()).expect("a message"))).await;
+    shop.emit((0..120).map(|id| name_of(&renewal).message((id, 7), String::new()).expect("a message"))).await;
     shop.queue("payout", "7", "").await;
     incident.tells(&["find", "7"], 4, &[&shop.name("payout", "7"), "More queued jobs match"]).await;
 }

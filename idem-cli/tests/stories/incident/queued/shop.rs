@@ -1,6 +1,7 @@
 //! A service on either store, whose queued jobs fail until it is mended.
 
 use super::*;
+use idem_test_kit::name_of;
 
 #[derive(Clone)]
 pub(super) enum Store {
@@ -66,7 +67,7 @@ impl Shop {
     }
 
     pub(super) async fn queue(&self, name: &str, key: &str, input: &str) {
-        self.emit([self.job(name).message(key, input.to_owned()).expect("a message")]).await;
+        self.emit([name_of(&self.job(name)).message(key, input.to_owned()).expect("a message")]).await;
     }
 
     pub(super) async fn pass(&self, names: &[&str], max_tries: u32) {
@@ -101,9 +102,9 @@ impl Shop {
             [("receipt", "no template", 0..70), ("receipt", HOSTILE, 70..90), (LABEL, "429", 0..40)]
         {
             let job = self.job(name);
-            self.emit(
-                keys.map(|key| job.message(format!("<i>order-{key}"), cause.to_owned()).expect("a message")),
-            )
+            self.emit(keys.map(|key| {
+                name_of(&job).message(format!("<i>order-{key}"), cause.to_owned()).expect("a message")
+            }))
             .await;
         }
         self.pass(&["receipt", LABEL], 1).await;
@@ -124,7 +125,7 @@ impl Shop {
     }
 
     pub(super) async fn schedule(&self, name: &str, key: impl serde::Serialize, time: SystemTime) {
-        self.emit([self.job(name).message_at(key, String::new(), time).expect("a message")]).await;
+        self.emit([name_of(&self.job(name)).message_at(key, String::new(), time).expect("a message")]).await;
     }
 
     /// Asserts that a page of the console has these texts, after its redirect if it has one.

@@ -57,7 +57,7 @@ struct Queue {
 
 struct LimitedJob {
     runner: Arc<dyn JobRunner>,
-    /// The permits of [`Relay::job_concurrency`].
+    /// The permits of [`JobName::concurrency`](crate::JobName::concurrency).
     limit: Option<Arc<Semaphore>>,
 }
 
