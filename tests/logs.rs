@@ -264,7 +264,7 @@ async fn ask_for_everything() -> Result<(), BoxError> {
 
 #[test]
 fn a_search_does_not_show_what_it_looks_for() {
-    use idem::postgres::Wanted;
+    use idem::admin::Wanted;
 
     let key = "deadbeef".to_owned();
     let any = Wanted::Any { names: vec![key.clone()], operations: Vec::new(), keys: vec![key] };

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope, StoredResponse,
     engine::Answer,
-    postgres::{Message, Outgoing, Publisher, Relay},
+    outbox::{Message, Outgoing, Publisher, Relay},
 };
 use idem_test_support::{Database, Proxy};
 use sqlx::PgPool;

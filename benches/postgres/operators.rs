@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use idem::{
     KeyStore as _, PostgresStore,
-    admin::Admin as _,
-    postgres::Wanted,
+    admin::{Admin as _, Search as _, Wanted},
     store::{RecoveryPoint, Repeat},
 };
 use idem_test_support::{Database, elapse};

@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use idem::{
     BoxError, Engine, Fingerprint, KeyId, KeyStore as _, Operation, Policy, PostgresStore, Scope,
     SqliteStore, StoredResponse,
-    postgres::{Message, Outgoing, Publisher, Relay},
+    outbox::{Message, Outgoing, Publisher, Relay},
     store::{ClaimOutcome, ClaimRequest, StoredRequest},
     worker::{Handler, Worker},
 };

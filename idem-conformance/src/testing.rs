@@ -4,7 +4,6 @@
 //! and step, each commit of the handler's own, and the commit of the response. Then it runs the test again for each fault at each point.
 //!
 //! ```
-//! # #[cfg(feature = "memory")] {
 //! use std::time::Duration;
 //! use idem_conformance::testing::{Harness, MemoryHarness, crash_test};
 //! use idem_core::{Effect, Fingerprint, KeyId, Operation, Policy, Scope, StoredResponse};
@@ -24,7 +23,7 @@
 //!     assert_eq!(bank.ledger(), ["5 EUR"]);
 //!     Ok(())
 //! }).await;
-//! # }); }
+//! # });
 //! # Ok::<_, std::io::Error>(())
 //! ```
 //!
@@ -58,7 +57,6 @@ use std::{panic::AssertUnwindSafe, sync::Mutex};
 use futures_util::FutureExt as _;
 use idem_core::BoxError;
 
-#[cfg(feature = "memory")]
 pub use crate::MemoryHarness;
 #[cfg(all(feature = "testcontainers", feature = "postgres"))]
 pub use crate::PostgresContainer;

@@ -99,7 +99,7 @@ impl Desk {
     ///
     /// # Errors
     /// `Store`.
-    pub async fn decisions(&self, case: &Case) -> Result<Vec<LoggedDecision>, Refused> {
+    pub(crate) async fn decisions(&self, case: &Case) -> Result<Vec<LoggedDecision>, Refused> {
         Ok(self.store.records().decisions(&case.record.id).await?)
     }
 

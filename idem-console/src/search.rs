@@ -47,7 +47,12 @@ const SEALED: &str = "Some records are encrypted with a key that is not in the k
     this text may be missing";
 
 impl Found<Case> {
-    /// Finds operations as [`Desk::find_all`] does. A search that is not thorough waits less, for a page.
+    /// Finds operations as [`Desk::find`] does, and adds other records of the same requests. A search that is
+    /// not thorough waits less, for a page.
+    ///
+    /// Unless the text is the name or the id of an operation, it may also be a provider key, a reference, or
+    /// a text in a result or a response, such as the id of a charge. It is looked for in the operations that
+    /// wait, and in the 300,000 newest records. If it is a key too, that search gets 30 seconds.
     ///
     /// # Errors
     /// As for [`Desk::find`].
@@ -128,18 +133,8 @@ impl Desk {
         self.cases(found).await
     }
 
-    /// Finds operations as [`find`](Self::find) does, and adds other records of the same requests. Unless it is the name or the id of
-    /// an operation, the text may also be a provider key, a reference, or a text in a result or a response, such as the id
-    /// of a charge. It is looked for in the operations that wait, and in the 300,000 newest records. If it is a key too,
-    /// that search gets 30 seconds, and its failure is only logged.
-    ///
-    /// # Errors
-    /// As for `find`.
-    pub async fn find_all(&self, text: &str) -> Result<Vec<Case>, Refused> {
-        Ok(self.find_with_twins(text, true).await?.logged())
-    }
-
-    /// A search that is not thorough adds only [near twins](Self::near_twins).
+    /// Finds operations as [`find`](Self::find) does, and adds other records of the same requests. A search
+    /// that is not thorough adds only [near twins](Self::near_twins).
     async fn find_with_twins(&self, text: &str, is_thorough: bool) -> Result<Found<Case>, Refused> {
         let mut found = self.find(text).await?;
         let mut warnings = Vec::new();

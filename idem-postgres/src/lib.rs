@@ -53,13 +53,8 @@ mod sql;
 mod store;
 
 pub use connection::{Distribution, Hosts};
-pub use idem_core::{
-    admin::Wanted,
-    outbox::{
-        DeadLetter, Depth, MAX_MESSAGE, MemoryPublisher, Message, MessageId, Outgoing, Publisher, Relay,
-        RelayReport,
-    },
-};
+#[doc(no_inline)]
+pub use idem_core::outbox::Message;
 #[cfg(feature = "jetstream")]
 pub use idem_nats::JetStream;
 pub use inbox::Inbox;

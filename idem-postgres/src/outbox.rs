@@ -52,7 +52,7 @@ pub(crate) const ADD: &str = "add the message";
 /// `add` takes a transaction and not a connection:
 ///
 /// ```compile_fail,E0308
-/// # async fn tell(store: &idem_postgres::PostgresStore, message: idem_postgres::Message) {
+/// # async fn tell(store: &idem_postgres::PostgresStore, message: idem_core::outbox::Message) {
 /// let mut connection = store.pool().acquire().await.unwrap();
 /// store.outbox().add(&mut *connection, message).await;
 /// # }

@@ -17,13 +17,15 @@ use idem_core::{
     KeyId,
     admin::Admin as _,
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, Cursor, FailedMessage, OutboxStore},
+    outbox::{
+        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, MessageId, OutboxStore,
+    },
     store::State,
 };
 use uuid::Uuid;
 
 use crate::{
-    DeadLetter, Depth, MessageId, PostgresStore,
+    PostgresStore,
     connection::{Bound, Columns, Kind, counted, micros},
     sql::Statement,
     store::Unencrypted,
@@ -89,8 +91,25 @@ impl OutboxStore for Unencrypted {
         self.change_messages(Statement::OutboxDelete, Kind::DiscardMessages, ids).await
     }
 
-    idem_core::__forward!(self, self.0 => outbox_depth dead_letters emit_again retry_dead_letters
-        discard_dead_letters);
+    async fn outbox_depth(&self) -> Result<Depth, StoreError> {
+        self.read_depth().await
+    }
+
+    async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
+        self.read_dead_letters(limit).await
+    }
+
+    async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change_messages(Statement::OutboxAgain, Kind::EmitAgain, ids).await
+    }
+
+    async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change_messages(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
+    }
+
+    async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
+        self.change_messages(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
+    }
 }
 
 /// Sends a statement about the messages `ids` of the claim `token`. Returns the column `settled`: the number

@@ -29,7 +29,8 @@ mod schema;
 mod settings;
 mod store;
 
-pub use idem_core::outbox::{MemoryPublisher, Message, MessageId, Outgoing, Publisher, Relay};
+#[doc(no_inline)]
+pub use idem_core::outbox::Message;
 pub use inbox::Inbox;
 pub use keys::{operation_tx::OperationTx, step::StepTx, write_set::WriteSet};
 pub use outbox::Outbox;

@@ -4,19 +4,22 @@ mod claim;
 mod jobs;
 mod store;
 
-use idem_core::Error;
+use idem_core::{
+    Error,
+    outbox::{Message, MessageId},
+};
 use sqlx::{Row as _, Sqlite, Transaction, sqlite::SqliteRow};
 use uuid::Uuid;
 
 use crate::{
-    Message, MessageId, SqliteStore,
+    SqliteStore,
     connection::{clock, error::Failure},
     records::messages::{ADD, insert},
 };
 
 /// Adds messages in transactions without a key. Get one from [`SqliteStore::outbox`].
 ///
-/// A [`Relay`](crate::Relay) publishes each committed message at least once, always with the same id. In an
+/// A [`Relay`](idem_core::outbox::Relay) publishes each committed message at least once, always with the same id. In an
 /// operation, use [`OperationTx::emit`](crate::OperationTx::emit).
 #[derive(Clone, Debug)]
 pub struct Outbox {

@@ -8,7 +8,7 @@ use idem::{
     admin::{self, Decided, Decision, Doubt},
     client::{PostgresJournal, SqliteJournal},
     error::Invalid,
-    postgres::{Message, Outgoing, Publisher, Relay},
+    outbox::{Message, Outgoing, Publisher, Relay},
 };
 use idem_test_support::{Database, postgres};
 use tokio::sync::Notify;

@@ -6,7 +6,7 @@ use idem::{
     BoxError, Effect, Engine, Fingerprint, KeyId, Operation, Policy, PostgresStore, Scope, StoredResponse,
     engine::{Answer, RunError},
     fingerprint::Fingerprints,
-    postgres::Message,
+    outbox::Message,
 };
 
 use crate::provider;

@@ -187,7 +187,7 @@ async fn only_keep_decisions_lets_a_worker_delete_the_log_of_decisions() {
     }
 }
 
-/// As the consumer of the manual of 0.1.2, which takes every replay for a success.
+/// As a consumer that takes every replay for a success.
 async fn consume(engine: &Engine, id: &KeyId, effect: Effect, provider: Outcome) -> (bool, bool) {
     let policy = Policy::default().retention(Duration::from_hours(14 * 24));
     let (answer, has_called) = charge(engine, id, &policy, effect, provider).await;

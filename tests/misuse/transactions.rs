@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use idem::{
-    BoxError, Effect, Operation, PostgresStore, StoredResponse, engine::Completed, postgres::Message,
-};
+use idem::{BoxError, Effect, Operation, PostgresStore, StoredResponse, engine::Completed, outbox::Message};
 
 const KEYED: Effect = Effect::keyed(Duration::from_hours(24));
 

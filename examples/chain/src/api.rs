@@ -5,7 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 use axum::{Extension, Json, extract::State};
 use idem::{
     BoxError, Effect, Engine, Idempotency, Operation, Policy, PostgresStore, Problem, Reply, StoredResponse,
-    postgres::Message, service::Service,
+    outbox::Message, service::Service,
 };
 use tokio::net::TcpListener;
 

@@ -2,8 +2,11 @@
 
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
-use idem_core::Operation;
-use idem_sqlite::{Message, MessageId, SqliteStore};
+use idem_core::{
+    Operation,
+    outbox::{Message, MessageId},
+};
+use idem_sqlite::SqliteStore;
 
 use super::JobHarness;
 use crate::{SqliteHarness, outbox::OutboxHarness};

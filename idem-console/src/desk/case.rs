@@ -59,7 +59,7 @@ pub enum Choice {
 
 impl Condition {
     /// The words for people.
-    pub const fn words(self) -> &'static str {
+    pub(crate) const fn words(self) -> &'static str {
         match self {
             Self::InDoubt => "in doubt",
             Self::Abandoned => "waiting for its client",

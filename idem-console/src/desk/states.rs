@@ -37,7 +37,7 @@ impl Condition {
 
 impl Case {
     /// The name of its state on pages and in the command's text.
-    pub fn state_name(&self) -> &'static str {
+    pub(crate) fn state_name(&self) -> &'static str {
         let is_abandoned = self.condition() == Condition::Abandoned && !self.is_blocked();
         if is_abandoned { ABANDONED } else { self.words() }
     }

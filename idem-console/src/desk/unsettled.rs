@@ -54,7 +54,7 @@ impl Case {
     }
 
     /// Says in a list that such calls exist.
-    pub fn unsettled_note(&self) -> Option<String> {
+    pub(crate) fn unsettled_note(&self) -> Option<String> {
         match &self.unsettled_calls(false)[..] {
             [] => None,
             [call] => Some(format!("{} may have happened", call.label)),

@@ -131,7 +131,7 @@ impl JobPlan {
     }
 
     /// The verb of the action.
-    pub const fn verb(&self) -> &'static str {
+    pub(crate) const fn verb(&self) -> &'static str {
         match self.action {
             JobAction::Retry => "Retry",
             JobAction::Cancel => "Cancel",

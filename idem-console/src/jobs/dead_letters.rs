@@ -168,7 +168,7 @@ impl Desk {
     ///
     /// # Errors
     /// `Store`.
-    pub async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
+    pub(crate) async fn letters(&self, topic: Option<&str>, error: &str) -> Result<Vec<Letters>, Refused> {
         Ok(LetterGroup::all(self, topic, error)
             .await?
             .logged()

@@ -4,13 +4,11 @@
 //! that needs it, because processes that read only version 1 run beside this one during a deploy.
 //! Version 4 adds `key` and `void`, for the same reason only where they are used. 3 is the sealed form.
 //!
-//! A run cannot change the frozen start of a long journal, so `void` may also stand in version 2. Older code
-//! refuses that as well, since it does not know the field. A long journal changes to version 4 only in the
-//! run after its void.
+//! A run cannot change the frozen start of a long journal, so `void` may also stand in version 2.
+//! A long journal changes to version 4 only in the run after its void.
 //!
-//! Version 1 is the usual one. Release 0.1.0 cannot resume version 2, which a journal needs for inputs,
-//! references, lists of effects, more than 32 effects, or results above 16 KiB. `key` stands for a new
-//! provider key.
+//! Version 1 is the usual one. A journal needs version 2 for inputs, references, lists of effects, more than
+//! 32 effects, or results above 16 KiB. `key` stands for a new provider key.
 
 use std::{
     collections::{BTreeMap, HashMap},

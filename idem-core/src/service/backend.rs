@@ -28,23 +28,12 @@ pub trait Backend: Search + OutboxStore {}
 
 impl<S: Search + OutboxStore> Backend for S {}
 
-// These are only for trait objects. An implementation for every `Arc<S>` would hide the methods of the same
-// name that `S` itself has, such as `PostgresStore::dead_letters`, and so break their callers.
 #[deny(clippy::missing_trait_methods)]
-const _: () = {
-    impl Search for Arc<dyn Backend> {
-        crate::__forward!(self, **self => Search);
-    }
+impl<S: Search + ?Sized> Search for Arc<S> {
+    crate::__forward!(self, **self => Search);
+}
 
-    impl OutboxStore for Arc<dyn Backend> {
-        crate::__forward!(self, **self => OutboxStore);
-    }
-
-    impl Search for Arc<dyn Search> {
-        crate::__forward!(self, **self => Search);
-    }
-
-    impl OutboxStore for Arc<dyn OutboxStore> {
-        crate::__forward!(self, **self => OutboxStore);
-    }
-};
+#[deny(clippy::missing_trait_methods)]
+impl<S: OutboxStore + ?Sized> OutboxStore for Arc<S> {
+    crate::__forward!(self, **self => OutboxStore);
+}

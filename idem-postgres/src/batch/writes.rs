@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use idem_core::{
     StoredResponse,
     error::{StoreError, StoreErrorKind},
+    outbox::{Message, MessageId},
     store::{Claim, RecoveryPoint},
 };
 use sqlx::{
@@ -13,7 +14,6 @@ use sqlx::{
 };
 
 use crate::{
-    Message, MessageId,
     connection::{Connections, Failure, after_sending, code_of},
     outbox,
 };

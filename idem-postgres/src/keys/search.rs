@@ -55,7 +55,21 @@ impl Search for Unencrypted {
         self.with_parts(readable(&rows, |row| Columns::of(row, "search").record())?).await
     }
 
-    idem_core::__forward!(self, self.0 => latest_decisions place);
+    async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
+        let rows = self.call(Kind::Search).fetch(Statement::LatestDecisions, |query| query).await?;
+        readable(&rows, |row| {
+            let columns = Columns::of(row, "search");
+            Ok((columns.id()?, columns.decision()?))
+        })
+    }
+
+    async fn place(&self) -> Result<(String, SystemTime), StoreError> {
+        let rows = self.call(Kind::Search).fetch(Statement::Place, |query| query).await?;
+        let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "search"))?;
+        let columns = Columns::of(row, "search");
+        let host = self.pool().connect_options().get_host().to_owned();
+        Ok((format!("{} at {host}", columns.value::<String>("database")?), columns.time("now")?))
+    }
 
     async fn list_records(&self, filter: &Filter) -> Result<Listing, StoreError> {
         self.list(filter).await
@@ -120,15 +134,6 @@ impl Search for Unencrypted {
 }
 
 impl PostgresStore {
-    /// Finds records for a person.
-    ///
-    /// # Errors
-    /// The errors of [`Admin::find`](idem_core::admin::Admin::find). `Unavailable` if a large table takes
-    /// longer than [`Settings::call_timeout`](crate::Settings::call_timeout).
-    pub async fn search(&self, wanted: &Wanted<'_>) -> Result<Vec<Record>, StoreError> {
-        Search::search(self, wanted).await
-    }
-
     /// Completes each long recovery point with its parts, and leaves out the records that are gone by then.
     pub(super) async fn with_parts(&self, found: Vec<Record>) -> Result<Vec<Record>, StoreError> {
         let mut records = Vec::new();
@@ -140,30 +145,6 @@ impl PostgresStore {
             }
         }
         Ok(records)
-    }
-
-    /// Returns the last 100 decisions about any key, the newest first.
-    ///
-    /// # Errors
-    /// The errors of [`Admin::decisions`](idem_core::admin::Admin::decisions).
-    pub async fn latest_decisions(&self) -> Result<Vec<(KeyId, LoggedDecision)>, StoreError> {
-        let rows = self.call(Kind::Search).fetch(Statement::LatestDecisions, |query| query).await?;
-        readable(&rows, |row| {
-            let columns = Columns::of(row, "search");
-            Ok((columns.id()?, columns.decision()?))
-        })
-    }
-
-    /// Returns the name of the database with its host, and its time.
-    ///
-    /// # Errors
-    /// The errors of every read.
-    pub async fn place(&self) -> Result<(String, SystemTime), StoreError> {
-        let rows = self.call(Kind::Search).fetch(Statement::Place, |query| query).await?;
-        let row = rows.first().ok_or(StoreError::new(StoreErrorKind::Corrupt, "search"))?;
-        let columns = Columns::of(row, "search");
-        let host = self.pool().connect_options().get_host().to_owned();
-        Ok((format!("{} at {host}", columns.value::<String>("database")?), columns.time("now")?))
     }
 }
 

@@ -174,7 +174,7 @@ impl PostgresStore {
         if dry_run {
             return Ok(erased);
         }
-        if erased.unpublished == 0 && self.outbox_depth().await.is_ok_and(|depth| depth.dead > 0) {
+        if erased.unpublished == 0 && self.read_depth().await.is_ok_and(|depth| depth.dead > 0) {
             warn!(
                 "the outbox has dead letters, and an erase cannot tell the scope of those whose record is gone"
             );

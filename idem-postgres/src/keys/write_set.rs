@@ -11,13 +11,12 @@ use idem_core::{
     Error, Operation, StoredResponse,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
-    outbox::MessageCounter,
+    outbox::{Message, MessageCounter},
     store::__private::Patience,
 };
 use sqlx::{Execute, Postgres};
 
 use crate::{
-    Message,
     batch::{
         controls_transaction,
         writes::{COMMITTING, Query, WriteError, Writes, refusal},

@@ -10,12 +10,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use idem_core::{error::StoreError, outbox::ClaimedMessage};
+use idem_core::{
+    error::StoreError,
+    outbox::{ClaimedMessage, MessageId},
+};
 use uuid::Uuid;
 
 use super::RELAY;
 use crate::{
-    MessageId, PostgresStore,
+    PostgresStore,
     connection::{Bound, Columns, Kind, bigint},
     sql::Statement,
 };

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _},
+    outbox::{BatchRequest, ClaimedMessage, OutboxStore as _, Outgoing},
     store::__private::Watermarks,
 };
 use tokio::time::Instant;
@@ -18,7 +18,7 @@ use super::{
     windows,
 };
 use crate::{
-    Outgoing, PostgresStore,
+    PostgresStore,
     connection::{Bound, Columns, Kind, micros, took_too_long},
     sql::Statement,
 };

@@ -2,24 +2,25 @@
 
 use std::time::Duration;
 
-use idem_core::{error::StoreError, store::OperationId};
+use idem_core::{
+    error::StoreError,
+    outbox::{DeadLetter, Depth, MessageId},
+    store::OperationId,
+};
 use uuid::Uuid;
 
 use crate::{
-    DeadLetter, Depth, MessageId, PostgresStore,
+    PostgresStore,
     connection::{Columns, Kind, counted},
     sql::Statement,
 };
 
-/// [`PostgresStore::outbox_depth`] counts up to this number.
+/// The depth counts up to this number.
 const MAX_COUNTED: i64 = 100_000;
 
 impl PostgresStore {
     /// Counts the waiting messages and the dead letters, and reads the age of the oldest waiting message.
-    ///
-    /// # Errors
-    /// As for every read of the store.
-    pub async fn outbox_depth(&self) -> Result<Depth, StoreError> {
+    pub(crate) async fn read_depth(&self) -> Result<Depth, StoreError> {
         let call = self.call(Kind::OutboxDepth);
         let rows = call.fetch(Statement::OutboxDepth, |query| query.bind(MAX_COUNTED)).await?;
         let row = rows.first().map(|row| Columns::of(row, "outbox_depth"));
@@ -33,10 +34,7 @@ impl PostgresStore {
     }
 
     /// Lists at most `limit` dead letters, the oldest first.
-    ///
-    /// # Errors
-    /// As for every read of the store.
-    pub async fn dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
+    pub(super) async fn read_dead_letters(&self, limit: u32) -> Result<Vec<DeadLetter>, StoreError> {
         let call = self.call(Kind::DeadLetters);
         let rows = call.fetch(Statement::DeadLetters, |query| query.bind(i64::from(limit))).await?;
         rows.iter()
@@ -53,33 +51,6 @@ impl PostgresStore {
                 })
             })
             .collect()
-    }
-
-    /// Publishes messages again: dead letters, or published messages that are still stored. They keep their
-    /// ids, and their tries start at zero. A waiting message is tried at once. Returns how many of them
-    /// exist. A broker that still remembers an id drops the message as a duplicate.
-    ///
-    /// # Errors
-    /// As for every write of the store. After `Unknown`, call it again.
-    pub async fn emit_again(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change_messages(Statement::OutboxAgain, Kind::EmitAgain, ids).await
-    }
-
-    /// Publishes dead letters again. Other messages do not change. Returns how many it published again.
-    ///
-    /// # Errors
-    /// As for every write of the store. After `Unknown`, call it again.
-    pub async fn retry_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change_messages(Statement::OutboxRetry, Kind::RetryDeadLetters, ids).await
-    }
-
-    /// Deletes dead letters, so that later messages of their order keys can be published. Returns how many it
-    /// deleted.
-    ///
-    /// # Errors
-    /// As for every write of the store. After `Unknown`, call it again.
-    pub async fn discard_dead_letters(&self, ids: &[MessageId]) -> Result<u64, StoreError> {
-        self.change_messages(Statement::OutboxDiscard, Kind::DiscardDeadLetters, ids).await
     }
 
     /// Sends a statement about the messages `ids`, and returns the count in its column `messages`.

@@ -6,12 +6,12 @@ use futures_util::future::join_all;
 use idem_conformance::Harness as _;
 use idem_core::{
     Effect, KeyStore as _,
-    admin::{Admin as _, Decided, Decision, Recorded},
+    admin::{Admin as _, Decided, Decision, Recorded, Search as _, Wanted},
     engine::Ending,
     error::StoreErrorKind,
     store::{ClaimOutcome, RecoveryPoint, Repeat},
 };
-use idem_postgres::{Distribution, Wanted};
+use idem_postgres::Distribution;
 use idem_test_support::contains;
 use sqlx::Executor as _;
 

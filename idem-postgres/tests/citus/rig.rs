@@ -7,9 +7,10 @@ use idem_core::{
     BoxError, Engine, Fingerprint, KeyId, KeyStore as _, Operation, Policy, Scope, StoredResponse,
     engine::Ending,
     fingerprint::Fingerprints,
+    outbox::Message,
     store::{Claim, ClaimOutcome, ClaimRequest},
 };
-use idem_postgres::{Distribution, Message, PostgresStore, Settings};
+use idem_postgres::{Distribution, PostgresStore, Settings};
 use idem_test_support::{Proxy, patient, postgres};
 use sqlx::{
     AssertSqlSafe, ConnectOptions as _, Executor as _, PgPool, Row as _,

@@ -9,9 +9,10 @@ use idem_core::{
     BoxError, Engine, KeyId, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, RunError},
     error::{ErrorKind, StoreErrorKind},
+    outbox::{MemoryPublisher, Message, Relay},
 };
 use idem_postgres::{
-    MemoryPublisher, Message, PostgresStore, Relay,
+    PostgresStore,
     driver::{DriverError, TokioPostgres, Transaction},
 };
 use idem_test_support::Postgres;

@@ -17,8 +17,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use idem_core::BoxError;
-use idem_postgres::{Message, MessageId, Outgoing, Publisher, Relay, RelayReport};
+use idem_core::{
+    BoxError,
+    outbox::{Message, MessageId, Outgoing, Publisher, Relay, RelayReport},
+};
 use tokio::{sync::Semaphore, task::JoinHandle};
 
 use crate::rig::Rig;

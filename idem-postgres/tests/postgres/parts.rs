@@ -4,12 +4,12 @@ use std::{ops::Range, time::Duration};
 
 use idem_core::{
     BoxError, Effect, Engine, Fault, KeyStore as _, Operation, Policy,
-    admin::{Admin as _, Doubt, Notes, Recorded},
+    admin::{Admin as _, Doubt, Notes, Recorded, Search as _, Wanted},
     engine::{Answer, Ending},
     error::StoreErrorKind,
     store::{RecoveryPoint, Repeat},
 };
-use idem_postgres::{PostgresStore, Wanted};
+use idem_postgres::PostgresStore;
 
 use crate::rig::{RETENTION, Rig, answer, asks, decided, id, kind, print};
 

@@ -4,9 +4,10 @@ use idem_core::{
     KeyStore as _,
     admin::{Admin as _, Decision},
     error::StoreErrorKind,
+    outbox::{MemoryPublisher, Message, Relay},
     store::Repeat,
 };
-use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay, Settings};
+use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::Postgres;
 
 use crate::rig::{LEASE, RETENTION, Rig, answer, asks, claimed, decided, id, patient, point, pool_to};

@@ -7,8 +7,9 @@ use idem_core::{
     BoxError, Effect, Engine, KeyId, Operation, Scope,
     engine::{Answer, Completed, RunError},
     error::ErrorKind,
+    outbox::Message,
 };
-use idem_postgres::{Message, PostgresStore, Settings};
+use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::Postgres;
 use sqlx::{AssertSqlSafe, Executor as _, postgres::PgPoolOptions};
 use tokio::sync::Barrier;

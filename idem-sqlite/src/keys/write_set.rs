@@ -14,14 +14,14 @@ use idem_core::{
     Error, Operation, StoredResponse,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
-    outbox::MessageCounter,
+    outbox::{Message, MessageCounter},
     store::{__private::Patience, Claim},
 };
 use sqlx::{Execute, Sqlite};
 
 use super::transaction::HandlerTx;
 use crate::{
-    Message, SqliteStore,
+    SqliteStore,
     records::{
         call::{Call, owned},
         group::Outcome,

@@ -6,14 +6,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use idem_core::{
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, Cursor},
+    outbox::{BatchRequest, ClaimedMessage, Cursor, Outgoing},
     store::__private::DueTimes,
 };
 use sqlx::{Row as _, sqlite::SqliteRow};
 
 use super::{id, list};
 use crate::{
-    Outgoing, SqliteStore,
+    SqliteStore,
     connection::{
         Bound,
         clock::{self, micros, span},

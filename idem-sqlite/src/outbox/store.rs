@@ -9,7 +9,9 @@ use idem_core::{
     KeyId,
     admin::Admin as _,
     error::StoreError,
-    outbox::{BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, OutboxStore},
+    outbox::{
+        BatchRequest, ClaimedMessage, Cursor, DeadLetter, Depth, FailedMessage, MessageId, OutboxStore,
+    },
     store::{OperationId, State},
 };
 use sqlx::{Row as _, sqlite::SqliteRow};
@@ -17,7 +19,6 @@ use uuid::Uuid;
 
 use super::{claim::claim, id, list};
 use crate::{
-    MessageId,
     connection::{
         clock::{self, micros, span},
         error::{Failure, named},

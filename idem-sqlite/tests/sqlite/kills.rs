@@ -15,8 +15,9 @@ use idem_conformance::Harness as _;
 use idem_core::{
     BoxError, Effect, Operation,
     engine::{Answer, Completed},
+    outbox::Message,
 };
-use idem_sqlite::{Message, SqliteStore};
+use idem_sqlite::SqliteStore;
 use idem_test_helpers::Hooked;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},

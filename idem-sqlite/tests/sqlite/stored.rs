@@ -1,7 +1,10 @@
 //! A file of each version of the schema opens, whole.
 
-use idem_core::engine::Answer;
-use idem_sqlite::{MemoryPublisher, Relay, SqliteStore};
+use idem_core::{
+    engine::Answer,
+    outbox::{MemoryPublisher, Relay},
+};
+use idem_sqlite::SqliteStore;
 
 use crate::{
     kills::{buy, ledger},

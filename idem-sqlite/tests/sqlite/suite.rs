@@ -19,8 +19,9 @@ use idem_core::{
     admin::Search,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
+    outbox::{Message, MessageId},
 };
-use idem_sqlite::{Message, MessageId, SqliteStore};
+use idem_sqlite::SqliteStore;
 use idem_test_helpers::{emit, rounds};
 use sqlx::SqliteConnection;
 

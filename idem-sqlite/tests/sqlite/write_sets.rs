@@ -23,9 +23,10 @@ use idem_core::{
         ErrorKind::{self, ClaimLost, RolledBack},
         StoreError, StoreErrorKind,
     },
+    outbox::Message,
     store::ClaimOutcome,
 };
-use idem_sqlite::{Message, Settings, SqliteStore, WriteSet};
+use idem_sqlite::{Settings, SqliteStore, WriteSet};
 use idem_test_helpers::Hooked;
 use sqlx::{AssertSqlSafe, sqlite::SqliteConnectOptions};
 use tokio::time::timeout;

@@ -55,7 +55,7 @@ impl Fixture {
 
     pub(crate) fn queue(&self, job: &Job<u32, ()>, count: u32) -> Vec<MessageId> {
         (0..count)
-            .map(|number| self.outbox.add(name_of(&job).message(number, number).unwrap()).unwrap())
+            .map(|number| self.outbox.add(name_of(job).message(number, number).unwrap()).unwrap())
             .collect()
     }
 

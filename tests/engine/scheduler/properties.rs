@@ -10,8 +10,10 @@ use std::{
 };
 
 use fastrand::Rng;
-use idem::JobName;
-use idem::outbox::{OutboxStore as _, Relay};
+use idem::{
+    JobName,
+    outbox::{OutboxStore as _, Relay},
+};
 use idem_test_helpers::{
     outbox::{Action, Entry},
     rounds,

@@ -2,8 +2,11 @@
 
 use futures_util::future::BoxFuture;
 use idem_conformance::{async_trait, jobs::JobHarness, outbox::OutboxHarness};
-use idem_core::Operation;
-use idem_postgres::{Message, MessageId, PostgresStore};
+use idem_core::{
+    Operation,
+    outbox::{Message, MessageId},
+};
+use idem_postgres::PostgresStore;
 
 use super::Trial;
 

@@ -1,8 +1,8 @@
 //! Transactions of another driver, whose connections the store does not own.
 
 use futures_util::future::join_all;
-use idem_core::error::StoreErrorKind;
-use idem_postgres::{Message, PostgresStore};
+use idem_core::{error::StoreErrorKind, outbox::Message};
+use idem_postgres::PostgresStore;
 use idem_test_support::{Fault, Postgres, Proxy, contains, postgres};
 
 use super::{in_the_end, interrupted, name_standby, paths::count, pause, settings, shop, standbys::Standby};

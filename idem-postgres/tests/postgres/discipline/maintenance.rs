@@ -10,10 +10,12 @@ use std::{
 
 use futures_util::future::join_all;
 use idem_core::{
-    BoxError, Effect, Engine, Fault, KeyStore as _, Operation, Policy, Scope, admin::Admin as _,
+    BoxError, Effect, Engine, Fault, KeyStore as _, Operation, Policy, Scope,
+    admin::Admin as _,
+    outbox::{MemoryPublisher, Message, Relay},
     store::ClaimOutcome,
 };
-use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay, Settings};
+use idem_postgres::{PostgresStore, Settings};
 use idem_test_support::{Pooler, Postgres, postgres};
 use tokio::time::Instant;
 

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use idem_core::{BoxError, Engine, Operation, Policy, engine::Answer};
-use idem_postgres::{MemoryPublisher, Message, PostgresStore, Relay};
+use idem_core::{
+    BoxError, Engine, Operation, Policy,
+    engine::Answer,
+    outbox::{MemoryPublisher, Message, Relay},
+};
+use idem_postgres::PostgresStore;
 use idem_test_support::Postgres;
 use sqlx::{AssertSqlSafe, Executor as _, PgConnection, Row as _};
 

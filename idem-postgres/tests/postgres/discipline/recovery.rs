@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use idem_core::{KeyStore as _, error::ErrorKind};
-use idem_postgres::{Message, PostgresStore};
+use idem_core::{KeyStore as _, error::ErrorKind, outbox::Message};
+use idem_postgres::PostgresStore;
 use idem_test_support::{Fault, Postgres, Proxy, contains, postgres};
 use sqlx::{Executor as _, postgres::PgPoolOptions};
 

@@ -1,7 +1,7 @@
 //! What the store relies on in sqlx, although sqlx does not promise it. Run these after an update of sqlx.
 
-use idem_core::{Engine, Operation, Policy, engine::Answer};
-use idem_postgres::{Message, PostgresStore};
+use idem_core::{Engine, Operation, Policy, engine::Answer, outbox::Message};
+use idem_postgres::PostgresStore;
 use idem_test_support::{Fault, Proxy, contains, postgres};
 use sqlx::{Connection as _, Executor as _, postgres::PgTransactionManager as Manager};
 use sqlx_core::transaction::TransactionManager as _;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use idem_core::{admin::Admin, worker::Worker};
-use idem_postgres::{Message, PostgresStore, Settings};
+use idem_core::{admin::Admin, outbox::Message, worker::Worker};
+use idem_postgres::{PostgresStore, Settings};
 
 use super::{LEDGER, deliver};
 use crate::{

@@ -1,8 +1,8 @@
 //! Messages arrive unchanged. A message that cannot arrive unchanged is refused.
 
 use async_nats::HeaderValue;
-use idem_core::error::Invalid;
-use idem_postgres::{JetStream, Publisher as _};
+use idem_core::{error::Invalid, outbox::Publisher as _};
+use idem_postgres::JetStream;
 use idem_test_support::nats;
 
 use super::rig::{Rig, id_of, message, outgoing};

@@ -9,7 +9,8 @@ use async_nats::jetstream::{
 };
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use idem_postgres::{JetStream, MessageId, Outgoing, Publisher as _};
+use idem_core::outbox::{MessageId, Outgoing, Publisher as _};
+use idem_postgres::JetStream;
 use idem_test_support::Nats;
 use tokio::time::timeout;
 use uuid::Uuid;

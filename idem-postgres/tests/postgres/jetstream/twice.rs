@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use idem_postgres::Publisher as _;
+use idem_core::outbox::Publisher as _;
 use idem_test_support::nats;
 
 use super::rig::{Rig, consume, effects, id_of, message};

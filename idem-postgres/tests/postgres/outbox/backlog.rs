@@ -1,7 +1,7 @@
 //! Long backlogs of one order key.
 
-use idem_core::outbox::{BatchRequest, Cursor, OutboxStore as _};
-use idem_postgres::{PostgresStore, Relay, Settings};
+use idem_core::outbox::{BatchRequest, Cursor, OutboxStore as _, Relay};
+use idem_postgres::{PostgresStore, Settings};
 use sqlx::postgres::PgPoolOptions;
 
 use super::{Broker, HOUR, ordered, text};

@@ -5,8 +5,10 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use idem_core::error::{Invalid, StoreErrorKind};
-use idem_postgres::{Message, Outgoing, Relay};
+use idem_core::{
+    error::{Invalid, StoreErrorKind},
+    outbox::{Message, OutboxStore as _, Outgoing, Relay},
+};
 use idem_test_support::{Fault, contains};
 
 use super::{Broker, HOUR, message, ordered, text};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use idem_core::outbox::OutboxStore as _;
+
 use super::{Broker, HOUR, message, ordered, publishing, text};
 use crate::rig::Rig;
 

@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use idem_core::{admin::Admin as _, worker::Worker};
-use idem_postgres::{MemoryPublisher, PostgresStore, Relay};
+use idem_core::{
+    admin::Admin as _,
+    outbox::{MemoryPublisher, OutboxStore as _, Relay},
+    worker::Worker,
+};
+use idem_postgres::PostgresStore;
 use tokio::time::timeout;
 
 use super::{Broker, HOUR, message, publishing};

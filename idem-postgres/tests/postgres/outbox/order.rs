@@ -6,7 +6,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use idem_postgres::Relay;
+use idem_core::outbox::Relay;
 
 use super::{Broker, HOUR, message, ordered, publishing, text};
 use crate::{races::together, rig::Rig};

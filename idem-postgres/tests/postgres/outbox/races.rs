@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use idem_postgres::Relay;
+use idem_core::outbox::Relay;
 
 use super::{Broker, message, publishing};
 use crate::{races::together, rig::Rig};

@@ -9,8 +9,10 @@ use std::{
 };
 
 use async_trait::async_trait;
-use idem_core::BoxError;
-use idem_postgres::{MessageId, Outgoing, Publisher, Relay};
+use idem_core::{
+    BoxError,
+    outbox::{MessageId, OutboxStore as _, Outgoing, Publisher, Relay},
+};
 use sqlx::{AssertSqlSafe, Postgres, Row as _, Transaction};
 
 use super::{Broker, HOUR, message, ordered};

@@ -6,8 +6,12 @@ use futures_util::future::BoxFuture;
 use idem_conformance::{
     async_trait, inbox::InboxHarness, jobs::JobHarness, outbox::OutboxHarness, search::SearchHarness,
 };
-use idem_core::{Error, KeyId, Operation, admin::Search};
-use idem_postgres::{Message, MessageId, PostgresStore};
+use idem_core::{
+    Error, KeyId, Operation,
+    admin::Search,
+    outbox::{Message, MessageId},
+};
+use idem_postgres::PostgresStore;
 
 use super::Host;
 

@@ -2,8 +2,11 @@
 
 use std::sync::{Arc, Mutex};
 
-use idem_core::{StoredResponse, error::ErrorKind};
-use idem_postgres::{Message, MessageId};
+use idem_core::{
+    StoredResponse,
+    error::ErrorKind,
+    outbox::{Message, MessageId},
+};
 use idem_test_support::{Fault, contains};
 use uuid::Uuid;
 

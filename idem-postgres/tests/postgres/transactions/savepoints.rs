@@ -1,7 +1,6 @@
 //! sqlx rolls back two levels if the `begin` of a savepoint fails or is dropped. Nothing may follow that alone.
 
-use idem_core::{StoredResponse, error::ErrorKind};
-use idem_postgres::Message;
+use idem_core::{StoredResponse, error::ErrorKind, outbox::Message};
 use idem_test_support::{Fault, Planned};
 use sqlx::{Connection as _, Executor as _, PgConnection, Row as _};
 

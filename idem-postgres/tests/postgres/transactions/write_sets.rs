@@ -5,9 +5,9 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use idem_core::{
     BoxError, Engine, KeyId, KeyStore as _, Operation, Scope, StoredResponse, engine::Answer,
-    error::ErrorKind, store::ClaimOutcome,
+    error::ErrorKind, outbox::Message, store::ClaimOutcome,
 };
-use idem_postgres::{Message, PostgresStore};
+use idem_postgres::PostgresStore;
 use idem_test_support::Fault;
 use tokio::{
     sync::Barrier,

@@ -6,10 +6,9 @@ use idem_conformance::outbox::OutboxHarness as _;
 use idem_core::{
     Engine, JobName,
     admin::{JobFilter, Search},
-    outbox::{OutboxStore, Relay},
+    outbox::Relay,
     service::{Backend, Service},
 };
-use idem_sqlite::SqliteStore;
 
 use crate::rig::Rig;
 
@@ -32,24 +31,4 @@ async fn a_service_a_relay_and_a_search_take_a_trait_object() {
     let relay = Relay::without_publisher(Arc::clone(&store)).job(running.job(PAYOUT));
     assert_eq!(relay.pass().await.unwrap().published, 1);
     assert_eq!(queued(store as Arc<dyn Search>).await, 0);
-}
-
-/// A trait of an application, whose method has the name of one of [`OutboxStore`].
-trait Report {
-    fn outbox_depth(&self) -> &'static str;
-}
-
-impl Report for Arc<SqliteStore> {
-    fn outbox_depth(&self) -> &'static str {
-        "the application's method"
-    }
-}
-
-/// This would not compile if every `Arc` of a store had the traits.
-#[tokio::test]
-async fn an_arc_of_a_concrete_store_keeps_its_methods() {
-    let rig = Rig::new().await;
-    let store = Arc::new(rig.store.clone());
-    assert_eq!(store.outbox_depth(), "the application's method");
-    assert_eq!(OutboxStore::outbox_depth(&*store).await.unwrap().waiting, 0);
 }

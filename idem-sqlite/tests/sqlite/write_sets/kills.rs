@@ -5,8 +5,9 @@ use std::collections::HashSet;
 use idem_core::{
     BoxError, Effect, Operation, StoredResponse,
     engine::{Answer, Completed},
+    outbox::Message,
 };
-use idem_sqlite::{Message, SqliteStore};
+use idem_sqlite::SqliteStore;
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader},
     task::JoinSet,

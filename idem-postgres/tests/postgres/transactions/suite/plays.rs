@@ -10,8 +10,8 @@ use idem_core::{
     BoxError, Error, Operation,
     engine::Completed,
     error::{StoreError, StoreErrorKind},
+    outbox::MessageId,
 };
-use idem_postgres::MessageId;
 use idem_test_support::{Fault, emit, postgres_twist};
 use sqlx::PgConnection;
 use uuid::Uuid;

@@ -9,8 +9,8 @@ use idem_conformance::{
 use idem_core::{
     Error, KeyId, Operation, StoredResponse,
     admin::{Admin, Search},
+    outbox::{Message, MessageId},
 };
-use idem_sqlite::{Message, MessageId};
 
 use super::{defects::Defect, store::FaultyStore};
 use crate::suite::Sqlite;
