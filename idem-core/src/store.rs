@@ -16,8 +16,8 @@ pub use crate::values::{
 };
 use crate::{KeyId, StoredResponse, error::StoreError};
 pub use claim::{AttemptId, Claim, ClaimOutcome, ClaimRequest, Fence, MIN_LEASE, OperationId, Origin};
+pub(crate) use request::JOB;
 pub use request::StoredRequest;
-pub(crate) use request::{JOB, JOB_RETENTION};
 use state::tombstone::KeyStatus;
 pub use state::{Command, Record, RepeatUntil, State, Transition};
 

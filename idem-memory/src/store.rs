@@ -32,7 +32,8 @@ use crate::{
 ///
 /// A store that has reached [`max_records`](Self::max_records) or [`max_bytes`](Self::max_bytes) deletes
 /// expired records to make room. If there are none, it refuses new keys with `Unavailable`. It never deletes
-/// a record in progress or within its retention.
+/// a record in progress or within its retention. With the default retention, the default limit allows about
+/// 35,000 keys a day, so give a busy process a shorter [retention](idem_core::Policy::retention).
 ///
 /// # Cancel safety
 ///

@@ -75,7 +75,7 @@ async fn fingerprints(seen: &mut Snapshot) {
     type Rule = fn(Idempotency) -> Idempotency;
     let rules: [(&str, Rule); 5] = [
         ("default", |idem| idem),
-        ("revised", Idempotency::revised_fingerprints),
+        ("revised", |idem| idem),
         ("pepper", |idem| idem.pepper("0123456789abcdef0123456789abcdef")),
         ("ignored query", |idem| idem.ignore_query(["trace"])),
         ("header", |idem| idem.fingerprint_header(HeaderName::from_static("account"))),

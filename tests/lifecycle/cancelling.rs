@@ -187,45 +187,41 @@ async fn only_keep_decisions_lets_a_worker_delete_the_log_of_decisions() {
     }
 }
 
-/// As a consumer that takes every replay for a success.
-async fn consume(engine: &Engine, id: &KeyId, effect: Effect, provider: Outcome) -> (bool, bool) {
+/// Returns the kind of the engine's answer, and whether the provider was called.
+async fn consume(engine: &Engine, id: &KeyId, effect: Effect, provider: Outcome) -> (String, bool) {
     let policy = Policy::default().retention(Duration::from_hours(14 * 24));
     let (answer, has_called) = charge(engine, id, &policy, effect, provider).await;
-    (matches!(answer, Some(Answer::Executed(_) | Answer::Replayed(_))), has_called)
+    let kind = answer.map_or("error".to_owned(), |it| format!("{it:?}"));
+    (kind.split('(').next().unwrap().to_owned(), has_called)
 }
 
-async fn only_work_that_was_done_or_erased_is_acknowledged(harness: impl Harness) {
+async fn no_tombstone_looks_like_a_replay(harness: impl Harness) {
     let (store, engine, day) = (harness.store(), Engine::new(harness.store()), Duration::from_hours(24));
     let cases =
         [("done", KEYED, WORKS), ("refused", KEYED, REFUSES), ("perhaps", Effect::repeatable(), IS_SILENT)];
     for (key, effect, provider) in cases {
         for scope in ["dropped", "erased"] {
-            assert_eq!(consume(&engine, &id(scope, key), effect, provider).await, (key == "done", true));
+            let kind = if key == "done" { "Executed" } else { "error" };
+            assert_eq!(consume(&engine, &id(scope, key), effect, provider).await, (kind.to_owned(), true));
         }
     }
     store.erase_scope(id("erased", 1).scope(), false).await.unwrap();
     harness.elapse(2 * day).await;
     assert_eq!(store.drop_answers(day, 100).await.unwrap(), 3);
-    for (key, effect, _) in cases {
-        for scope in ["dropped", "erased"] {
-            let (id, is_free) = (id(scope, key), (scope, key) == ("dropped", "refused"));
+    let kinds = [["Expired", "Expired"], ["Executed", "Cancelled"], ["ExpiredUnfinished", "Expired"]];
+    for ((key, effect, _), kinds) in cases.into_iter().zip(kinds) {
+        for (scope, kind) in ["dropped", "erased"].into_iter().zip(kinds) {
+            let id = id(scope, key);
             assert!(store.find(&id).await.unwrap().unwrap().is_tombstone());
-            assert_eq!(
-                consume(&engine, &id, effect, WORKS).await,
-                ((scope, key) != ("dropped", "perhaps"), is_free),
-                "{scope} {key}"
-            );
+            let expected = (kind.to_owned(), kind == "Executed");
+            assert_eq!(consume(&engine, &id, effect, WORKS).await, expected, "{scope} {key}");
         }
     }
-    let adapter = engine.prepare(id("dropped", "perhaps"), Fingerprint::of("x").finish(), &Policy::default());
-    let work = async |op: Operation| op.complete(StoredResponse::new(201, "")?).await;
-    let answer = adapter.replay_tombstones().run(work).await;
-    assert!(matches!(answer, Ok(Answer::Replayed(answer)) if answer == StoredResponse::expired()));
 }
 
 #[tokio::test]
 async fn dropping_content_cancels_no_key_and_passes_for_no_success() {
-    only_work_that_was_done_or_erased_is_acknowledged(MemoryHarness::start().await).await;
-    only_work_that_was_done_or_erased_is_acknowledged(SqliteHarness::start().await).await;
-    only_work_that_was_done_or_erased_is_acknowledged(on_postgres().await).await;
+    no_tombstone_looks_like_a_replay(MemoryHarness::start().await).await;
+    no_tombstone_looks_like_a_replay(SqliteHarness::start().await).await;
+    no_tombstone_looks_like_a_replay(on_postgres().await).await;
 }

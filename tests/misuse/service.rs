@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use axum::Router;
+use axum::{Router, http::HeaderMap};
 use idem::{Delayed, prelude::*, service::Service};
 
 const RECEIPT: JobName<u32> = JobName::new("receipt");
@@ -34,4 +34,11 @@ pub(crate) fn handler_without_wrapper(service: &mut Service<()>, idem: &Idempote
     #[cfg(misuse)]
     let _ = service.route("POST /refunds", refund); //~ E0277
     service.route("POST /refunds", idem.at_most_once(refund))
+}
+
+pub(crate) fn headers_that_the_worker_would_lack(service: &mut Service<()>, idem: &Idempotency) -> Router {
+    let pay = async |_: Operation, _: HeaderMap| "paid";
+    #[cfg(misuse)]
+    let _ = service.route("POST /payments", idem.resumable(pay)); //~ E0277
+    service.route("POST /payments", idem.resumable(pay).reads_headers(["x-currency"]))
 }

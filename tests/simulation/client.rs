@@ -7,7 +7,7 @@ use axum::{
     http::{Method, Request},
 };
 use idem::{
-    Idempotency, JobError, KeyStatus,
+    Idempotency, JobError, KeyStatus, StoredResponse,
     engine::{Answer, RunError},
     error::ErrorKind,
     store::StoredRequest,
@@ -151,13 +151,16 @@ async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
     if let Some((name, effect)) = first_effect(&app.story.purchases[key.purchase]) {
         prepared = prepared.first_effect(name, effect);
     }
-    if entry == Entry::Prepared {
-        prepared = prepared.replay_tombstones();
-    }
     if app.story.on.has(F::EqualRequests) {
         prepared = prepared.wait(Idempotency::WAIT);
     }
-    match prepared.run(move |op| app.handle(op, order)).await {
+    let answer = prepared.run(move |op| app.handle(op, order)).await.map(|answer| match answer {
+        Answer::Cancelled => Answer::Replayed(StoredResponse::cancelled()),
+        Answer::Expired => Answer::Replayed(StoredResponse::expired()),
+        Answer::ExpiredUnfinished if entry != Entry::Consumer => Answer::Replayed(StoredResponse::expired()),
+        answer => answer,
+    });
+    match answer {
         Ok(Answer::Executed(answer) | Answer::Replayed(answer)) => {
             let (told, words) = read(answer.status(), &String::from_utf8_lossy(answer.body()));
             match entry {
@@ -168,7 +171,7 @@ async fn run(service: &Service, order: Order, entry: Entry) -> (Told, String) {
         Ok(Answer::InProgress { .. }) => (Told::Open, "\"in progress\"".to_owned()),
         Ok(Answer::InDoubt { .. }) => (Told::Open, "\"in doubt\"".to_owned()),
         // docs/guides/retention.md
-        Ok(Answer::Mismatch) if entry == Entry::Consumer => (Told::Expired, "a mismatch".to_owned()),
+        Ok(Answer::ExpiredUnfinished) => (Told::Expired, "\"expired unfinished\"".to_owned()),
         Ok(other) => (Told::Open, format!("{other:?}")),
         Err(RunError::Panicked) => (Told::Open, "a panic".to_owned()),
         Err(RunError::Work(error)) => {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use axum::{Router, routing::post};
 use futures_util::{FutureExt as _, future::join_all};
 use idem::{
-    BoxError, Effect, Engine, Fingerprint, Idempotency, Job, KeyId, Operation, Policy, Problem, Reply, Scope,
-    StoredResponse,
+    BoxError, Effect, Engine, Fault, Fingerprint, Idempotency, Job, KeyId, Operation, Policy, Problem, Reply,
+    Scope, StoredResponse,
     encryption::Keyring,
     error::ErrorKind::{ClaimLost, Invalid, RolledBack},
     outbox::{Cursor, Message, OutboxStore as _, Relay},
@@ -84,6 +84,38 @@ async fn a_success_after_a_dropped_write_set_ends_nothing() {
     let engine = Engine::new(store.clone());
     assert!(engine.run(id, Fingerprint::of("test").finish(), &Policy::default(), forgetful).await.is_err());
     assert!(texts(&store, COMPLETED).await.is_empty());
+}
+
+#[tokio::test]
+async fn no_refusal_hides_a_charge_whose_write_set_or_step_has_not_committed() {
+    let harness = harness().await;
+    let store = shop(&harness).await;
+    let engine = Engine::new(store.clone());
+    for way in ["dropped", "over an open call", "step", "step and refund", "step before the charge"] {
+        let (own, refusal) = (store.clone(), StoredResponse::new(409, "no").unwrap());
+        let work = async move |mut op: Operation| {
+            own.step(&mut op, "reserve", async |_| Ok(())).await?;
+            let call =
+                async |_| if way == "over an open call" { Err(Fault::unknown("late")) } else { Ok(()) };
+            if way != "step before the charge" {
+                drop(op.effect("charge", KEYED, call).await);
+            }
+            match way {
+                "dropped" => drop(own.write_set(op).execute(sqlx::query(ORDER).bind("book"))),
+                "over an open call" => drop(own.write_set(op).complete(refusal.clone()).await?),
+                _ => {
+                    own.step(&mut op, "book", async |_| Err::<(), _>("sold out".into())).await.unwrap_err();
+                    if way == "step and refund" {
+                        op.effect("refund", KEYED, async |_| Ok(())).await?;
+                    }
+                }
+            }
+            Ok::<_, BoxError>(refusal)
+        };
+        let id = KeyId::new(Scope::new(1).unwrap(), way.parse().unwrap());
+        drop(engine.run(id, Fingerprint::of("test").finish(), &Policy::default(), work).await);
+    }
+    assert_eq!(texts(&store, COMPLETED).await, ["step and refund", "step before the charge"]);
 }
 
 struct Unencodable;

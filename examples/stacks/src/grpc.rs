@@ -48,7 +48,7 @@ where
     let encoded = message.encode_to_vec();
     let same = Fingerprint::of(method).body(&encoded).finish();
     let mut prepared =
-        engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT).replay_tombstones();
+        engine.prepare(id, same, policy).route(method.to_owned()).wait(WAIT);
     // A message of over 256 KiB is not stored, so only its client can resume it.
     if let Ok(stored) = StoredRequest::new(method, encoded) {
         prepared = prepared.store_request(stored);
@@ -56,6 +56,8 @@ where
     match prepared.run(|op| work(op, message)).await {
         Ok(Answer::Executed(stored)) => answer(&stored, "false"),
         Ok(Answer::Replayed(stored)) => answer(&stored, "true"),
+        Ok(Answer::Cancelled) => answer(&StoredResponse::cancelled(), "true"),
+        Ok(Answer::Expired | Answer::ExpiredUnfinished) => answer(&StoredResponse::expired(), "true"),
         Ok(Answer::NotKept) => answer(&StoredResponse::not_kept(200), "false"),
         Ok(Answer::Mismatch) => Err(Status::invalid_argument("the key was used for another request")),
         Ok(Answer::InDoubt { .. }) => Err(Status::unknown("the outcome awaits a decision; keep the key")),

@@ -2,10 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
-use idem_core::{
-    Policy,
-    outbox::{DeadLetter, MessageId},
-};
+use idem_core::outbox::{DeadLetter, MessageId};
 use serde::Serialize;
 use uuid::Uuid;
 
@@ -148,10 +145,13 @@ fn group_by(
     groups
 }
 
+/// The shortest retention that a job is likely to have.
+const SHORT_RETENTION: Duration = Duration::from_hours(24);
+
 /// A job's key is kept for a time that only its code knows. It had not ended when its message died, so that time
 /// began later. Returns nothing, or sentences that each follow a full stop.
 pub(crate) fn expiry_warning(dead_for: Duration) -> String {
-    if dead_for < Policy::RETENTION {
+    if dead_for < SHORT_RETENTION {
         return String::new();
     }
     format!(

@@ -8,7 +8,6 @@ use crate::{
     error::{ErrorKind, StoreErrorKind},
     event,
     run::write_retry::{catch_panic, retry_until_known},
-    store::{JOB, JOB_RETENTION},
     values::keyring::Unopened,
 };
 
@@ -63,8 +62,6 @@ impl Engine {
     /// # Cancel safety
     /// A dropped call may have cancelled the key. The next call says so.
     pub async fn cancel(&self, id: &KeyId, policy: &Policy) -> Result<KeyStatus, Error> {
-        let is_job = id.scope().as_str().starts_with(JOB);
-        let policy = if is_job { policy.clone().or_retention(JOB_RETENTION) } else { policy.clone() };
         policy.check()?;
         let cancel = || self.store.cancel_key(id, policy.retention_span());
         let status = retry_until_known(policy.settle_within, "cancel_key", cancel).await?;

@@ -92,8 +92,8 @@ impl<I, O> JobName<I, O> {
 }
 
 impl<I, O, D> JobName<I, O, D> {
-    /// Sets the time limits and size limits: `.policy(|| Policy::default().lease(…))`. The retention stays 30
-    /// days unless the policy sets one, and the longest delay is added to it.
+    /// Sets the time limits and size limits: `.policy(|| Policy::default().lease(…))`. The longest delay is
+    /// added to the retention.
     #[must_use]
     pub const fn policy(self, policy: fn() -> Policy) -> Self {
         Self { policy, ..self }

@@ -107,7 +107,7 @@ impl Run {
         effect: Effect,
     ) -> Result<(Vec<Option<T>>, HashSet<&'a str>), Error> {
         let (mut progress, mut open) = (self.lock_running().await?, HashSet::new());
-        progress.has_requested_effect = true;
+        progress.note_request();
         let (mut results, mut new, mut names) = (Vec::new(), Vec::new(), HashSet::new());
         let is_start_record_lost = |label: &&Label<'a>| {
             self.may_lack_start_record(effect)

@@ -14,16 +14,20 @@ use std::{
     thread,
 };
 
-use actix_web::{HttpRequest, HttpResponse, dev::Payload};
+use actix_web::{
+    HttpMessage as _, HttpRequest, HttpResponse,
+    dev::{Extensions, Payload},
+};
 use futures_util::{FutureExt as _, future::LocalBoxFuture};
 use http::{Request, Response, StatusCode};
-use idem_core::{Operation, engine::CurrentRun};
+use idem_core::{Operation, Scope, engine::CurrentRun};
 use tokio::sync::oneshot;
 use tracing::{Instrument as _, Span};
 
 use super::{Idempotency, convert, pipe::Pipe};
 use crate::{
     Problem,
+    idempotency::finished::Lacking,
     run::{Failed, boxed, slot::Slot},
 };
 
@@ -69,11 +73,25 @@ impl Idempotency {
             (self.scope)(theirs)
         };
         if let Some(scope) = scope {
+            if let Some(name) = self.lacking_extension(theirs, &scope) {
+                request.extensions_mut().insert(Lacking(name));
+            }
             request.extensions_mut().insert(scope);
         } else if (self.has_account)(theirs) {
             request.extensions_mut().insert(super::HasAccount);
         }
         Ok(request)
+    }
+
+    /// Returns the name of an extension that the handler takes, and that the worker's request would lack.
+    fn lacking_extension(&self, theirs: &HttpRequest, scope: &Scope) -> Option<&'static str> {
+        let unrestored = self.rules.settings.unrestored.get()?;
+        let (of_client, mut of_worker) = (theirs.extensions(), Extensions::new());
+        unrestored(&*of_client, &of_worker)?;
+        for restore in self.restore_account.iter().chain(&self.restore) {
+            restore(scope, &mut of_worker);
+        }
+        unrestored(&*of_client, &of_worker)
     }
 
     pub(super) fn respond(

@@ -59,6 +59,16 @@ impl KeyHeader {
         parse_key(text).map(Some)
     }
 
+    /// Checks that the body has no other key than a header. A library may add a header with a new key to each
+    /// attempt.
+    pub(crate) fn check_same(&self, key: &Key, headers: &HeaderMap, body: &[u8]) -> Result<(), Invalid> {
+        let is_in_header = self.names.iter().any(|name| headers.contains_key(name));
+        if is_in_header && self.read_body(headers, body).is_ok_and(|it| it.is_some_and(|it| it != *key)) {
+            return Err(Invalid::new("key", "the same in the header and in the body"));
+        }
+        Ok(())
+    }
+
     /// Returns the key from a JSON object or a form. Returns `None` if no member is configured or the body
     /// does not have it.
     ///

@@ -5,7 +5,7 @@ use axum::{
     routing::{get, post},
 };
 use futures_util::future::join_all;
-use idem_core::{Fingerprint, Operation, Policy};
+use idem_core::{Operation, Policy};
 use idem_http::{Problem, Reply, stored};
 
 use crate::{
@@ -95,7 +95,7 @@ async fn an_honest_key_is_no_placeholder() {
 async fn the_order_counts_where_a_name_repeats() {
     for version in VERSIONS {
         let bench = Bench::new();
-        let server = Server::start(version, bench.app(bench.idem().revised_fingerprints(), |_| "ran")).await;
+        let server = Server::start(version, bench.app(bench.idem(), |_| "ran")).await;
         for first in ORDERS {
             for pairs in [first].into_iter().chain(ORDERS) {
                 let form = server.send(with_key(first).header("content-type", FORM), pairs).await;
@@ -113,32 +113,10 @@ async fn the_order_counts_where_a_name_repeats() {
 }
 
 #[tokio::test]
-async fn processes_with_and_without_revised_fingerprints_replay_each_other() {
-    for version in VERSIONS {
-        let (bench, pepper) = (Bench::new(), [7; 32]);
-        let (reads, writes) = (bench.idem().accept_pepper(pepper), bench.idem().pepper(pepper));
-        let settings =
-            [reads.clone(), writes.clone(), reads.revised_fingerprints(), writes.revised_fingerprints()];
-        let servers = join_all(settings.map(|idem| Server::start(version, bench.app(idem, |_| "ran")))).await;
-        for (kind, body) in [(FORM, ORDERS[0]), ("application/json", "\u{feff}{}")] {
-            for (nth, first) in servers.iter().enumerate() {
-                for server in [first].into_iter().chain(&servers) {
-                    let head = with_key(&format!("{kind} {nth}")).header("content-type", kind);
-                    assert_eq!(server.send(head, body).await.text(), "ran");
-                }
-            }
-        }
-        assert_eq!(bench.runs(), 8);
-    }
-    let usual = || Fingerprint::of("http").query("b=1&a=2").json_body(b"{}");
-    assert_eq!(usual().finish(), usual().revised().finish());
-}
-
-#[tokio::test]
 async fn a_byte_order_mark_is_no_difference_and_compression_is_named_as_one() {
     for version in VERSIONS {
         let bench = Bench::new();
-        let server = Server::start(version, bench.app(bench.idem().revised_fingerprints(), |_| "ran")).await;
+        let server = Server::start(version, bench.app(bench.idem(), |_| "ran")).await;
         let json = || with_key("k").header("content-type", "application/json");
         for body in ["\u{feff}{\"a\":1,\"b\":2}", "\u{feff}{\"b\":2,\"a\":1}", r#"{"a":1,"b":2}"#] {
             assert_eq!((server.send(json(), body).await.status, bench.runs()), (200, 1));

@@ -6,7 +6,7 @@ use std::{error::Error, iter::successors};
 
 use idem_conformance::{Harness as _, async_trait};
 use idem_core::{
-    BoxError, Engine, KeyId, Operation, Policy, Scope, StoredResponse,
+    BoxError, Effect, Engine, Fault, KeyId, Operation, Policy, Scope, StoredResponse,
     engine::{Answer, RunError},
     error::{ErrorKind, StoreErrorKind},
     outbox::{MemoryPublisher, Message, Relay},
@@ -103,6 +103,28 @@ async fn an_unfit_transaction_commits_nothing_and_says_why() {
         assert!(column(&shop.database, "TABLE orders").await.is_empty(), "{reason}");
     }
     assert!(executed(&order(&shop.store, &shop.driver, "", ORDER).await));
+}
+
+#[tokio::test]
+async fn no_refusal_hides_a_charge() {
+    for is_open in [false, true] {
+        let shop = Shop::start().await;
+        let (store, url) = (shop.store.clone(), shop.driver.clone());
+        let work = move |mut op: Operation| async move {
+            let call = async |_| if is_open { Err(Fault::unknown("timed out")) } else { Ok(()) };
+            drop(op.effect("charge", Effect::keyed(std::time::Duration::from_hours(6)), call).await);
+            let (tx, refusal) =
+                (store.begin_with(url.with(ORDER), op).await?, StoredResponse::new(409, "no")?);
+            if is_open {
+                drop(tx.complete(refusal.clone()).await?);
+            }
+            Ok::<_, BoxError>(refusal)
+        };
+        let ran = Engine::new(shop.store.clone()).run(id("k"), print(1), &Policy::default(), work).await;
+        assert!(ran.is_err(), "{ran:?}");
+        assert_eq!(column(&shop.database, "SELECT status FROM idempotency_key").await, ["in_progress"]);
+        assert!(column(&shop.database, "TABLE orders").await.is_empty());
+    }
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 #![expect(clippy::disallowed_methods, reason = "these tests wait for real processes, and own their tasks")]
 
+mod axum_0_7;
 mod brokers;
 mod data_layer;
 mod drivers;
