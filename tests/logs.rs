@@ -51,8 +51,10 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
     runtime.block_on(change_the_types_of_a_job()).expect("it runs");
     runtime.block_on(miswire_a_worker()).expect("it runs");
     runtime.block_on(ask_for_everything()).expect("it runs");
+    runtime.block_on(redirect_after_forms()).expect("it runs");
 
     let log = String::from_utf8(log.0.lock().expect("no panic while logging").clone()).expect("text");
+    assert_eq!(log.matches("a success is not kept").count(), 2, "once for each route");
     let waited = log.lines().find(|line| line.contains("outcome=\"in_progress\" outcome="));
     assert_eq!(waited, None, "a span has its outcome once");
     for line in [
@@ -280,5 +282,17 @@ async fn wait_for_a_takeover() -> Result<(), BoxError> {
     let (engine, work) =
         (Engine::new(store), async |op: Operation| op.complete(StoredResponse::new(201, "")?).await);
     drop(engine.prepare(id, same, &Policy::default()).wait(5 * second).run(work).await?);
+    Ok(())
+}
+
+async fn redirect_after_forms() -> Result<(), BoxError> {
+    let idem = idem::Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new("ann").ok());
+    let form = || axum::routing::post(async || axum::response::Redirect::to("/"));
+    let router =
+        axum::Router::new().route("/a", form()).route("/b", form()).route_layer(idem.layer().repeatable());
+    for path in ["/a", "/a", "/b"] {
+        let request = http::Request::post(path).header("idempotency-key", path).body(String::new())?;
+        assert_eq!(tower::ServiceExt::oneshot(router.clone(), request).await?.status(), 303);
+    }
     Ok(())
 }

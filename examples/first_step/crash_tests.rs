@@ -5,6 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use axum::{Router, handler::Handler, middleware::from_fn, routing::post};
 use idem::{
+    http::Extractors,
     prelude::*,
     testing::{Harness as _, Provider, SqliteHarness, Trial, crash_test},
 };
@@ -22,7 +23,7 @@ impl Bank for Provider {
     }
 }
 
-async fn test<T: 'static>(handler: impl Handler<T, Shop>) {
+async fn test<T: Extractors<Shop>>(handler: impl Handler<T, Shop>) {
     let pay_deposit = async |trial: &Trial<SqliteHarness>| {
         let bank = trial.provider("bank");
         let shop = Shop::open(Arc::new(bank.clone()), UNIQUE_INDEX).await?;

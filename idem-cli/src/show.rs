@@ -189,7 +189,7 @@ fn sealed_effect(text: &mut String, case: &Case) -> fmt::Result {
     let name = name.strip_prefix("idem:blocked ").unwrap_or(name);
     let name = name.strip_prefix("idem:stopped ").unwrap_or(name);
     // A repeatable handler sends a provider key of its own.
-    if name == "settled" || name == "idem:repeatable" {
+    if name == "settled" || case.record.is_repeatable() {
         return writeln!(
             text,
             "  Its effects are not known. Some may be done, so search by order, amount and time."

@@ -221,13 +221,15 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
         Self { runs_relay: false, ..self }
     }
 
-    /// Starts the worker and the relay in the current runtime, and lets the routes accept requests.
+    /// Starts the worker and the relay in the current runtime, and lets the routes accept requests. A service
+    /// without a resumable route, a job or a publisher starts no relay.
     ///
     /// # Panics
     /// Outside a tokio runtime.
     pub fn start(self) -> Running {
+        let runs_relay = self.runs_relay && self.needs_relay();
         let worker = self.runs_worker.then(|| self.worker.spawn());
-        let relay = self.relay.filter(|_| self.runs_relay).map(worker::Running::of_relay);
+        let relay = self.relay.filter(|_| runs_relay).map(worker::Running::of_relay);
         self.is_started.store(true, Ordering::Release);
         Running::new(worker.into_iter().chain(relay).collect(), self.engines, self.jobs)
     }
@@ -241,12 +243,19 @@ impl<S: Clone + Send + Sync + 'static> Service<S> {
     #[must_use = "call `pass` on it regularly"]
     #[doc(alias = "serverless", alias = "cron")]
     pub fn on_demand(self) -> Running {
+        let runs_relay = self.runs_relay && self.needs_relay();
         let worker = self.runs_worker.then_some(self.worker);
-        let relay = self.relay.filter(|_| self.runs_relay);
+        let relay = self.relay.filter(|_| runs_relay);
         let mut running = Running::new(Vec::new(), self.engines, self.jobs);
         running.on_demand = Some(Arc::new(OnDemand::new(worker, relay)));
         self.is_started.store(true, Ordering::Release);
         running
+    }
+
+    /// A route is a reason too: only the relay warns if nothing handles the messages of its handler.
+    fn needs_relay(&self) -> bool {
+        let has_work = |relay: &Relay| relay.publisher.is_some() || !relay.jobs.is_empty();
+        self.relay.as_ref().is_some_and(has_work) || !self.worker.routes().is_empty()
     }
 
     /// It cannot refuse, since two identities may be two addresses of one database.

@@ -133,6 +133,7 @@ fn shared() -> Value {
             "properties": {
                 "type": text, "title": text, "status": { "type": "integer" }, "detail": text,
                 "original_status": { "type": "integer" },
+                "message": text,
                 "error": { "type": "object", "properties": { "type": text, "code": text, "message": text } },
             },
         } },

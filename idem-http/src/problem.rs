@@ -32,7 +32,7 @@ pub const MAX_RETRY_AFTER: Duration = Duration::from_mins(5);
 /// not end the operation, and any other 4xx is final and is replayed. If the handler did nothing, return
 /// [`Problem::not_done`].
 ///
-/// The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats
+/// The member `message` repeats the detail, or else the title, because many web clients show it. The member `error` repeats the content in Stripe's format, without which Stripe's SDK for Node.js treats
 /// any status as a success.
 ///
 /// **Source:** RFC 9457.
@@ -145,6 +145,8 @@ impl Problem {
     /// ```
     /// # use {http::StatusCode, idem_http::Problem};
     /// let refusal = Problem::new(StatusCode::BAD_REQUEST, "The amount must be positive").leave_key_free();
+    /// // The client sends the request again with a one-time code, which a stored challenge would ignore.
+    /// let challenge = Problem::new(StatusCode::UNAUTHORIZED, "Confirm with your code").leave_key_free();
     /// ```
     #[must_use]
     pub fn leave_key_free(self) -> Self {
@@ -163,9 +165,10 @@ impl Problem {
             _ if self.status.is_server_error() => "api_error",
             _ => "invalid_request_error",
         };
+        let message = self.detail.as_ref().unwrap_or(&self.title);
         let mut document = json!({
-            "type": self.kind, "title": self.title, "status": self.status.as_u16(),
-            "error": { "type": kind, "code": self.kind, "message": self.detail.as_ref().unwrap_or(&self.title) },
+            "type": self.kind, "title": self.title, "status": self.status.as_u16(), "message": message,
+            "error": { "type": kind, "code": self.kind, "message": message },
         });
         if let (Some(detail), Some(members)) = (&self.detail, document.as_object_mut()) {
             members.insert("detail".to_owned(), json!(detail));
@@ -257,7 +260,7 @@ mod tests {
         assert_eq!(
             document,
             json!({
-                "type": "urn:x:gone", "title": "Gone", "status": 410, "detail": "for good",
+                "type": "urn:x:gone", "title": "Gone", "status": 410, "detail": "for good", "message": "for good",
                 "error": { "type": "invalid_request_error", "code": "urn:x:gone", "message": "for good" },
             })
         );

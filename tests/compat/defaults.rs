@@ -8,7 +8,7 @@ use idem::{Engine, Idempotency, Policy, outbox::INBOX_RETENTION, worker::Worker}
 fn the_defaults_keep_their_values() {
     for (name, default, seconds) in [
         ("lease", Policy::LEASE, 90),
-        ("retention", Policy::RETENTION, 86_400),
+        ("retention", Policy::RETENTION, 30 * 86_400),
         ("max_execution", Policy::MAX_EXECUTION, 900),
         ("settle_within", Policy::SETTLE_WITHIN, 10),
         ("call_within", Policy::CALL_WITHIN, 10),

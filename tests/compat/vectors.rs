@@ -8,9 +8,11 @@ use std::{
 use axum::{Router, body::Body, routing::any};
 use http::{HeaderName, Request};
 use idem::{
-    Engine, Fingerprint, Idempotency, KeyId, KeyStore as _, MemoryStore, Scope, StoredResponse,
+    Engine, Fingerprint, Idempotency, KeyId, KeyStore as _, MemoryStore, Operation, Policy, Scope,
+    StoredResponse,
     admin::Admin as _,
     client::{Host, journal::Entry},
+    fingerprint::Fingerprints,
     redis_cache::{Hints, NegativeCache},
     store::{ClaimRequest, Key},
 };
@@ -43,6 +45,7 @@ const BODIES: [(&str, &str, &str); 7] = [
 async fn hashes_encodings_and_released_migrations_are_unchanged() {
     let mut seen = Snapshot::default();
     keys(&mut seen);
+    problems(&mut seen);
     fingerprints(&mut seen).await;
     client_entry(&mut seen);
     hint(&mut seen).await;
@@ -71,34 +74,104 @@ fn keys(seen: &mut Snapshot) {
     }
 }
 
+type Rule = fn(Idempotency) -> Idempotency;
+
+/// The rules of HTTP. Each comes with the digest of the form that releases up to 0.1.11 have stored under it.
+const RULES: [(&str, Rule, &str); 4] = [
+    ("default", |idem| idem, "01a2c6553d1e68de4989064f0b5ec76cc5acf8a85a261741bbfbedade3dd9e786e"),
+    (
+        "pepper",
+        |idem| idem.pepper("0123456789abcdef0123456789abcdef"),
+        "0129b30308475bb30890bae402448b84efd5836a369604ae70d2518228d907e22e",
+    ),
+    (
+        "ignored query",
+        |idem| idem.ignore_query(["trace"]),
+        "0115cf98c9862a47a8f4715b9cefbaa3c6db7965b469e3fdf7d82eaa3182d54a05",
+    ),
+    (
+        "header",
+        |idem| idem.fingerprint_header(HeaderName::from_static("account")),
+        "0107fe7427b8ad1fb480c67ccc3721c761525890e6ea8eaa6244154f21448e4d71",
+    ),
+];
+
+fn built(content_type: &str, body: &str) -> Fingerprints {
+    let builder = Fingerprint::of("job").field("a", "1").query("b=2&a=1");
+    builder.content(Some(content_type), body.as_bytes()).finish()
+}
+
+fn request(content_type: &str, body: &'static str) -> Request<Body> {
+    let mut request = Request::patch("/v1/orders/a%20b?b=2&trace=9&a=%41")
+        .header("idempotency-key", "\"k\"")
+        .header("account", "one")
+        .header("account", "two");
+    if !content_type.is_empty() {
+        request = request.header("content-type", content_type);
+    }
+    request.body(Body::from(body)).unwrap()
+}
+
+fn wrapper(store: &MemoryStore) -> Idempotency {
+    Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok())
+}
+
+fn router(idem: &Idempotency) -> Router {
+    Router::new().nest("/v1", Router::new().route("/orders/{id}", any(idem.at_most_once(async || "done"))))
+}
+
+async fn stored_digest(store: &MemoryStore) -> String {
+    hex(&store.find(&id("k")).await.unwrap().unwrap().fingerprint.to_bytes())
+}
+
 async fn fingerprints(seen: &mut Snapshot) {
-    type Rule = fn(Idempotency) -> Idempotency;
-    let rules: [(&str, Rule); 5] = [
-        ("default", |idem| idem),
-        ("revised", |idem| idem),
-        ("pepper", |idem| idem.pepper("0123456789abcdef0123456789abcdef")),
-        ("ignored query", |idem| idem.ignore_query(["trace"])),
-        ("header", |idem| idem.fingerprint_header(HeaderName::from_static("account"))),
-    ];
     for (name, content_type, body) in BODIES {
-        let built = Fingerprint::of("job").field("a", "1").query("b=2&a=1");
-        let built = built.content(Some(content_type), body.as_bytes()).finish();
-        seen.add(format!("fingerprint, {name}"), hex(&built.current().to_bytes()));
-        for (rule, apply) in rules {
+        seen.add(format!("fingerprint, {name}"), hex(&built(content_type, body).current().to_bytes()));
+        for (rule, apply, _) in RULES {
             let store = MemoryStore::new();
-            let idem = apply(Idempotency::new(Engine::new(store.clone()), |_| Scope::new(42).ok()));
-            let routes = Router::new().route("/orders/{id}", any(idem.at_most_once(async || "done")));
-            let mut request = Request::patch("/v1/orders/a%20b?b=2&trace=9&a=%41")
-                .header("idempotency-key", "\"k\"")
-                .header("account", "one")
-                .header("account", "two");
-            if !content_type.is_empty() {
-                request = request.header("content-type", content_type);
-            }
-            Router::new().nest("/v1", routes).oneshot(request.body(Body::from(body)).unwrap()).await.unwrap();
-            let record = store.find(&id("k")).await.unwrap().unwrap();
-            seen.add(format!("http fingerprint, {rule}, {name}"), hex(&record.fingerprint.to_bytes()));
+            router(&apply(wrapper(&store))).oneshot(request(content_type, body)).await.unwrap();
+            seen.add(format!("http fingerprint, {rule}, {name}"), stored_digest(&store).await);
         }
+    }
+    let store = MemoryStore::new();
+    let layer = wrapper(&store).layer().whole_path(|_| Some("/hidden/v1/orders/a%20b"));
+    let layered = Router::new().fallback(async || "done").layer(layer);
+    layered.oneshot(request("text/plain", "a book")).await.unwrap();
+    seen.add("http fingerprint, version 2", stored_digest(&store).await);
+}
+
+#[tokio::test]
+async fn the_older_digest_of_a_form_still_matches() {
+    let digest = |text: &str| {
+        Fingerprint::from_bytes(std::array::from_fn(|at| {
+            u8::from_str_radix(&text[2 * at..][..2], 16).unwrap()
+        }))
+    };
+    let (_, content_type, body) = BODIES.into_iter().find(|(name, ..)| *name == "form").unwrap();
+    let older = digest("018608bd27b8c8547fb1c32f0eed63bce3f32a80f7cf024aca01d1125475e21a60");
+    assert!(built(content_type, body).accepts(older));
+    for (rule, apply, older) in RULES {
+        let store = MemoryStore::new();
+        let work = async |op: Operation| op.complete(StoredResponse::new(202, "older")?).await;
+        let _executed = Engine::new(store.clone())
+            .run(id("k"), Fingerprints::new(digest(older)), &Policy::default(), work)
+            .await
+            .unwrap();
+        let replay = router(&apply(wrapper(&store))).oneshot(request(content_type, body)).await.unwrap();
+        assert_eq!(replay.status(), 202, "{rule}");
+    }
+}
+
+/// Records are recognised by these bytes.
+fn problems(seen: &mut Snapshot) {
+    for (name, problem) in [
+        ("cancelled", StoredResponse::cancelled()),
+        ("expired", StoredResponse::expired()),
+        ("expired unfinished", StoredResponse::expired_unfinished()),
+        ("not kept", StoredResponse::not_kept(201)),
+    ] {
+        let (headers, body) = (problem.headers(), str::from_utf8(problem.body()).unwrap());
+        seen.add(format!("stored problem, {name}"), format!("{} {headers:?} {body}", problem.status()));
     }
 }
 

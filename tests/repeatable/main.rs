@@ -8,11 +8,17 @@
     reason = "a test's helpers fail like the test, and it owns its tasks"
 )]
 
+#[expect(clippy::future_not_send, reason = "actix-web stays on one thread")]
+mod application;
 mod expiry;
+mod extractors;
 mod handler;
 mod keys;
 mod kills;
 mod mishaps;
 mod moves;
+mod not_kept;
+#[expect(clippy::future_not_send, reason = "actix-web stays on one thread")]
+mod parity;
 mod responses;
 mod server;

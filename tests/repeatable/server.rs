@@ -110,10 +110,12 @@ fn router(idem: &Idempotency, front: Front, wrapper: Wrapper) -> Router<Till> {
     let route = match (front, wrapper) {
         (Front::Layer, Wrapper::Repeatable) => post(pay).route_layer(idem.layer().repeatable()),
         (Front::Layer, Wrapper::AtMostOnce) => post(pay).route_layer(idem.layer()),
-        (Front::Layer, Wrapper::Resumable) => post(in_layer).route_layer(idem.layer().resumable()),
+        (Front::Layer, Wrapper::Resumable) => {
+            post(in_layer).route_layer(idem.clone().store_requests().layer().resumable())
+        }
         (_, Wrapper::Repeatable) => post(idem.repeatable(pay)),
         (_, Wrapper::AtMostOnce) => post(idem.at_most_once(pay)),
-        (_, Wrapper::Resumable) => post(idem.resumable(converted)),
+        (_, Wrapper::Resumable) => post(idem.clone().store_requests().resumable(converted)),
     };
     Router::new().route("/pay", route).route("/keys", get(idem.status()).delete(idem.cancel()))
 }
@@ -140,7 +142,9 @@ fn serve_actix(
         let route = match wrapper {
             Wrapper::Repeatable => web::post().to(idem.repeatable(pay)),
             Wrapper::AtMostOnce => web::post().to(idem.at_most_once(pay)),
-            Wrapper::Resumable => web::post().to(idem.resumable(converted)),
+            Wrapper::Resumable => {
+                web::post().to(idem.clone().settings(Idempotency::store_requests).resumable(converted))
+            }
         };
         actix_web::App::new()
             .app_data(web::Data::new(till.clone()))

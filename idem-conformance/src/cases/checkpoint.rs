@@ -143,7 +143,7 @@ pub(super) async fn checkpoint_until_keeps_the_earlier_end(bench: &Bench) {
 }
 
 pub(super) async fn checkpoint_of_a_claim_is_whole_or_missing(bench: &Bench) {
-    for repeat in [Repeat::Until(LEASE), Repeat::Never] {
+    for repeat in [Repeat::Until(LEASE), Repeat::Never, Repeat::Always] {
         let (id, start_record) = (bench.id(), point(1, "charging"));
         let mut carrying = request(&id).again();
         carrying.start_record = bench.store.takes_start_records().then(|| (start_record.clone(), repeat));
@@ -153,7 +153,7 @@ pub(super) async fn checkpoint_of_a_claim_is_whole_or_missing(bench: &Bench) {
         assert!(owner.point().is_none_or(|it| *it == start_record));
         bench.elapse(2 * LEASE).await;
         let is_in_doubt = matches!(bench.ask(&id).await, ClaimOutcome::InDoubt { .. });
-        assert_eq!(is_in_doubt, owner.point().is_some(), "{repeat:?}");
+        assert_eq!(is_in_doubt, owner.point().is_some() && repeat != Repeat::Always, "{repeat:?}");
     }
 }
 

@@ -182,7 +182,8 @@ impl Case {
     }
 
     /// The state for people: the words of the [`condition`](Self::condition), or more exactly `stopped`, `blocked`, `unfinished` for a job
-    /// or a stored request, `cancelled`, `free`, `not done` or `in need of a retry`.
+    /// or a stored request, `cancelled`, `free`, `not done`, `in need of a retry` or
+    /// `answered, not kept`.
     pub fn words(&self) -> &'static str {
         match self.condition() {
             Condition::Abandoned if self.is_stopped() => "stopped",
@@ -192,6 +193,7 @@ impl Case {
             // Nothing was done under this key, and its tombstone has expired.
             Condition::Completed if status(Some(&self.record), self.now) == KeyStatus::Unknown => "free",
             Condition::Free if self.record.is_expired(self.now) => "free",
+            Condition::Free if self.record.is_answered() => "answered, not kept",
             Condition::Free if self.needs_retry() => "in need of a retry",
             Condition::Free => "not done",
             other @ (Condition::InDoubt
@@ -311,6 +313,9 @@ impl Case {
                 format!(
                     "waits for the response, or gets 409. The owner has the key until {until}, unless it renews its lease"
                 )
+            }
+            _ if self.record.is_answered() => {
+                "runs the handler again, because its success was sent and not kept".to_owned()
             }
             _ if self.needs_retry() => {
                 "runs the work again, which no worker does. A repeatable call may have been made, so the key \

@@ -10,7 +10,7 @@ use crate::{
     Error,
     error::ErrorKind,
     fingerprint::Fingerprints,
-    journal::{Journal, Open, OperatorCommand, REPEATABLE},
+    journal::{Journal, Open, OperatorCommand, repeatable_name},
     store::{Claim, ClaimOutcome, ClaimRequest, Origin, Record, Repeat, State},
 };
 
@@ -109,8 +109,8 @@ async fn write_command(store: &dyn Admin, claim: &Claim, command: OperatorComman
     journal.tries = journal.tries.after(command);
     let repeat = if journal.open() == Some(Open::Never) { Repeat::Never } else { journal.repeat() };
     // The record of a repeatable handler expires only under its name.
-    let is_repeatable = claim.point().is_some_and(|point| point.name().ends_with(REPEATABLE));
-    let name = if is_repeatable { REPEATABLE.to_owned() } else { journal.last_name() };
+    let of_repeatable = claim.point().and_then(|point| repeatable_name(point.name()));
+    let name = of_repeatable.map_or_else(|| journal.last_name(), str::to_owned);
     store.checkpoint(claim, &journal.point(&name)?, repeat).await?;
     Ok(store.renew(claim, Duration::ZERO).await?)
 }

@@ -83,7 +83,7 @@ impl<E: 'static> RunTask<E> {
                 abort(&run, facts, run.at_most_once().await.map(|()| IN_PROGRESS)).await
             }
             #[cfg(feature = "__probe")]
-            Ok(true) => match probe::watch(&run.claim, run_work(&run, &admission, work)).await {
+            Ok(true) => match probe::watch(&run, run_work(&run, &admission, work)).await {
                 Some(returned) => finish(&run, returned).await,
                 None => Ok(IN_PROGRESS),
             },

@@ -9,7 +9,7 @@ use super::{Progress, Run, thaw::Moment};
 use crate::{
     Effect, Error, Policy,
     error::StoreError,
-    journal::{Journal, Open},
+    journal::{Journal, Open, REPEATABLE},
     store::{Claim, RecoveryPoint, Repeat},
 };
 
@@ -43,6 +43,13 @@ pub(crate) fn first_start_record(
     Ok(Some((journal.add_start_record(name, open)?, repeat)))
 }
 
+/// Returns the first checkpoint of a repeatable handler. It opens no effect, so it is never withdrawn.
+pub(crate) fn repeatable_point(route: Option<String>) -> Result<(RecoveryPoint, Repeat), Error> {
+    let mut journal = Journal::default();
+    journal.resume(route);
+    Ok((journal.point(REPEATABLE)?, Repeat::Always))
+}
+
 impl ClaimedStartRecord {
     /// Returns the start record and the empty journal of its run, if the store has written `checkpoint` for
     /// this very claim.
@@ -51,6 +58,7 @@ impl ClaimedStartRecord {
         checkpoint: Option<(RecoveryPoint, Repeat)>,
         sent: Moment,
     ) -> Option<(Self, Journal)> {
+        let checkpoint = checkpoint.filter(|(_, repeat)| *repeat != Repeat::Always);
         // A later owner finds the same bytes, and a call may have followed them.
         let checkpoint =
             checkpoint.filter(|(point, _)| claim.fence().token == 1 && claim.point() == Some(point))?;

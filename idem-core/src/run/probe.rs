@@ -1,6 +1,13 @@
 //! Calls the probe of a crash test. Builds without crash tests do not have this code.
 
-use std::{future::poll_fn, mem, panic::AssertUnwindSafe, pin::pin, sync::Arc, task::Poll};
+use std::{
+    future::{pending, poll_fn},
+    mem,
+    panic::AssertUnwindSafe,
+    pin::pin,
+    sync::{Arc, atomic::Ordering},
+    task::Poll,
+};
 
 use futures_util::future::{BoxFuture, Either};
 
@@ -21,13 +28,31 @@ impl Claim {
 }
 
 /// Returns `None` if the test kills the work.
-pub(crate) async fn watch<T>(claim: &Claim, work: impl Future<Output = T> + Send) -> Option<T> {
-    let Some(probe) = &claim.probe else { return Some(work.await) };
+pub(crate) async fn watch<T>(run: &Run, work: impl Future<Output = T> + Send) -> Option<T> {
+    let Some(probe) = &run.claim.probe else { return Some(work.await) };
     probe.starting().await;
+    follow(&***probe, work, || !run.is_repeatable.load(Ordering::Relaxed)).await
+}
+
+/// The same for a repeatable handler, which its caller polls. After a kill, the run's task ends the call.
+pub(crate) async fn watch_in_caller<T>(claim: &Claim, work: impl Future<Output = T> + Send) -> T {
+    let Some(probe) = &claim.probe else { return work.await };
+    let Some(returned) = follow(&***probe, work, || true).await else { return pending().await };
+    returned
+}
+
+/// `is_handler` says whether a poll of `work` polls the handler.
+async fn follow<T>(
+    probe: &dyn Probe,
+    work: impl Future<Output = T> + Send,
+    is_handler: impl Fn() -> bool + Send + Sync,
+) -> Option<T> {
     let mut work = pin!(work);
     let work = async {
         loop {
-            probe.before_poll().await;
+            if is_handler() {
+                probe.before_poll().await;
+            }
             let mut is_woken = false;
             let once = poll_fn(|context| {
                 if mem::replace(&mut is_woken, true) {

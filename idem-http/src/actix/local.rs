@@ -3,7 +3,7 @@
 //!
 //! - `start` tells the local task to call the handler.
 //! - `result_sender`, inside that message, takes the result to the engine's task.
-//! - `hand_back` gives the handler of a request without a key to the request's own task.
+//! - `hand_back` gives a repeatable handler, or that of a request without a key, to the request's own task.
 
 use std::{
     cell::Cell,
@@ -112,7 +112,8 @@ impl Idempotency {
         // The local task is spawned before the claim, because only the request's task can spawn it, and the
         // request's task may be gone by the time that the key is claimed.
         let (hand_back, handed_back) = oneshot::channel();
-        actix_web::rt::spawn(dispatch(start_receiver, theirs, call, head.clone(), hand_back));
+        let is_repeatable = self.rules.settings.is_repeatable;
+        actix_web::rt::spawn(dispatch(start_receiver, theirs, call, head.clone(), hand_back, is_repeatable));
         let remote = async move |operation, request: Request<Pipe>| {
             let (result_sender, result_receiver) = oneshot::channel();
             let (run, span) = (CurrentRun::get(), Span::current());
@@ -124,7 +125,7 @@ impl Idempotency {
                 .unwrap_or_else(|it| resume_unwind(it))
         };
         // This only drives a handler that was handed back. Its result arrives through `respond`, like any other.
-        let keyless = async {
+        let local = async {
             if let Ok(serving) = handed_back.await {
                 serving.await;
             }
@@ -132,7 +133,7 @@ impl Idempotency {
         };
         let Ok(response) = tokio::select! {
             biased;
-            never = keyless => match never {},
+            never = local => match never {},
             response = self.rules.respond(request, boxed(remote)) => response,
         };
         convert::to_actix(response, head.0.take())
@@ -141,7 +142,7 @@ impl Idempotency {
 
 /// The local task. It ends at once if the handler is not called, as for a replay.
 ///
-/// A handler without an operation goes back to the request's task, so that it sees the task-locals of
+/// A handler that is repeatable or has no operation goes back to the request's task, so that it sees the task-locals of
 /// middleware, as it would without a wrapper.
 async fn dispatch(
     start_receiver: oneshot::Receiver<Start>,
@@ -149,9 +150,10 @@ async fn dispatch(
     call: Call,
     head: Head,
     hand_back: oneshot::Sender<LocalBoxFuture<'static, ()>>,
+    is_repeatable: bool,
 ) {
     let Ok(start) = start_receiver.await else { return };
-    if start.operation.is_some() {
+    if start.operation.is_some() && !is_repeatable {
         serve(start, request, call, head).await;
     } else {
         drop(hand_back.send(Box::pin(serve(start, request, call, head))));

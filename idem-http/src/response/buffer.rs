@@ -3,6 +3,7 @@
 use std::{collections::VecDeque, future::poll_fn, pin::Pin, time::Duration};
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use http_body::Body;
 use idem_core::{BoxError, store::MAX_SPAN};
 use tokio::time::{Instant, timeout_at};
@@ -18,7 +19,7 @@ pub(crate) enum Buffered<C> {
     Partial(ResponseBody<C>),
 }
 
-/// Reads a response body of at most `limit` bytes for at most `within`.
+/// Reads a response body of at most `limit` bytes for at most `within`. With zero, it reads what is ready.
 pub(crate) async fn buffer_response<C>(mut body: C, limit: usize, within: Duration) -> Buffered<C>
 where
     C: Body<Data = Bytes> + Unpin,
@@ -32,15 +33,17 @@ where
     let (mut read, mut size) = (VecDeque::new(), 0_usize);
     let rest = loop {
         let frame = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx));
-        let data = match timeout_at(deadline, frame).await {
-            Err(_too_slow) => break Rest::Body(body),
-            Ok(None) if (size as u64) < announced => {
+        let frame =
+            if within.is_zero() { frame.now_or_never() } else { timeout_at(deadline, frame).await.ok() };
+        let data = match frame {
+            None => break Rest::Body(body),
+            Some(None) if (size as u64) < announced => {
                 break Rest::Broken("the body is shorter than it announced".into());
             }
-            Ok(None) if read.len() < 2 => return Buffered::Whole(read.pop_front().unwrap_or_default()),
-            Ok(None) => return Buffered::Whole(read.make_contiguous().concat().into()),
-            Ok(Some(Err(error))) => break Rest::Broken(error.into()),
-            Ok(Some(Ok(frame))) => frame.into_data(),
+            Some(None) if read.len() < 2 => return Buffered::Whole(read.pop_front().unwrap_or_default()),
+            Some(None) => return Buffered::Whole(read.make_contiguous().concat().into()),
+            Some(Some(Err(error))) => break Rest::Broken(error.into()),
+            Some(Some(Ok(frame))) => frame.into_data(),
         };
         match data {
             // If a body always has an empty chunk ready, `timeout_at` never checks the deadline.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, header, response::Parts};
 use idem_core::{StoredResponse, engine::is_try_again};
+use serde_json::{Map, Value};
 
 use crate::{
     Rejection,
@@ -14,7 +15,8 @@ use crate::{
 pub const EXPOSED_HEADERS: [HeaderName; 2] = [IDEMPOTENT_REPLAYED, header::RETRY_AFTER];
 
 /// The header of every response that ended an operation: `false` on the first response, `true` on a replay. A
-/// response without this header has not ended the operation.
+/// response without this header has not ended the operation. Each success of a repeatable handler has it, even one
+/// that is not kept.
 pub const IDEMPOTENT_REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
 /// Returns the stored status, headers and bytes, with the header that marks a replay.
@@ -77,8 +79,22 @@ pub(crate) fn executed<B: From<Bytes>>(
     Ok(with_replay_header(response, "false"))
 }
 
+/// Returns the body of one of idem's stored problems, with the member `message` that each of its problems has.
+/// Records are recognised by the bytes without it.
+fn with_message(stored: &StoredResponse) -> Option<Bytes> {
+    if !stored.body().starts_with(br#"{"type":"urn:idem:problem:"#) {
+        return None;
+    }
+    let mut document: Map<String, Value> = serde_json::from_slice(stored.body()).ok()?;
+    let kind = document.get("type")?.as_str()?.strip_prefix("urn:idem:problem:")?;
+    let is_stored = ["cancelled", "expired", "response-not-kept"].contains(&kind);
+    let message = document.get("error")?.get("message").filter(|_| is_stored)?.clone();
+    document.insert("message".to_owned(), message);
+    Some(Value::from(document).to_string().into())
+}
+
 fn response_of<B: From<Bytes>>(stored: &StoredResponse) -> Option<Response<B>> {
-    let mut response = Response::new(B::from(stored.body().clone()));
+    let mut response = Response::new(B::from(with_message(stored).unwrap_or_else(|| stored.body().clone())));
     *response.status_mut() = StatusCode::from_u16(stored.status()).ok()?;
     let mut headers = HeaderMap::try_with_capacity(stored.headers().len() + 2).ok()?;
     for (name, value) in stored.headers() {

@@ -32,7 +32,7 @@ pub(crate) enum Write {
 #[derive(Default)]
 pub(crate) struct StartRecord {
     pub(crate) point: Option<RecoveryPoint>,
-    /// The effect's window in microseconds.
+    /// The effect's window in microseconds. It is negative if the work may always be repeated.
     pub(crate) window: Option<i64>,
 }
 
@@ -40,6 +40,7 @@ impl StartRecord {
     pub(crate) fn of(connections: &Connections, request: &ClaimRequest) -> Self {
         match request.start_record.clone() {
             Some((point, Repeat::Until(window))) => Self { point: Some(point), window: Some(micros(window)) },
+            Some((point, Repeat::Always)) => Self { point: Some(point), window: Some(-1) },
             // While a synchronous standby is away, claims are committed and not confirmed. With the start
             // record of an at-most-once effect, each such claim would end in doubt.
             Some((point, Repeat::Never)) if !connections.server().standby.is_synchronous() => {

@@ -127,8 +127,8 @@ impl NewOperation {
 }
 
 /// Begins an operation, unless the key has a record: the primary key decides which insert wins. An effect
-/// whose start record comes without a window is never repeated. `rows` makes a `SELECT` or `VALUES` of the
-/// list of values.
+/// whose start record comes without a window is never repeated, and a negative window has no end. `rows` makes
+/// a `SELECT` or `VALUES` of the list of values.
 pub(super) fn begin(
     table: &str,
     now: &str,
@@ -153,7 +153,7 @@ pub(super) fn begin(
     let rows = rows(format!(
         "{scope}, {key}, {operation}, {attempt}, 1, {fingerprint}, 'in_progress', 1, num_nonnulls({point}),
     {now}, {now} + {lease} * interval '1 microsecond',
-    CASE WHEN {point} IS NULL THEN 'infinity' ELSE coalesce({now} + {window} * interval '1 microsecond', '-infinity') END,
+    CASE WHEN {point} IS NULL OR {window} < 0 THEN 'infinity' ELSE coalesce({now} + {window} * interval '1 microsecond', '-infinity') END,
     {now}, {now} + ({lease} + {retention}) * interval '1 microsecond', {route}, {data}, {name}, {point}, {journal}"
     ));
     format!(

@@ -9,7 +9,7 @@ use axum::{
     middleware::from_fn_with_state,
     routing::{MethodRouter, post},
 };
-use idem::{Engine, Idempotency, Policy, Scope};
+use idem::{Engine, Idempotency, Policy, Scope, StoredResponse, admin::{Admin as _, Decided, Decision}};
 
 use super::{
     Account, App, Pool, authenticate,
@@ -129,19 +129,15 @@ async fn a_handler_that_reserves_has_to_keep_its_success_for_a_paid_invoice() {
 }
 
 #[tokio::test]
-async fn what_the_original_has_charged_is_paid_again_unless_it_is_reserved_first() {
-    for key in ["first", "new"] {
-        for (is_reserved, status, books) in
-            [(true, 422, "1 charged, old, 1 booked"), (false, 201, "2 charged, idem, 1 booked")]
-        {
-            let rig = shop().await;
-            lose_reply(&rig, Original).await;
-            if is_reserved {
-                reserve_charged(&rig).await;
-            }
-            assert_eq!(pay(&rig, Converted, key).await, status, "{key}");
-            assert_eq!(settle(&rig).await, books, "{key}");
+async fn a_new_key_pays_again_what_the_original_has_charged_unless_it_is_reserved_first() {
+    for (is_reserved, status, books) in [(true, 422, "1 charged, old, 1 booked"), (false, 201, "2 charged, idem, 1 booked")] {
+        let rig = shop().await;
+        lose_reply(&rig, Original).await;
+        if is_reserved {
+            reserve_charged(&rig).await;
         }
+        assert_eq!(pay(&rig, Converted, "new").await, status);
+        assert_eq!(settle(&rig).await, books);
     }
 }
 
@@ -149,10 +145,10 @@ async fn what_the_original_has_charged_is_paid_again_unless_it_is_reserved_first
 async fn during_the_conversion_a_lost_reply_of_either_release_is_booked_once() {
     for (first, retries, holder) in [
         (Reserving, &[][..], "old"),
-        (Reserving, &[(Converted, "first", 422)], "old"),
+        (Reserving, &[(Converted, "first", 503)], "old"),
         (Reserving, &[(Converted, "new", 422), (Reserving, "first", 201)], "old"),
-        // The refusal is final for its key, but the old release still books under another.
-        (Reserving, &[(Converted, "first", 422), (Reserving, "first", 422), (Reserving, "new", 201)], "old"),
+        // The key is in doubt, but the old release still books under another.
+        (Reserving, &[(Converted, "first", 503), (Reserving, "first", 409), (Reserving, "new", 201)], "old"),
         (Converted, &[], "idem"),
         (Converted, &[(Reserving, "first", 500)], "idem"),
         (Converted, &[(Reserving, "new", 422), (Converted, "another", 422)], "idem"),
@@ -168,14 +164,18 @@ async fn during_the_conversion_a_lost_reply_of_either_release_is_booked_once() {
 }
 
 #[tokio::test]
-async fn only_its_client_finishes_a_key_that_began_under_repeatable() {
+async fn an_open_key_is_in_doubt_even_without_a_reservation_until_an_operator_answers_it() {
     let rig = shop().await;
-    rig.plan("before reserve_invoice", Mishap::Error);
-    assert_eq!(pay(&rig, Reserving, "first").await, 500);
-    lose_reply(&rig, Converted).await;
-    rig.work().await;
-    assert_eq!(state(&rig).await, "1 charged, idem, 0 booked");
-    assert_eq!([pay(&rig, Converted, "new").await, pay(&rig, Reserving, "new").await], [422; 2]);
+    lose_reply(&rig, Original).await;
+    assert_eq!([pay(&rig, Converted, "first").await, pay(&rig, Converted, "first").await], [503, 409]);
+    reserve_charged(&rig).await;
+    assert_eq!(settle(&rig).await, "1 charged, old, 1 booked");
+
+    let [stuck] = rig.app.store.stuck(9).await.unwrap().try_into().unwrap();
+    let seen = rig.app.store.find(&stuck.id).await.unwrap().unwrap();
+    let answer = Decision::Complete(StoredResponse::json(201, "paid").unwrap());
+    let decided = Decided::new("on call", "booked by hand").unwrap();
+    rig.app.store.resolve(&seen, &answer, &decided, DAY).await.unwrap();
     assert_eq!(pay(&rig, Converted, "first").await, 201);
-    assert_eq!(state(&rig).await, "1 charged, idem, 1 booked");
+    assert_eq!(state(&rig).await, "1 charged, old, 1 booked");
 }

@@ -123,7 +123,10 @@ impl<H: Harness> Trial<H> {
             Some(first) if !asks_for_retry(&first) && self.has_ended().await => first,
             Some(_) | None => self.retry(deliver).await,
         };
-        if self.has_ended().await {
+        if self.is_answered().await {
+            // Nothing is replayed, so the handler has to get through one more run.
+            self.again(Turn::Retry, deliver).await;
+        } else if self.has_ended().await {
             // Also a stored 409 or 5xx has to come again.
             let last = outcome.http().map(|(status, body)| (status, body.clone()));
             self.stage.change(|state| state.answer = state.answer.take().or(last));
@@ -301,7 +304,12 @@ impl<H: Harness> Trial<H> {
         self.stage.stop_at_mistake();
         let Some((status, body)) = outcome.http() else { return };
         let Some(id) = self.stage.read(|state| state.id.clone()) else { return };
-        let is_wrong = match self.find(&id).await.map(|record| record.state) {
+        let record = self.find(&id).await;
+        // A repeatable handler's caller gets its success, whatever is stored.
+        if status < 400 && record.as_ref().is_some_and(Record::is_repeatable) {
+            return;
+        }
+        let is_wrong = match record.map(|record| record.state) {
             Some(State::Completed { response, .. }) => return self.compare(&response, status, body),
             Some(State::InProgress) => !asks_for_retry(outcome),
             Some(State::Failed { .. }) => status < 400,
@@ -350,14 +358,22 @@ impl<H: Harness> Trial<H> {
     }
 
     /// Returns whether the request has a stored response, and each job a result, or nothing done and no caller.
+    /// Whether a repeatable handler has given a success that is not kept.
+    async fn is_answered(&self) -> bool {
+        let Some(id) = self.stage.read(|state| state.id.clone()) else { return false };
+        self.find(&id).await.is_some_and(|record| record.is_answered())
+    }
+
     async fn has_ended(&self) -> bool {
         let keys = self.keys();
         for id in &keys {
             let is_dropped =
                 self.stage.read(|state| state.seen.jobs.contains(id) && !state.claimed.contains(id));
-            match self.find(id).await.map(|record| record.state) {
+            let record = self.find(id).await;
+            let is_answered = record.as_ref().is_some_and(Record::is_answered);
+            match record.map(|record| record.state) {
                 Some(State::Completed { .. }) => {}
-                Some(State::Failed { .. }) | None if is_dropped => {}
+                Some(State::Failed { .. }) | None if is_dropped || is_answered => {}
                 Some(State::Failed { .. } | State::InProgress) | None => return false,
             }
         }

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use crate::{
     Error, Fingerprint, KeyId, StoredResponse,
+    journal::{ANSWERED, repeatable_name},
     journal::{Journal, VERSION_4, encrypted},
     store::{AttemptId, Claim, Fence, MAX_SPAN, OperationId, Origin, RecoveryPoint, StoredRequest},
     values::{keyring::SealedValue, provider_key::ProviderKey},
@@ -182,6 +183,18 @@ impl Record {
     /// Returns whether the operation is in progress and its lease is over.
     pub fn is_stuck(&self, now: SystemTime) -> bool {
         matches!(self.state, State::InProgress) && now >= self.lease_until
+    }
+
+    /// Returns whether a repeatable handler was the last to run, and has stored no response.
+    pub fn is_repeatable(&self) -> bool {
+        self.point.as_ref().and_then(|point| repeatable_name(point.name())).is_some()
+    }
+
+    /// Returns whether a repeatable handler has ended with a success that was not kept. Its client needs no
+    /// retry, and one would run the handler again.
+    pub fn is_answered(&self) -> bool {
+        matches!(self.state, State::Failed { .. })
+            && self.point.as_ref().is_some_and(|it| it.name() == ANSWERED)
     }
 
     /// Returns whether the operation is stuck and must not be repeated.

@@ -213,7 +213,7 @@ INSERT INTO "public"."idempotency_key" (scope, key, operation, attempt, token, f
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   VALUES ($1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
     statement_timestamp(), statement_timestamp() + $6 * interval '1 microsecond',
-    CASE WHEN $12::text IS NULL THEN 'infinity' ELSE coalesce(statement_timestamp() + $14 * interval '1 microsecond', '-infinity') END,
+    CASE WHEN $12::text IS NULL OR $14 < 0 THEN 'infinity' ELSE coalesce(statement_timestamp() + $14 * interval '1 microsecond', '-infinity') END,
     statement_timestamp(), statement_timestamp() + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13)
   ON CONFLICT (scope, key) DO NOTHING
 RETURNING CASE WHEN checkpoint = 0 THEN 'new' ELSE 'marked' END AS judged, operation, token, fingerprint
@@ -343,7 +343,7 @@ ins AS (
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT r.scope, r.key, r.new, r.attempt, 1, r.print, 'in_progress', 1, num_nonnulls(r.point),
     f.now, f.now + r.lease * interval '1 microsecond',
-    CASE WHEN r.point IS NULL THEN 'infinity' ELSE coalesce(f.now + r.span * interval '1 microsecond', '-infinity') END,
+    CASE WHEN r.point IS NULL OR r.span < 0 THEN 'infinity' ELSE coalesce(f.now + r.span * interval '1 microsecond', '-infinity') END,
     f.now, f.now + (r.lease + r.retention) * interval '1 microsecond', r.route, r.data, r.name, r.point, r.journal
   FROM f JOIN unnest($1::text[], $2::text[], $3::uuid[], $4::uuid[], $5::bytea[], $6::bigint[], $7::bigint[], $8::text[],
       $9::bytea[], $10::bool[], $11::text[], $12::text[], $13::bytea[], $14::bigint[]) WITH ORDINALITY
@@ -770,7 +770,7 @@ ins AS (
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT $1, $2, gen_random_uuid(), $3, 1, $4, 'in_progress', 1, num_nonnulls($12::text),
     now, now + $6 * interval '1 microsecond',
-    CASE WHEN $12::text IS NULL THEN 'infinity' ELSE coalesce(now + $14 * interval '1 microsecond', '-infinity') END,
+    CASE WHEN $12::text IS NULL OR $14 < 0 THEN 'infinity' ELSE coalesce(now + $14 * interval '1 microsecond', '-infinity') END,
     now, now + ($6 + $7) * interval '1 microsecond', $9, $10, $11, $12::text, $13
   FROM t WHERE lock_timeout IS NOT NULL
   ON CONFLICT (scope, key) DO NOTHING
@@ -1205,7 +1205,7 @@ ins AS (
     claimed_at, lease_until, repeat_until, created_at, expires_at, request_route, request_data, name, recovery_point, recovery_data)
   SELECT f.scope, f.key, f.new, f.by, 1, f.print, 'in_progress', 1, num_nonnulls(f.point),
     t.now, t.now + f.lease * interval '1 microsecond',
-    CASE WHEN f.point IS NULL THEN 'infinity' ELSE coalesce(t.now + f.span * interval '1 microsecond', '-infinity') END,
+    CASE WHEN f.point IS NULL OR f.span < 0 THEN 'infinity' ELSE coalesce(t.now + f.span * interval '1 microsecond', '-infinity') END,
     t.now, t.now + (f.lease + f.retention) * interval '1 microsecond', f.route, f.data, f.name, f.point, f.journal
   FROM f, t WHERE f.status IS NULL AND f.is_claim
   ORDER BY f.scope COLLATE "C", f.key COLLATE "C"

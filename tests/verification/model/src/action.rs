@@ -34,6 +34,8 @@ pub(crate) enum Action {
     DoNothing(Number),
     /// The handler fails before its next effect or its end.
     Fail(Number),
+    /// The handler cannot write its rows after a result, and refuses its request.
+    Refuse(Number),
     /// The call was definitely not done.
     NotDone(Number),
     /// The engine has to stop.
@@ -145,6 +147,9 @@ impl Model {
                 actions.push(Action::ReleaseLease(number));
                 if !attempt.unknown {
                     actions.extend([Action::DoNothing(number), Action::Fail(number)]);
+                    if !self.is_whole_handler() {
+                        actions.push(Action::Refuse(number));
+                    }
                 }
             }
             At::ReleaseLease if self.effects.len() > 1 && !attempt.passed.contains(&true) => {

@@ -78,6 +78,13 @@ impl Model {
         last_write(decide(&self.facts(number, attempt), result).end.expect("the run has not ended"))
     }
 
+    /// The same for a handler that has lost its transaction, and refuses.
+    pub(crate) fn end_without_rows(&self, number: Number, attempt: &Attempt) -> At {
+        let has_dropped_transaction = !self.breaks(Rule::RefusalNeedsRows);
+        let facts = Facts { has_dropped_transaction, ..self.facts(number, attempt) };
+        last_write(decide(&facts, WorkResult::Refusal).end.expect("the run has not ended"))
+    }
+
     /// The same for a handler that says that it did nothing.
     pub(crate) fn nothing_done(&self, number: Number, attempt: &Attempt) -> At {
         let journal =

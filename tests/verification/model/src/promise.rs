@@ -57,6 +57,7 @@ promises! {
     WrittenRecord "handed" "a claim returns the record of the winning write" |_, _| true;
     Path "path" "an effect and its fallback never both happen" one_path;
     Told "told" "a worker begins no effect after the client was told that nothing was done" |_, _| true;
+    Booked "booked" "no refusal ends an operation whose effects have lost their rows" |_, _| true;
     Age "age" "for an old request, a worker only repeats a call that is open" |_, _| true;
     L1 "L1" "a lone retry after the lease gets an answer, or in doubt; a released lease is over at once, and a freed record expires at once" solo::ends;
 }

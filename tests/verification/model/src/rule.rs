@@ -146,4 +146,5 @@ rules! {
     PathKept,
     ValuesAreNotDone,
     NotDoneStaysTrue,
+    RefusalNeedsRows,
 }

@@ -42,6 +42,7 @@ impl Model {
             | Action::ReleaseLease(number)
             | Action::GiveUp(number)
             | Action::GoPast(number) => self.failed_step(next, action, number),
+            Action::Refuse(number) => self.refuse(next, number),
             Action::Land(place) => self.land_late(next, place)?,
             Action::Tick => next.clock += 1,
             Action::Pick => next.picked = true,
@@ -125,6 +126,15 @@ impl Model {
             _ => self.end(number, attempt, verdict::WorkResult::Dropped),
         };
         attempt.unknown = false;
+    }
+
+    fn refuse(&self, world: &mut World, number: Number) {
+        world.failures += 1;
+        let attempt = &mut world.attempts[number];
+        attempt.at = self.end_without_rows(number, attempt);
+        if attempt.at == At::Complete {
+            world.broken.note(Promise::Booked);
+        }
     }
 
     fn crash(&self, world: &mut World, number: Number) {

@@ -57,6 +57,7 @@ fn happened(model: &Model, world: &World, action: Action) -> String {
         Action::DelayHeartbeat(number) => format!("{} renews its lease; not yet landed", who(number)),
         Action::Reissue(number) => format!("{} sends its claim again in the middle of its run", who(number)),
         Action::DoNothing(number) => format!("{}: its run reports that nothing was done", who(number)),
+        Action::Refuse(number) => format!("{}: its handler loses its rows, and refuses", who(number)),
         Action::Fail(number) => format!("{}: its handler fails", who(number)),
         Action::NotDone(number) => format!("{}: the call was definitely not done", who(number)),
         Action::ReleaseLease(number) => format!("{} has to stop", who(number)),

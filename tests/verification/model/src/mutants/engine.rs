@@ -85,6 +85,10 @@ pub(super) const ALL: &[Mutant] = &[
         .handler(Handler::Stored)
         .ticks(3)
         .failures(1),
+    mutant("a refusal is final although the rows of a charge are lost", &[Rule::RefusalNeedsRows])
+        .on(&[Keyed])
+        .failures(1)
+        .only("booked"),
     mutant("a recorded value keeps an operation open", &[Rule::ValuesAreNotDone])
         .on(&[Repeatable, Keyed])
         .handler(Handler::Priced)

@@ -1,0 +1,70 @@
+//! Runs a repeatable handler in its caller's task, so that it has the task-locals of its middleware, and does not
+//! outlive a middleware that was to commit after it. The run's own task renews the lease, and waits for the result.
+
+use std::{
+    convert::Infallible,
+    future::pending,
+    panic::{AssertUnwindSafe, resume_unwind},
+    sync::{Arc, atomic::Ordering},
+    thread,
+};
+
+use futures_util::FutureExt as _;
+use tokio::sync::oneshot;
+
+use super::{Answer, Ending, Prepared, Reported, RunError};
+use crate::{Operation, event::Failure};
+
+const DROPPED: &str = "the handler was dropped with its request, so its work may be half done";
+
+/// The operation, and the channel for the result of its work.
+type Start<E> = (Operation, oneshot::Sender<thread::Result<Result<Reported, E>>>);
+
+impl Prepared<'_> {
+    /// Like [`run`](Self::run), for work that begins with [`Operation::repeatable`]. [`Ending::NotKept`] stores
+    /// nothing here, so a retry runs the work again. Not a stable interface.
+    ///
+    /// # Cancel safety
+    /// The work is dropped with the future, and the run then ends as after an error.
+    #[doc(hidden)]
+    pub async fn run_repeatable<E: Send + 'static, F: Future<Output = Result<Reported, E>> + Send>(
+        mut self,
+        work: impl FnOnce(Operation) -> F + Send,
+    ) -> Result<Answer, RunError<E>> {
+        self.is_repeatable = true;
+        let (start, started) = oneshot::channel::<Start<E>>();
+        let serve = async {
+            if let Ok((operation, report)) = started.await {
+                let run = Arc::clone(&operation.run);
+                let work = AssertUnwindSafe(run.as_current(work(operation))).catch_unwind();
+                #[cfg(feature = "__probe")]
+                let work = crate::run::probe::watch_in_caller(&run.claim, work);
+                drop(report.send(work.await));
+            }
+            pending::<Infallible>().await
+        };
+        tokio::select! {
+            biased;
+            answer = self.run(move |operation| wait_for_caller(operation, start)) => answer,
+            never = serve => match never {},
+        }
+    }
+}
+
+/// The work as the run's task sees it.
+async fn wait_for_caller<E>(operation: Operation, start: oneshot::Sender<Start<E>>) -> Result<Reported, E> {
+    let (run, (report, reported)) = (Arc::clone(&operation.run), oneshot::channel());
+    if start.send((operation, report)).is_err() {
+        return Ok(Ending::NotDone.into());
+    }
+    let Ok(returned) = reported.await else {
+        run.note_failure(Failure::of_work(DROPPED, false));
+        return Ok(Ending::Unfinished.into());
+    };
+    let mut reported = returned.unwrap_or_else(|panic| resume_unwind(panic))?;
+    if matches!(reported.ending, Ending::NotKept { .. }) {
+        run.is_answered.store(true, Ordering::Relaxed);
+        reported.ending = Ending::Unfinished;
+    }
+    Ok(reported)
+}
