@@ -216,7 +216,9 @@ async fn a_charge_survives_every_crash() {
                 Ok(writes.emit(Message::json("placed", &charge)?).complete(response()).await?.into())
             };
             let idem = Idempotency::new(trial.engine(), |_| Scope::new(42).ok());
-            let app = Router::new().route("/", post(idem.resumable(charge).first_effect("charge", KEYED)));
+            let charge = idem.resumable(charge).first_effect("charge", KEYED);
+            trial.worker(idem::worker::Worker::new(&store).route("POST /", &charge, ()));
+            let app = Router::new().route("/", post(charge));
             let request = http::Request::post("/").header("idempotency-key", "k").body(String::new())?;
             assert_eq!(trial.send(&app, &request).await.status(), 201);
             assert_eq!(trial.provider("bank").ledger(), ["5 EUR"]);

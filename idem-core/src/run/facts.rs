@@ -43,7 +43,7 @@ impl Run {
             has_repeatable_call: progress.repeatable_calls > 0,
             has_advanced: progress.journal.has_advanced(),
             has_dropped_transaction: progress.dropped_transaction || self.expects_transaction.load(Relaxed),
-            has_failed_step: progress.has_failed_step,
+            has_unbooked_call: progress.has_unbooked_call(),
             objection: progress.check_end().err().map(|_| Objection::Invalid).or(progress.objection),
             frees_unused_key: self.frees_unused_key.load(Relaxed),
             ..self.facts_of_claim()

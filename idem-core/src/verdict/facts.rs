@@ -185,8 +185,9 @@ pub(crate) struct Facts {
     pub(crate) has_advanced: bool,
     /// The work has dropped the transaction that was to end the operation.
     pub(crate) has_dropped_transaction: bool,
-    /// The last thing that the work has asked for is a step, and that step has not committed.
-    pub(crate) has_failed_step: bool,
+    /// The last thing that the work has asked for is a step that has not committed, and a keyed or at-most-once
+    /// effect before it has a result.
+    pub(crate) has_unbooked_call: bool,
     /// The work has moved its `Operation` into a task that outlives it.
     pub(crate) is_detached: bool,
     /// An objection that arose during the run. A call that was definitely not done raises no objection.
