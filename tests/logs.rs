@@ -68,7 +68,7 @@ fn logs_name_records_by_digest_and_hold_no_secret() {
         "rolled back after an effect or a step, which stays done",
         "after=\"charge\"",
         "ends the operation although a call may have happened",
-        "add `Idempotency::store_requests` and `Worker::route`",
+        "for a route, use `Idempotency::for_account` and `Service::route`",
         "a stuck operation could not be settled",
         r#"route="POST /shows/{show}" worker_routes=["POST /shows/{id}"]"#,
         "this handler stores no requests",
@@ -141,12 +141,12 @@ async fn decide_everything() -> Result<(), BoxError> {
         worker.pass().await?;
     }
 
-    let declines = async |mut op: Operation| {
+    let accepts = async |mut op: Operation| {
         let lost = async |_| Err::<(), _>(idem::Fault::unknown("timed out"));
         drop(op.effect("charge", Effect::at_most_once(), lost).await);
-        op.complete(StoredResponse::new(402, "declined")?).await
+        op.complete(StoredResponse::new(202, "pending")?).await
     };
-    assert!(engine.run(id("key-secret-8")?, same(), &policy, declines).await.is_ok());
+    assert!(engine.run(id("key-secret-8")?, same(), &policy, accepts).await.is_ok());
 
     let crash = async |mut op: Operation| -> Result<StoredResponse, BoxError> {
         op.at_most_once().await?;
@@ -205,7 +205,7 @@ async fn miswire_a_worker() -> Result<(), BoxError> {
     };
     let stored = StoredRequest::new("POST /shows/{show}", "body-secret")?;
     assert!(prepared.store_request(stored).run(work).await.is_err());
-    let handler = idem::Idempotency::new(engine, |_| None).resumable(async |_: Operation| "sold");
+    let handler = idem::Idempotency::new(engine, |_| None).never_finished().resumable(async |_: Operation| "sold");
     Worker::new(&store).grace(Duration::ZERO).route("POST /shows/{id}", &handler, ()).pass().await?;
     Ok(())
 }

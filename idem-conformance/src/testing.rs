@@ -101,7 +101,7 @@ pub async fn crash_test<H: Harness>(
     let (mut harness, usual) = play(harness, Stage::new(None, Seen::default()), &mut test).await;
     assert!(
         usual.stored_route.is_some() || usual.unstored_routes.is_empty(),
-        "the worker can finish no request of {:?}, since their handlers store none; add `store_requests`",
+        "the worker can finish no request of {:?}, since their handlers store none; remove `never_finished`",
         usual.unstored_routes
     );
     let (mut faults, mut progress) = (0, 0);

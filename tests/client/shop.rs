@@ -71,7 +71,7 @@ async fn once(State(ledger): State<Arc<Ledger>>, order: String) -> (StatusCode, 
 
 pub(crate) async fn start() -> (SocketAddr, Arc<Ledger>) {
     let idem = Idempotency::new(Engine::new(MemoryStore::new()), |_| Scope::new(1_u64).ok());
-    let idem = idem.required().max_request(100).policy(Policy::default().max_response(4096));
+    let idem = idem.required().never_finished().max_request(100).policy(Policy::default().max_response(4096));
     let ledger = Arc::<Ledger>::default();
     let app = Router::new()
         .route("/resumable", post(idem.resumable(resumable)))

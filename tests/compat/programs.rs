@@ -54,8 +54,11 @@ impl Ledger {
             Ok::<_, BoxError>(op.complete(StoredResponse::json(if is_paid { 200 } else { 402 }, "")?).await?)
         };
         let answer = engine.run(message(), same, &policy(), work).await.ok()?;
-        let (Answer::Executed(answer) | Answer::Replayed(answer)) = answer else { return None };
-        Some(answer.status())
+        if let Answer::Executed(answer) | Answer::Replayed(answer) = answer {
+            return Some(answer.status());
+        }
+        // The upgrade step: a consumer acknowledges these, and books nothing.
+        matches!(answer, Answer::Cancelled | Answer::Expired | Answer::ExpiredUnfinished).then_some(410)
     }
 }
 

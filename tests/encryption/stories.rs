@@ -181,7 +181,7 @@ async fn each_deploy_of_turning_it_on_and_rotating_reads_what_its_neighbours_wri
         assert_eq!(strict.engine.cancel(&cancelled, &Policy::default()).await.unwrap(), KeyStatus::Cancelled);
     }
     let answer = strict.order(&cancelled, Kind::Usual).await;
-    assert!(matches!(answer, Ok(Answer::Replayed(it)) if it == StoredResponse::cancelled()));
+    assert!(matches!(answer, Ok(Answer::Cancelled)));
 
     drop(deploys[2].order(&doubt, Kind::Doubt).await);
     // `stopped` counts twice: its journal is still plain.
@@ -350,5 +350,5 @@ async fn a_strict_keyring_reads_the_tombstone_of_unfinished_work<S: TestStore>()
     shop.engine.run(failed.clone(), same, &Policy::default(), work).await.unwrap_err();
     assert_eq!(shop.store.drop_answers(Duration::ZERO, 10).await.unwrap(), 1);
     let answer = shop.order(&failed, Kind::Usual).await;
-    assert!(matches!(answer, Ok(Answer::Mismatch)), "{answer:?}");
+    assert!(matches!(answer, Ok(Answer::ExpiredUnfinished)), "{answer:?}");
 }

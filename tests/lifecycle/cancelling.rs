@@ -75,9 +75,7 @@ async fn race(harness: impl Harness, races: u32) {
             }
             let is_cancelled = other.cancel(&id, &policy).await.unwrap() == KeyStatus::Cancelled;
             match request.await.unwrap() {
-                (Some(Answer::Replayed(answer)), false) if is_cancelled => {
-                    assert_eq!(answer, StoredResponse::cancelled());
-                }
+                (Some(Answer::Cancelled), false) if is_cancelled => {}
                 (Some(Answer::Executed(answer)), true) if !is_cancelled => {
                     assert_eq!(other.status(&id).await.unwrap(), KeyStatus::Done(answer));
                 }
@@ -154,16 +152,16 @@ async fn a_worker_drops_the_answer_and_the_key_stays_until_its_retention_is_over
     assert!(charge(&engine, &id, &policy, KEYED, WORKS).await.1);
     let charged = StoredResponse::new(201, "charged").unwrap();
     for (passes, replay) in [
-        (day / 2, Some(charged)),
-        (day / 2, Some(StoredResponse::expired())),
-        (28 * day, Some(StoredResponse::expired())),
+        (day / 2, Some(Answer::Replayed(charged))),
+        (day / 2, Some(Answer::Expired)),
+        (28 * day, Some(Answer::Expired)),
         (2 * day, None),
     ] {
         harness.elapse(passes).await;
         worker.pass().await.unwrap();
         let (answer, runs) = charge(&engine, &id, &policy, KEYED, WORKS).await;
         assert_eq!(runs, replay.is_none());
-        assert_eq!(if let Some(Answer::Replayed(it)) = answer { Some(it) } else { None }, replay);
+        assert_eq!(answer.filter(|_| !runs), replay);
     }
 }
 

@@ -412,7 +412,8 @@ async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
     let shop = Shop::<S>::open().await;
     let engine = Engine::new(shop.store.clone());
     let job = |name: &str| Job::new(&engine, name, async |_, _: (String, f64)| Ok(()));
-    let hasty = Policy::default().lease(Duration::from_millis(1));
+    let hasty = idem::JobName::<u8>::new("a").policy(|| Policy::default().lease(Duration::from_millis(1)));
+    assert_eq!(hasty.message("k", 1).unwrap_err().field(), "lease");
     let longest = format!("{}\n ", "n".repeat(244));
     for (job, key, input, refused) in [
         (job("a"), String::new(), (String::new(), 1.0), Some("key")),
@@ -420,7 +421,6 @@ async fn a_message_refuses_what_a_run_refuses<S: TestStore>() {
         (job("a"), "k".into(), ("i".repeat(1 << 18), 1.0), Some("input")),
         (job("a"), "k".into(), (String::new(), f64::NAN), Some("input")),
         (job(&"n".repeat(247)), "k".into(), (String::new(), 1.0), Some("name")),
-        (job("a").policy(hasty), "k".into(), (String::new(), 1.0), Some("lease")),
         (job(&longest), "ü".repeat(512), ("\"".repeat(130_000), 0.1), None),
     ] {
         let message = name_of(&job).message(&key, input.clone());

@@ -148,7 +148,7 @@ async fn a_safe_handler_that_redirects_passes_the_crash_test() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "twice")]
+#[should_panic(expected = "left: 2")]
 async fn an_unsafe_one_fails_it() {
     crash_test_of_a_form(|| fastrand::u64(..).to_string()).await;
 }

@@ -67,7 +67,8 @@ async fn a_person_can_create_the_tables_from_printed_sql() {
 
     let pending = "DELETE FROM idempotency_key_migration WHERE version > 1";
     sqlx::raw_sql(pending).execute(&pool).await.expect("the later migrations are pending");
-    assert_eq!(idem(&["doubts"]).await.code, 0);
+    let outdated = idem(&["doubts"]).await;
+    assert!(outdated.code == 1 && outdated.error.contains("migrat"), "{outdated:?}");
 
     let newer = "INSERT INTO idempotency_key_migration (version, oldest_code) VALUES (999, 999)";
     sqlx::raw_sql(newer).execute(&pool).await.expect("a later version has migrated");

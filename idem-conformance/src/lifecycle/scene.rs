@@ -46,7 +46,7 @@ impl Scene {
                 op.complete(answer("never")).await
             };
             let engine = Engine::new(Arc::clone(&store));
-            let run = engine.prepare(id.clone(), body("first"), &Policy::default());
+            let run = engine.prepare(id.clone(), body("first"), &Policy::default().retention(RETENTION));
             run.store_request(asked("route", b"request")).run(work).await.expect_err("the call fails");
         }
         complete(&*store, done, "done").await;

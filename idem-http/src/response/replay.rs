@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use crate::{
     Rejection,
     idempotency::Settings,
-    response::headers::{FRAMING, is_stored},
+    response::headers::{FRAMING, describes_result, is_stored},
 };
 
 /// The response headers that scripts in a browser need. List them as exposed headers in a CORS layer.
@@ -44,7 +44,7 @@ pub(crate) fn with_replay_header<B>(mut response: Response<B>, replayed: &'stati
 }
 
 /// Returns the response for the client whose request ran the handler: the stored status, headers and bytes,
-/// plus those headers of the handler's response, `inner`, that are never stored.
+/// plus the further headers of the handler's response, `inner`, unless they describe another result.
 ///
 /// # Errors
 /// As [`replayed`].
@@ -69,10 +69,15 @@ pub(crate) fn executed<B: From<Bytes>>(
                 continue; // The committed value takes precedence.
             }
             if is_stored(name.as_str(), &settings.replayed_headers) {
-                tracing::warn!(%name, "header not sent: put it into the response that completes the operation");
-            } else {
-                response.headers_mut().append(name, value.clone());
+                if describes_result(name.as_str()) {
+                    tracing::warn!(%name, "header not sent: put it into the response that completes the operation");
+                    continue;
+                }
+                settings.header_warning.call_once(|| {
+                    tracing::warn!(%name, "a replay lacks this header: put it into the response that completes the operation, or set it outside idem");
+                });
             }
+            response.headers_mut().append(name, value.clone());
         }
         *response.extensions_mut() = inner.extensions;
     }

@@ -98,7 +98,7 @@ async fn a_store_that_does_not_answer_a_claim_is_a_503_and_nothing_runs() {
 #[tokio::test(start_paused = true)]
 async fn a_claim_that_cannot_be_settled_is_a_503_and_nothing_runs() {
     let bench = Bench::new();
-    let app = bench.app(bench.idem(), |_| "ran");
+    let app = bench.app(bench.idem().never_finished(), |_| "ran");
     for _ in 0..200 {
         bench.store.lose_reply(Call::Claim);
     }

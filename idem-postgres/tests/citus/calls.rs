@@ -142,6 +142,7 @@ async fn a_long_journal_is_resumed_found_settled_and_swept() {
         let claim = take(&rig.store, &asks("a", "long")).await;
         assert!(claim.point().is_some_and(|it| it.data() == point.data()));
         rig.store.complete(&claim, &answer(), Duration::ZERO).await.unwrap();
+        rig.elapse(idem_core::Policy::RETENTION).await;
         assert_eq!(
             rig.store.sweep(100).await.unwrap(),
             2,

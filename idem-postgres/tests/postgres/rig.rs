@@ -120,7 +120,8 @@ pub(crate) fn checks(table: &str) -> String {
     let (keys, _) = include_str!("../../migrations/0001_tables.sql").split_once(") WITH").unwrap();
     let checks = keys.lines().filter_map(|line| line.trim_end_matches(',').split_once("CHECK "));
     let checks: Vec<_> = checks.map(|(_, condition)| format!("ADD CHECK {condition}")).collect();
-    format!("ALTER TABLE IF EXISTS {table} {}", checks.join(", "))
+    let largest_request = idem_core::store::StoredRequest::MAX_DATA.to_string();
+    format!("ALTER TABLE IF EXISTS {table} {}", checks.join(", ").replace("262144", &largest_request))
 }
 
 /// A pool that connects when needed and does not test a connection before each call, as in production.

@@ -74,7 +74,8 @@ async fn the_third_migration_drops_only_our_checks_and_does_not_wait_for_a_backu
 
     let mut backup = rig.direct.begin().await.unwrap();
     sqlx::raw_sql(sqlx::AssertSqlSafe(format!("TABLE {table}"))).execute(&mut *backup).await.unwrap();
-    store.migrate().await.expect("the service starts");
+    let error = store.migrate().await.expect_err("it gives up");
+    assert!(error.to_string().contains("such as a backup"), "{error}");
     assert_eq!(rig.count(count).await, 23);
     backup.rollback().await.unwrap();
     store.migrate().await.unwrap();

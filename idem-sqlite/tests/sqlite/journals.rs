@@ -32,7 +32,7 @@ async fn a_long_journal_is_appended_resumed_found_and_deleted() {
         }
         assert_eq!(rig.count("idempotency_key WHERE recovery_offset > 10 * length(recovery_data)").await, 1);
         assert_eq!(rig.store.search(&Wanted::Content(&format!("{:01000}", 7))).await.unwrap().len(), 1);
-        rig.harness.elapse(48 * HOUR).await;
+        rig.harness.elapse(idem_core::Policy::RETENTION + HOUR).await;
         if is_swept {
             assert_eq!(rig.store.sweep(10).await.unwrap(), 1);
         } else {

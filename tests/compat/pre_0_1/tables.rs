@@ -121,7 +121,7 @@ async fn unknown_and_newer_tables_are_refused_and_stay_as_they_are() {
 }
 
 #[tokio::test]
-async fn a_role_that_may_not_migrate_starts_on_version_1_with_a_warning() {
+async fn a_role_that_may_not_migrate_starts_only_once_the_tables_are_migrated() {
     let (database, owner) = restored().await;
     let pool = PgPool::connect_lazy_with(database.options().options([("role", "pg_read_all_data")]));
     let service = PostgresStore::with(pool, Settings::new().durable_without_fsync()).await.unwrap();
@@ -129,12 +129,14 @@ async fn a_role_that_may_not_migrate_starts_on_version_1_with_a_warning() {
     assert_eq!(service.migrate().await.unwrap_err().kind(), StoreErrorKind::Invalid);
 
     let sql = service.migration().await.unwrap();
-    let (first, later) = sql.split_once("VALUES (1, 1);").unwrap();
+    let (first, _) = sql.split_once("VALUES (1, 1);").unwrap();
     let grant = "GRANT INSERT, UPDATE, DELETE ON idempotency_key, idempotency_key_late,
         idempotency_key_decision, idempotency_key_inbox, idempotency_key_outbox TO pg_read_all_data";
     run(owner.pool(), &format!("{first} VALUES (1, 1); {grant}; COMMIT")).await;
+    assert!(service.needs_migration().await.unwrap(), "version 1 refuses a large stored request");
+    assert_eq!(service.migrate().await.unwrap_err().kind(), StoreErrorKind::Invalid);
+
+    owner.migrate().await.unwrap();
     service.migrate().await.unwrap();
     assert!(!service.needs_migration().await.unwrap());
-    let warnings = service.check().await.unwrap().warnings;
-    assert_eq!(warnings.contains(&idem::postgres::Warning::MigrationPending), later.trim() != "COMMIT;");
 }

@@ -70,7 +70,7 @@ async fn overtaken(rig: &Rig, later: impl Future<Output = ()>) {
         held.arrived().await;
         let client = rig.other().run(key(0), same(), &resumable().policy, pay).await;
         assert!(matches!(client, Ok(Answer::Executed(_))), "{client:?}");
-        rig.clock.advance(KEEP + LEASE);
+        rig.clock.advance(Policy::RETENTION + LEASE);
         later.await;
         held.release();
     };

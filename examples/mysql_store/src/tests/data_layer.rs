@@ -121,7 +121,7 @@ async fn order(mut op: Operation, State(data): State<Repository>) -> Result<Stat
 }
 
 async fn send(store: &MySqlStore, repository: &Repository, key: &str) -> StatusCode {
-    let idem = Idempotency::recommended(Engine::new(store.clone()), |_| Scope::new(7).ok());
+    let idem = Idempotency::recommended(Engine::new(store.clone()), |_| Scope::new(7).ok()).store_requests();
     let router = Router::new().route("/", post(idem.resumable(order))).with_state(repository.clone());
     let request = Request::post("/").header("idempotency-key", key).body(Body::empty()).unwrap();
     router.oneshot(request).await.unwrap().status()

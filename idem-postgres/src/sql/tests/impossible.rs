@@ -80,7 +80,7 @@ async fn impossible_requests_are_corrupt() {
         ("no bytes", at_work, "'charges', NULL"),
         ("no route", at_work, "NULL, ''"),
         ("a route without a name", at_work, "'', ''"),
-        ("too large", at_work, "'charges', convert_to(repeat('d', 262145), 'UTF8')"),
+        ("too large", at_work, "'charges', convert_to(repeat('d', 1572865), 'UTF8')"),
         ("beside an answer", ended, "'charges', ''"),
     ] {
         assert_eq!(kind(find(state, request).await), StoreErrorKind::Corrupt, "{what}");
