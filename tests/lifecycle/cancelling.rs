@@ -161,7 +161,7 @@ async fn a_worker_drops_the_answer_and_the_key_stays_until_its_retention_is_over
         worker.pass().await.unwrap();
         let (answer, runs) = charge(&engine, &id, &policy, KEYED, WORKS).await;
         assert_eq!(runs, replay.is_none());
-        assert_eq!(answer.filter(|_| !runs), replay);
+        assert_eq!(format!("{:?}", answer.filter(|_| !runs)), format!("{replay:?}"));
     }
 }
 
