@@ -82,6 +82,7 @@ struct Core {
     hosts: HashMap<String, Arc<Host>>,
     /// Old addresses of servers, and the new ones.
     moved: Vec<(Uri, Uri)>,
+    account: Option<String>,
     each_attempt: Arc<EachAttempt>,
 }
 
@@ -91,11 +92,8 @@ impl Client {
     /// The file is a [`SqliteJournal`](crate::SqliteJournal), in an existing folder on a local disk. Use [`Client::new`] for another
     /// journal or another HTTP client.
     ///
-    /// In a container, mount the folder and not the file, because the newest intents are in the `-wal` file
-    /// beside it. On Linux, opening a file that is itself a mount point logs a warning.
-    ///
     /// # Errors
-    /// `Journal` if the file cannot be used. `Invalid` if the system has no working TLS.
+    /// `Journal` if the file cannot be used, or is mounted without its folder. `Invalid` if the system has no working TLS.
     #[cfg(all(feature = "sqlite", feature = "reqwest"))]
     pub async fn open(path: impl AsRef<std::path::Path>) -> Result<Self, Error> {
         let sender = crate::Reqwest::new(reqwest::Client::builder)
@@ -115,6 +113,7 @@ impl Client {
             host: Arc::default(),
             hosts: HashMap::new(),
             moved: Vec::new(),
+            account: None,
             each_attempt: Arc::new(|_| Ok(())),
         }))
     }
@@ -172,17 +171,19 @@ impl Client {
     /// Adds to each attempt the parts that are not stored, such as the current credentials. It must not change the method, the
     /// address, the body or the key.
     ///
-    /// **The credentials have to be those of the account that has recorded the intent.** For another account
-    /// the key is new, so both would be charged. If accounts share a device, give each a journal, and return an
-    /// error here while that account is not signed in.
+    /// `account` is the stable id of the account whose credentials these are, and never a token. It has 1 to 255
+    /// bytes, and is stored with each new intent. The client then neither lists nor touches the intents of another
+    /// account, for which the same key would be a new payment. An intent without an account belongs to everybody.
+    /// For each account that signs in, call this on a clone of the client, and let `add` use only that account's token.
     ///
     /// An error ends the call with `Unsendable`. Its text is in that error and in the log. The intent stays in the journal.
     #[must_use]
     pub fn each_attempt(
         self,
+        account: impl fmt::Display,
         add: impl Fn(&mut Request<bytes::Bytes>) -> Result<(), BoxError> + Send + Sync + 'static,
     ) -> Self {
-        self.set(|core| core.each_attempt = Arc::new(add))
+        self.set(|core| (core.account, core.each_attempt) = (Some(account.to_string()), Arc::new(add)))
     }
 
     /// Records a request as an intent, under a name of your own, and gives it a key. The intent is on disk when this returns.
@@ -192,7 +193,8 @@ impl Client {
     /// `http::Request` or a [`Draft`].
     ///
     /// # Errors
-    /// `OtherDraft` if another request has this name. `Invalid` if the request cannot be sent, is too large
+    /// `OtherDraft` if another request has this name, and `OtherAccount` if another account has.
+    /// `Invalid` if the request cannot be sent, is too large
     /// or holds credentials. `Journal` if the journal or the codec failed: make the same call again.
     ///
     /// # Cancel safety
@@ -208,13 +210,14 @@ impl Client {
     ///
     /// # Errors
     /// `Unsendable` if the sender refuses the request, or `each_attempt` failed. `KeyReused` if the server says that the key stands
-    /// for another request. `Gone` if the intent was removed. `Journal` if the journal or the codec failed: record the same name
+    /// for another request. `OtherAccount`. `Gone` if the intent was removed. `Journal` if the journal or the codec failed: record the same name
     /// again, and send the intent that you get.
     ///
     /// # Cancel safety
     /// A dropped call sends nothing more. Its last request may have been carried out. The intent stays in the
     /// journal, and the next call continues with the same key.
     pub async fn send(&self, intent: Intent) -> Result<crate::Sent, Error> {
+        self.0.check_account(&intent.entry)?;
         self.0.send(intent).await
     }
 
@@ -311,8 +314,9 @@ impl Client {
     /// response.
     ///
     /// # Errors
-    /// `Gone` if the intent was removed. `Journal` if the journal failed.
+    /// `OtherAccount`. `Gone` if the intent was removed. `Journal` if the journal failed.
     pub async fn settle(&self, intent: Intent, answer: StoredResponse) -> Result<(), Error> {
+        self.0.check_account(&intent.entry)?;
         self.0.end(&intent.entry, answer).await.map(drop)
     }
 
@@ -323,13 +327,14 @@ impl Client {
     /// such as `no payment for order 42 at the provider`. It goes to the log.
     ///
     /// # Errors
-    /// `Invalid` if `checked` is empty. `Gone` if the intent was removed. `Journal` if the journal failed, or the intent is being
+    /// `Invalid` if `checked` is empty. `OtherAccount`. `Gone` if the intent was removed. `Journal` if the journal failed, or the intent is being
     /// sent or has changed since you got it.
     pub async fn forget(&self, intent: Intent, checked: &str) -> Result<(), Error> {
         if checked.trim().is_empty() {
             return Err(Invalid::new("checked", "the reason why a new key is safe").seen(0_u32).into());
         }
         let entry = &intent.entry;
+        self.0.check_account(entry)?;
         if entry.progress.busy_until > self.0.journal.now() && entry.progress.answer.is_none() {
             return Err(Error::new(ErrorKind::Journal, "the intent is being sent: forget it after its end"));
         }

@@ -15,6 +15,8 @@ pub enum ErrorKind {
     Invalid,
     /// Another request is recorded under this name. Nothing was written or sent. Use a new name for a new operation.
     OtherDraft,
+    /// The intent belongs to another [account](crate::Client::each_attempt). Nothing was written or sent.
+    OtherAccount,
     /// The intent is no longer in the journal, because another caller removed it. Nothing was sent.
     Gone,
     /// The journal or the codec failed. Call again: the operation keeps its key. If the journal is damaged,

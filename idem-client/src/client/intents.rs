@@ -48,7 +48,10 @@ impl Intents {
                 self.last = self.names.pop_front().unwrap_or_default();
             }
             let found = found?.map(|entry| self.core.with_rules(entry));
-            let Some(entry) = found.filter(|entry| entry.progress.answer.is_none()) else { continue };
+            let Some(entry) = found.filter(|entry| entry.progress.answer.is_none() && self.core.owns(entry))
+            else {
+                continue;
+            };
             if entry.is_too_old(self.core.journal.now()) == self.too_old {
                 let doubt = self.too_old.then_some(Doubt::TooOld);
                 return Ok(Some(Intent { doubt, ..Intent::of(entry) }));

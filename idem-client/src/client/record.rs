@@ -14,6 +14,9 @@ impl Core {
         if name.is_empty() || name.len() > 255 || name.contains('\0') {
             return Err(Invalid::new("name", "1 to 255 bytes of text without NUL").seen(name.len()).into());
         }
+        if let Some(account) = self.account.as_ref().filter(|it| !(1..=255).contains(&it.len())) {
+            return Err(Invalid::new("account", "a stable id of 1 to 255 bytes").seen(account.len()).into());
+        }
         self.retry.check()?;
         if self.moved.iter().any(|(from, to)| from.scheme().is_none() || to.scheme().is_none()) {
             return Err(Invalid::new("moved", "two addresses with a scheme and a host").into());
@@ -42,7 +45,10 @@ impl Core {
             )
             .into());
         }
-        let entry = Entry::new(name, key, hidden, host, self.journal.now());
+        let entry = Entry {
+            account: self.account.clone(),
+            ..Entry::new(name, key, hidden, host, self.journal.now())
+        };
         let mut last = None;
         for _ in 0..TRIES {
             match self.journal.add(&entry).await {
@@ -64,6 +70,7 @@ impl Core {
 
     /// The intent that already has this name, if it is the same request.
     async fn same(&self, there: Entry, draft: &Draft) -> Result<Intent, Error> {
+        self.check_account(&there)?;
         let mut first = self.reveal(&there).await?;
         first.uri = self.moved(first.uri);
         let has_other_key = draft.key.as_ref().is_some_and(|key| *key != there.key);
@@ -75,6 +82,16 @@ impl Core {
             return Err(Error::new(ErrorKind::OtherDraft, text));
         }
         Ok(Intent::of(there))
+    }
+
+    pub(super) fn owns(&self, entry: &Entry) -> bool {
+        entry.account.is_none() || entry.account == self.account
+    }
+
+    pub(super) fn check_account(&self, entry: &Entry) -> Result<(), Error> {
+        let text =
+            "another account has recorded this name; use its client, or put the account into your names";
+        if self.owns(entry) { Ok(()) } else { Err(Error::new(ErrorKind::OtherAccount, text)) }
     }
 
     /// The present address.

@@ -22,11 +22,12 @@ impl Client {
     /// key, `Unknown` and `Cancelled` prove nothing, and become `Expired`.
     ///
     /// # Errors
-    /// `Invalid` unless the path begins with `/`. `Unanswered`, `Unsendable`, `Gone`, `Journal`.
+    /// `Invalid` unless the path begins with `/`. `OtherAccount`, `Unanswered`, `Unsendable`, `Gone`, `Journal`.
     ///
     /// # Cancel safety
     /// Dropping the future has no effect.
     pub async fn ask(&self, intent: &Intent, path: &str) -> Result<KeyStatus, Error> {
+        self.0.check_account(&intent.entry)?;
         self.0.status(&intent.entry, Method::GET, path).await
     }
 
@@ -49,6 +50,7 @@ impl Client {
     /// A dropped call may have cancelled the key. The next `cancel` or `send` returns that response.
     pub async fn cancel(&self, intent: Intent, path: &str) -> Result<Sent, Error> {
         let core = &self.0;
+        core.check_account(&intent.entry)?;
         let entry = core.with_rules(core.entry(&intent.entry).await?);
         if let Some(answer) = entry.progress.answer.clone() {
             return core.answered(&entry, answer);

@@ -53,7 +53,10 @@ table! { ($)
 
 fn entry(journal: &dyn Journal, name: &str) -> Entry {
     let draft = Draft::new(Request::post("https://a.example/").body("a body").expect("a request"));
-    Entry::new(name, random_key(), draft, &Host::idem(), journal.now())
+    Entry {
+        account: Some("42".to_owned()),
+        ..Entry::new(name, random_key(), draft, &Host::idem(), journal.now())
+    }
 }
 
 fn begun(journal: &dyn Journal, entry: &Entry) -> Entry {

@@ -18,6 +18,8 @@ pub(super) mod legacy;
 const V1: u8 = 1;
 /// Like [`V1`], with an empty key header. Code that would send it empty does not know this format.
 const WITHOUT_HEADER: u8 = 0;
+/// An account, and then the fields of [`V1`]. Code that would send it for any account does not know this format.
+const WITH_ACCOUNT: u8 = 2;
 
 /// The fields of an [`Entry`] in their order. Times are in milliseconds since 1970.
 #[derive(Serialize, Deserialize)]
@@ -70,8 +72,12 @@ impl Entry {
             recorded_at: to_millis(self.recorded_at),
             progress: ProgressV1::of(&self.progress),
         };
+        let bytes = match &self.account {
+            Some(account) => postcard::to_extend(&(account, entry), vec![WITH_ACCOUNT]),
+            None => postcard::to_extend(&entry, vec![format]),
+        };
         #[expect(clippy::expect_used, reason = "it grows as it needs, and every length is known")]
-        postcard::to_extend(&entry, vec![format]).expect("an encoding")
+        bytes.expect("an encoding")
     }
 
     /// The inverse of [`Entry::encode`].
@@ -79,6 +85,10 @@ impl Entry {
     /// # Errors
     /// If the bytes have a later version, are cut short or are not an entry. A journal reports that as `Corrupt`.
     pub fn decode(bytes: &[u8]) -> Result<Self, BoxError> {
+        if let Some((&WITH_ACCOUNT, rest)) = bytes.split_first() {
+            let (account, entry) = whole(rest)?;
+            return Ok(Self { account: Some(account), ..Self::from_v1(entry)? });
+        }
         decode(bytes).and_then(Self::from_v1).or_else(|error| legacy::entry(bytes).map_err(|_| error))
     }
 
@@ -93,6 +103,7 @@ impl Entry {
         let method = Method::from_bytes(entry.method.as_bytes())?;
         Ok(Self {
             name: entry.name,
+            account: None,
             key: entry.key.parse()?,
             key_header,
             draft: Draft { method, uri: Uri::try_from(entry.uri)?, headers, body: entry.body, key: None },
@@ -141,15 +152,19 @@ impl ProgressV1 {
 
 fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {
     match bytes.split_first() {
-        Some((&(V1 | WITHOUT_HEADER), rest)) => match postcard::take_from_bytes(rest)? {
-            (value, []) => Ok(value),
-            (_, more) => Err(format!("{} bytes too many", more.len()).into()),
-        },
+        Some((&(V1 | WITHOUT_HEADER), rest)) => whole(rest),
         Some((version, _)) => Err(format!(
-            "a later version of this library wrote it, in format {version}; this one reads up to format {V1}"
+            "a later version of this library wrote it, in format {version}; this one reads up to format {WITH_ACCOUNT}"
         )
         .into()),
         None => Err("the entry is empty".into()),
+    }
+}
+
+fn whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, BoxError> {
+    match postcard::take_from_bytes(bytes)? {
+        (value, []) => Ok(value),
+        (_, more) => Err(format!("{} bytes too many", more.len()).into()),
     }
 }
 
@@ -181,9 +196,9 @@ mod tests {
             assert!(Entry::decode(&bytes[..end]).is_err(), "cut at {end}");
         }
         assert!(Entry::decode(&[&bytes[..], &[0]].concat()).is_err());
-        let error = Entry::decode(&[&[2], &bytes[1..]].concat()).expect_err("another version");
+        let error = Entry::decode(&[&[3], &bytes[1..]].concat()).expect_err("another version");
         assert!(error.to_string().contains("later version"), "{error}");
-        assert!(error.to_string().contains("format 2; this one reads up to format 1"), "{error}");
+        assert!(error.to_string().contains("format 3; this one reads up to format 2"), "{error}");
     }
 
     #[test]
@@ -221,5 +236,13 @@ mod tests {
         assert_eq!((entry.name.as_str(), entry.key.as_str(), &*entry.draft.body), ("n", "k", &b"z"[..]));
         assert_eq!((entry.horizon, entry.recorded_at), (Duration::from_millis(5), from_millis(7)));
         assert_eq!((entry.progress.noted_at, entry.progress.busy_until), (from_millis(9), from_millis(8)));
+
+        // Release 0.1.11 refuses this first byte.
+        let with_account = [&[2, 3], &b"ann"[..], &golden[1..]].concat();
+        let entry = Entry { account: Some("ann".to_owned()), ..entry };
+        assert_eq!(
+            (Entry::decode(&with_account).expect("golden entry"), entry.encode()),
+            (entry, with_account)
+        );
     }
 }

@@ -19,6 +19,8 @@ use crate::{
 pub struct Entry {
     /// The name that its caller chose. Each name has one entry.
     pub name: String,
+    /// The account with whose credentials it has to be sent, if its client had one.
+    pub account: Option<String>,
     /// The key, which is created once and sent with every attempt.
     pub key: Key,
     /// The header with the key, as the server expected it when the intent was recorded. Another form could be another key for it.
@@ -90,7 +92,7 @@ impl Entry {
             answer: None,
         };
         let (key_header, horizon) = (host.written(&key), host.horizon());
-        Self { name: name.into(), key, key_header, draft, horizon, recorded_at: now, progress }
+        Self { name: name.into(), account: None, key, key_header, draft, horizon, recorded_at: now, progress }
     }
 
     /// Asks for the lock on this intent, for one attempt of at most `within`.

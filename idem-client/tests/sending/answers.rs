@@ -170,7 +170,7 @@ async fn a_key_that_the_caller_has_already_is_used() {
     assert_eq!(rig.wire.keys().into_iter().collect::<Vec<_>>(), ["\"order-42\""]);
 
     let rig = Rig::new().await.with(|client| {
-        client.each_attempt(|request| {
+        client.each_attempt(7, |request| {
             request.headers_mut().insert("idempotency-key", "order-42".parse()?);
             Ok(())
         })

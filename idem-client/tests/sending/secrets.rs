@@ -36,7 +36,7 @@ fn card(number: &str) -> Draft {
 #[tokio::test(start_paused = true)]
 async fn a_codec_keeps_secrets_out_of_the_journal() {
     let rig = Rig::new().await.with(|client| {
-        client.codec(Vault).each_attempt(|request| {
+        client.codec(Vault).each_attempt(7, |request| {
             request.headers_mut().insert("authorization", "Bearer of-the-hour".parse()?);
             Ok(())
         })
