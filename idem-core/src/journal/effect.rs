@@ -218,3 +218,8 @@ impl<E: error::Error + Send + Sync + 'static> From<E> for Fault {
         Self::Unknown(Box::new(error))
     }
 }
+
+/// The cause of a [`Fault::Unknown`] after which the call must not be repeated, so that its effect is in doubt.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct NoRepeat(pub(crate) &'static str);

@@ -46,6 +46,9 @@ enum Flaw {
     Replaces,
     /// `recall` reads a replica that never catches up.
     ReadsReplica,
+    /// Both of the last two.
+    ReplacesAndReadsReplica,
+    ForgetsCommit,
 }
 
 #[derive(Clone, Default)]
@@ -66,7 +69,9 @@ impl Db {
         let mut tables = self.tables.lock().unwrap();
         let mut draft = tables.clone();
         let result = work(&mut draft)?;
-        *tables = draft;
+        if self.flaw != Flaw::ForgetsCommit {
+            *tables = draft;
+        }
         self.reach().map(|()| result)
     }
 
@@ -80,7 +85,9 @@ impl Db {
     fn insert(&self, tables: &mut Tables, row: DoneRow) -> Result<u64, DbError> {
         match (tables.done.contains_key(&row.id), self.flaw) {
             (true, Flaw::IgnoresConflict) => return Ok(0),
-            (false, _) | (true, Flaw::Replaces) => tables.done.insert(row.id, row.result),
+            (false, _) | (true, Flaw::Replaces | Flaw::ReplacesAndReadsReplica) => {
+                tables.done.insert(row.id, row.result)
+            }
             (true, _) => return Err(DbError::Failed),
         };
         Ok(1)
@@ -112,7 +119,7 @@ impl DataLayer for Db {
     async fn recall(&self, id: &str) -> Result<Option<String>, BoxError> {
         self.reach()?;
         let found = self.tables.lock().unwrap().done.get(id).cloned();
-        Ok(found.filter(|_| self.flaw != Flaw::ReadsReplica))
+        Ok(found.filter(|_| !matches!(self.flaw, Flaw::ReadsReplica | Flaw::ReplacesAndReadsReplica)))
     }
 }
 
@@ -156,7 +163,11 @@ where
 }
 
 async fn book(call_id: String, result: String) -> Seen {
-    run(Db::default(), move |mut op, db| {
+    book_in(Db::default(), call_id, result).await
+}
+
+async fn book_in(db: Db, call_id: String, result: String) -> Seen {
+    run(db, move |mut op, db| {
         let (call_id, result) = (call_id.clone(), result.clone());
         async move {
             book_once(&mut op, "book", &call_id, &db, async |id| db.add(id, result)).await?;
@@ -171,14 +182,31 @@ fn text(length: usize) -> String {
 }
 
 #[tokio::test]
-async fn of_three_flaws_only_a_replaced_row_writes_twice() {
+async fn no_flaw_writes_twice_after_a_lost_reply() {
     for (flaw, seen) in [
         (Flaw::None, ([503, 200, 200], 1, 1)),
         (Flaw::IgnoresConflict, ([503, 200, 200], 1, 1)),
         (Flaw::ReadsReplica, ([503, 503, 503], 1, 1)),
-        (Flaw::Replaces, ([503, 200, 200], 2, 1)),
+        (Flaw::Replaces, ([503, 200, 200], 1, 1)),
     ] {
         assert_eq!(write(Db::hiding_a_commit(flaw), text(1), 1).await, seen);
+    }
+}
+
+#[tokio::test]
+async fn a_write_that_recall_does_not_find_is_in_doubt_and_never_repeated() {
+    for (flaw, rows) in [(Flaw::ForgetsCommit, 0), (Flaw::ReplacesAndReadsReplica, 1)] {
+        let (db, seen) = (|| Db { flaw, ..Db::default() }, ([503, 409, 409], rows, rows as usize));
+        assert_eq!(write(db(), text(1), 1).await, seen);
+        assert_eq!(book_in(db(), "ch_1".to_owned(), text(1)).await, seen);
+    }
+}
+
+#[tokio::test]
+async fn two_operations_book_one_payment_once_although_the_insert_replaces() {
+    let db = Db { flaw: Flaw::Replaces, ..Db::default() };
+    for _ in 0..2 {
+        assert_eq!(book_in(db.clone(), "ch_1".to_owned(), text(1)).await, ([200; 3], 1, 1));
     }
 }
 

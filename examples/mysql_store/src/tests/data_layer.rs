@@ -150,16 +150,17 @@ fn kill_after_commit(harness: &MySqlHarness) {
 }
 
 #[tokio::test]
-async fn after_a_kill_only_on_duplicate_key_update_writes_twice() {
+async fn after_a_kill_no_statement_writes_twice() {
     // sqlx asks for the rows that were found, so an update that changes nothing reports one row, like an insert.
-    for (insert, orders) in STATEMENTS.into_iter().zip([1, 1, 2, 2]) {
+    // `KEEP` is what diesel sends for `on_conflict_do_nothing()`.
+    for insert in STATEMENTS {
         let harness = MySqlHarness::start().await;
         let repository = Repository::create(&harness, insert).await;
         kill_after_commit(&harness);
         assert_eq!(repository.orders().await, 1);
         harness.elapse(HOUR).await;
         assert_eq!(send(&harness.store, &repository, "order-42").await, StatusCode::CREATED, "{insert}");
-        assert_eq!(repository.orders().await, orders, "{insert}");
+        assert_eq!(repository.orders().await, 1, "{insert}");
     }
 }
 

@@ -129,9 +129,6 @@ pub struct DoneRow {
 }
 
 /// The result of a write that has inserted its row into `done`. Only a [`WriteId`] makes one.
-///
-/// **It proves no commit.** If a write returns it and forgets to commit, its client gets a success for rows
-/// that do not exist. A `crash_test` that checks your rows finds that mistake.
 pub struct Written<T>(T);
 
 impl<T> Written<T> {
