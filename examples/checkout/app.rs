@@ -13,7 +13,8 @@ use super::{
 pub(crate) const TABLES: &str = "
     CREATE TABLE IF NOT EXISTS stock (item text PRIMARY KEY, cents bigint, units bigint);
     CREATE TABLE IF NOT EXISTS orders (
-        id text PRIMARY KEY, account bigint, item text, state text, session text UNIQUE, shipment text)";
+        id text PRIMARY KEY, account bigint, item text, state text, session text UNIQUE, payment text,
+        shipment text)";
 
 /// It holds only the account's stable id, since its whole value is the scope.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

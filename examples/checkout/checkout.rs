@@ -59,6 +59,10 @@ pub(crate) async fn checkout(
     };
     sqlx::query(SET_SESSION).bind(&order).bind(&page.session).execute(&mut *tx).await?;
     tx.emit(deadline_of(&order, 0)?).await?;
-    let body = json!({ "order": order, "url": page.url });
-    Ok(tx.complete(StoredResponse::json(201, &body)?).await?.into())
+    let response = match page.url {
+        Some(url) => StoredResponse::json(201, &json!({ "order": order, "url": url }))?,
+        // A reconciliation has found the session after its end. The deadline books that.
+        None => StoredResponse::json(410, "The checkout has expired")?,
+    };
+    Ok(tx.complete(response).await?.into())
 }

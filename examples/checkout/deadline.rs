@@ -45,7 +45,7 @@ async fn close(app: &App, order: &str, round: u32) -> Result<Closed, Fault> {
     // The customer may be faster, so only the fetch after it says how the session has ended.
     let expired = app.provider.expire(&id).await;
     let session = app.provider.fetch(&id).await.map_err(Fault::unknown)?;
-    match outcome_of(session) {
+    match outcome_of(&session) {
         Some(outcome) => Ok(Closed::Ended(outcome)),
         None if session.status == Status::Open => {
             Err(Fault::unknown(expired.err().unwrap_or_else(|| "the session is still open".into())))

@@ -38,7 +38,7 @@ impl Mock {
         let Some(session) = records.sessions.get_mut(id).filter(|it| it.status == Status::Open) else {
             return false;
         };
-        session.payment = Some(payment);
+        session.payment = Some((payment_of(id), payment));
         if payment != Payment::Failed {
             session.status = Status::Complete;
             records.events.push(("checkout.session.completed", id.to_owned()));
@@ -55,9 +55,9 @@ impl Mock {
         };
         let mut records = self.0.lock().await;
         if let Some(session) =
-            records.sessions.get_mut(id).filter(|it| it.payment == Some(Payment::Processing))
+            records.sessions.get_mut(id).filter(|it| matches!(it.payment, Some((_, Payment::Processing))))
         {
-            session.payment = Some(payment);
+            session.payment = Some((payment_of(id), payment));
             records.events.push((event, id.to_owned()));
         }
     }
@@ -67,9 +67,15 @@ impl Mock {
         let events = mem::take(&mut self.0.lock().await.events);
         events
             .into_iter()
-            .map(|(kind, session)| signed(json!({ "type": kind, "session": session }).to_string()))
+            .map(|(kind, session)| {
+                signed(json!({ "type": kind, "data": { "object": { "id": session } } }).to_string())
+            })
             .collect()
     }
+}
+
+fn payment_of(session: &str) -> String {
+    session.replace("cs_", "pi_")
 }
 
 pub(crate) fn signed(body: String) -> Result<Request<String>, BoxError> {
@@ -83,7 +89,7 @@ impl Provider for Mock {
     async fn create(&self, key: &ProviderKey, _order: &str, _cents: i64) -> Result<Option<Page>, Fault> {
         let mut records = self.0.lock().await;
         let session = format!("cs_{}", records.pages.len() + 1);
-        let new = Page { url: format!("/pay/{session}"), session };
+        let new = Page { url: Some(format!("/pay/{session}")), session };
         let page = records.pages.entry(key.hex()).or_insert(new).clone();
         records
             .sessions
@@ -97,7 +103,13 @@ impl Provider for Mock {
     }
 
     async fn find(&self, key: &ProviderKey) -> Result<Option<Page>, BoxError> {
-        Ok(self.0.lock().await.pages.get(&key.hex()).cloned())
+        let records = self.0.lock().await;
+        let is_open =
+            |page: &Page| records.sessions.get(&page.session).is_some_and(|it| it.status == Status::Open);
+        Ok(records
+            .pages
+            .get(&key.hex())
+            .map(|page| Page { url: page.url.clone().filter(|_| is_open(page)), ..page.clone() }))
     }
 
     async fn expire(&self, id: &str) -> Result<(), BoxError> {
@@ -109,7 +121,7 @@ impl Provider for Mock {
     }
 
     async fn fetch(&self, id: &str) -> Result<Session, BoxError> {
-        Ok(*self.0.lock().await.sessions.get(id).ok_or("no such session")?)
+        Ok(self.0.lock().await.sessions.get(id).ok_or("no such session")?.clone())
     }
 }
 

@@ -13,7 +13,8 @@ pub(crate) const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Page {
     pub(crate) session: String,
-    pub(crate) url: String,
+    /// Only an open session has one.
+    pub(crate) url: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -34,11 +35,12 @@ pub(crate) enum Payment {
     Processing,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Session {
     pub(crate) status: Status,
     /// `None` until the customer tries to pay. A free order never has one, so this shop sells nothing for free.
-    pub(crate) payment: Option<Payment>,
+    /// The text is the payment's id, by which the provider's reports know it.
+    pub(crate) payment: Option<(String, Payment)>,
 }
 
 #[async_trait]

@@ -22,8 +22,18 @@ const RESERVED_ORDER: &str = "SELECT id FROM orders WHERE session = $1 AND state
 
 #[derive(Deserialize)]
 struct Event {
-    /// Events about other objects have none.
-    session: Option<String>,
+    data: Data,
+}
+
+#[derive(Deserialize)]
+struct Data {
+    object: Object,
+}
+
+#[derive(Deserialize)]
+struct Object {
+    /// Some objects have none, such as a balance. No order has the id of anything but a session.
+    id: Option<String>,
 }
 
 fn verify(secret: &str, headers: &HeaderMap, body: &[u8]) -> Option<()> {
@@ -37,7 +47,7 @@ pub(crate) async fn receive(app: State<App>, headers: HeaderMap, body: Bytes) ->
         return Ok(StatusCode::UNAUTHORIZED);
     }
     let Ok(event) = serde_json::from_slice::<Event>(&body) else { return Ok(StatusCode::BAD_REQUEST) };
-    if let Some(session) = event.session {
+    if let Some(session) = event.data.object.id {
         book_session(&app, &session).await?;
     }
     Ok(StatusCode::NO_CONTENT)
@@ -48,7 +58,7 @@ async fn book_session(app: &App, session: &str) -> Result<(), Problem> {
     // An event that comes before its session is stored needs no resend, since the deadline asks anyway.
     let Some(order) = order.fetch_optional(app.store.pool()).await? else { return Ok(()) };
     let session = app.provider.fetch(session).await.map_err(Problem::from_error)?;
-    let Some(outcome) = outcome_of(session) else { return Ok(()) };
+    let Some(outcome) = outcome_of(&session) else { return Ok(()) };
 
     let mut tx = app.store.pool().begin().await?;
     if let Some(job) = book(&mut tx, &order, outcome).await? {

@@ -116,7 +116,7 @@ async fn after_an_early_event_the_deadline_ends_the_order() {
 async fn an_event_after_a_declined_card_releases_nothing() {
     let shop = Shop::with_session().await;
     assert!(shop.mock.pay(SESSION, Payment::Failed).await);
-    shop.deliver([signed(format!(r#"{{"session": "{SESSION}"}}"#)).unwrap()]).await;
+    shop.deliver([event_about(SESSION)]).await;
     assert_eq!(shop.books().await, RESERVED);
     assert_eq!(send(&shop.router, checkout("cart-2")).await, 422);
 }
@@ -144,8 +144,8 @@ async fn forged_and_foreign_events_change_nothing() {
     let mut forged = shop.mock.take_events().await.unwrap().remove(0);
     forged.body_mut().push(' ');
     assert_eq!(send(&shop.router, forged).await, 401);
-    let foreign = [r#"{"session": "cs_other"}"#, r#"{"type": "payout.paid"}"#];
-    shop.deliver(foreign.map(|body| signed(body.to_owned()).unwrap())).await;
+    let balance = signed(r#"{"data": {"object": {"object": "balance"}}}"#.to_owned()).unwrap();
+    shop.deliver([event_about("cs_other"), event_about("po_1"), balance]).await;
     assert_eq!(shop.books().await, RESERVED);
 }
 
@@ -174,4 +174,60 @@ async fn a_debit_that_outlasts_the_last_round_is_a_dead_letter_and_keeps_its_uni
     shop.deliver(shop.mock.take_events().await.unwrap()).await;
     shop.wait(HOUR).await;
     assert_eq!(shop.books().await, SHIPPED);
+}
+
+#[tokio::test]
+async fn an_event_in_the_shape_of_stripe_books_its_order() {
+    let shop = Shop::with_session().await;
+    shop.mock.pay(SESSION, Payment::Succeeded).await;
+    shop.deliver([event_about(SESSION)]).await;
+    assert_eq!(shop.books().await, "paid, 0 in stock");
+}
+
+#[tokio::test]
+async fn an_expired_session_releases_no_order_whose_money_has_come_or_may_come() {
+    for (payment, expected) in [(Payment::Succeeded, "paid, 0 in stock"), (Payment::Processing, RESERVED)] {
+        let shop = Shop::with_session().await;
+        shop.mock.pay(SESSION, payment).await;
+        shop.mock.0.lock().await.sessions.get_mut(SESSION).unwrap().status = Status::Expired;
+        shop.deliver(shop.mock.take_events().await.unwrap()).await;
+        assert_eq!(shop.books().await, expected);
+    }
+}
+
+#[tokio::test]
+async fn the_audit_finds_each_paid_order_by_the_id_of_its_payment() {
+    use idem_console::__command::{AuditFile, AuditFiles, AuditFlags};
+
+    let shop = Shop::with_session().await;
+    shop.mock.pay(SESSION, Payment::Succeeded).await;
+    shop.deliver([event_about(SESSION)]).await;
+    let paid = sqlx::query_scalar::<_, String>("SELECT payment FROM orders WHERE state = 'paid'");
+    let paid = paid.fetch_all(shop.app.store.pool()).await.unwrap().join("\n");
+    let file = |text: &str| AuditFile::of(std::io::Cursor::new(text.to_owned()));
+    let files = AuditFiles {
+        export: file("payment_intent_id,gross\npi_1,5.00\n"),
+        booked: file(&paid),
+        accepted: None,
+        expected: Some(file(&paid)),
+        flags: AuditFlags { id_column: "payment_intent_id".to_owned(), ..AuditFlags::default() },
+    };
+    let audit = idem_console::Desk::new(shop.app.store.clone()).audit(files, "idem", |_| {}).await.unwrap();
+    assert_eq!((audit.paid, audit.booked, audit.findings.len()), (1, 1, 0));
+}
+
+#[tokio::test]
+async fn a_session_that_is_found_after_its_end_has_no_page_and_returns_its_unit() {
+    let shop = Shop::open().await;
+    shop.mock.0.lock().await.loses_next_reply = true;
+    assert_eq!(send(&shop.router, checkout("cart-1")).await, 503);
+    shop.mock.expire(SESSION).await.unwrap();
+    for time in [DAY, HOUR, HOUR] {
+        shop.wait(time).await;
+    }
+    assert_eq!((send(&shop.router, checkout("cart-1")).await, &*shop.books().await), (410, RELEASED));
+}
+
+fn event_about(id: &str) -> http::Request<String> {
+    signed(serde_json::json!({ "data": { "object": { "id": id } } }).to_string()).unwrap()
 }

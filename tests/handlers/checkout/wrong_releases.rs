@@ -22,7 +22,7 @@ async fn wrong_deadline(op: Operation, app: App, order: &str, release: Release) 
     if release == Release::UnlessPaid {
         drop(app.provider.expire(SESSION).await);
     }
-    let is_paid = app.provider.fetch(SESSION).await?.payment == Some(Payment::Succeeded);
+    let is_paid = matches!(app.provider.fetch(SESSION).await?.payment, Some((_, Payment::Succeeded)));
     let mut tx = app.store.begin(op).await?;
     assert!(!is_paid && book(&mut tx, order, Outcome::Released).await?.is_none());
     Ok(tx.finish(()).await?)
@@ -50,7 +50,7 @@ async fn pay_late(release: Release, is_debit: bool) -> (bool, String) {
     shop.deliver(shop.mock.take_events().await.unwrap()).await;
     shop.wait(DAY).await;
     let payment = shop.app.provider.fetch(SESSION).await.unwrap().payment;
-    (payment == Some(Payment::Succeeded), shop.books().await)
+    (matches!(payment, Some((_, Payment::Succeeded))), shop.books().await)
 }
 
 #[tokio::test]

@@ -38,6 +38,10 @@ mod on_sqlite {
 
     type Store = SqliteStore;
 
+    const CLAIM: &str = "UPDATE payouts SET state = 'claimed'
+        WHERE id IN (SELECT id FROM payouts WHERE state = 'due' LIMIT 1000)
+        RETURNING id, payee, cents";
+
     async fn store() -> (Store, impl Harness) {
         let harness = SqliteHarness::start().await;
         (harness.sqlite(), harness)
@@ -51,6 +55,26 @@ mod on_postgres {
     use super::*;
 
     type Store = PostgresStore;
+
+    /// The outer condition skips a row that another batch has claimed meanwhile.
+    const CLAIM: &str = "UPDATE payouts SET state = 'claimed'
+        WHERE state = 'due' AND id = ANY (ARRAY(SELECT id FROM payouts WHERE state = 'due' LIMIT 1000))
+        RETURNING id, payee, cents";
+
+    #[tokio::test]
+    async fn with_old_statistics_a_claim_reads_each_due_row_about_once() {
+        let (store, _harness) = store().await;
+        let app = app_with(store, []).await;
+        let rows = "ALTER TABLE payouts SET (autovacuum_enabled = off); CREATE INDEX ON payouts (state);
+            INSERT INTO payouts SELECT n, 'ann', 500, 'paid' FROM generate_series(1, 20000) n; ANALYZE payouts;
+            INSERT INTO payouts SELECT n, 'ann', 500, 'due' FROM generate_series(20001, 30000) n";
+        sqlx::raw_sql(rows).execute(app.store.pool()).await.unwrap();
+        let plan = sqlx::query_scalar(sqlx::AssertSqlSafe(format!("EXPLAIN ANALYZE {CLAIM}")));
+        let plan: Vec<String> = plan.fetch_all(app.store.pool()).await.unwrap();
+        let removed = plan.iter().filter(|line| line.contains("Rows Removed"));
+        let removed: u64 = removed.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum();
+        assert!(removed <= 30_000, "{plan:#?}");
+    }
 
     async fn store() -> (Store, impl Harness) {
         let harness = crate::rig::postgres().await;

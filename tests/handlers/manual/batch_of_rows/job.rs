@@ -9,10 +9,6 @@ const KEYED: Effect = Effect::keyed(Duration::from_hours(6));
 /// Its key and its input are a date, and the number of the part.
 const PAY_DUE: JobName<(String, u32)> = JobName::new("pay due");
 
-/// On Postgres, the outer condition skips a row that another batch has claimed meanwhile.
-const CLAIM: &str = "UPDATE payouts SET state = 'claimed'
-    WHERE state = 'due' AND id IN (SELECT id FROM payouts WHERE state = 'due' LIMIT 1000)
-    RETURNING id, payee, cents";
 const BOOK: &str = "UPDATE payouts SET state = $2, transfer = $3 WHERE id = $1";
 
 async fn pay_due(mut op: Operation, app: App, (date, part): (String, u32)) -> Result<(), BoxError> {
